@@ -12,6 +12,7 @@ mod came;
 mod entry;
 mod expiries;
 mod head;
+mod heads;
 mod line;
 mod near;
 mod order;
@@ -41,7 +42,7 @@ use crate::wire::{Header, Record};
 
 use expiries::{Expiries, Spare};
 use head::{Head, Marks, Processes};
-use line::Line;
+use line::{ById, ByPosition, Line};
 use near::Near;
 use order::Order;
 use queue::Queue;
@@ -58,9 +59,9 @@ pub(super) struct Table {
     /// The id of this node.
     own: NodeId,
     rows: Rows,
-    line: Line,
-    by_id: Vec<u32>,
-    /// The place in `by_id` of this node, or the one where it belongs.
+    line: Line<ByPosition>,
+    by_id: Line<ById>,
+    /// The cell in `by_id` of this node, or the one where it belongs.
     own_at: usize,
     order: Order,
     queue: Queue,
@@ -121,7 +122,7 @@ impl Table {
             own,
             rows: Rows::default(),
             line: Line::default(),
-            by_id: Vec::new(),
+            by_id: Line::default(),
             own_at: 0,
             order: Order::default(),
             queue: Queue::default(),
@@ -187,7 +188,7 @@ impl Table {
 
     /// All entries, by id.
     pub(super) fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
-        self.by_id.iter().map(|place| self.entry(*place))
+        self.by_id.iter().map(|place| self.entry(place))
     }
 
     /// The number of members that are alive or suspected, this node included while it runs.
@@ -220,17 +221,10 @@ impl Table {
         assert!(self.seek(id).is_none(), "an id is added once");
         let place = self.rows.insert(Head::new(id, claim, stamp));
         self.line.insert(place, &self.rows);
-        let at = self.place_in_order(id);
-        grow(&mut self.by_id, 1);
-        self.by_id.insert(at, place);
-        self.own_at += usize::from(id < self.own);
+        self.by_id.insert(place, &self.rows);
+        self.own_at = self.by_id.search(self.own, &self.rows);
         self.counts.replace(Counts::default(), Counts::of(self.rows.head(place)));
         self.hash(place);
-    }
-
-    /// The place in `by_id` of an id, or the one where it belongs.
-    fn place_in_order(&self, id: NodeId) -> usize {
-        self.by_id.partition_point(|other| self.rows.head(*other).id < id)
     }
 
     /// Replaces the record, and notes whether the member uses a protocol version of this node.
@@ -491,9 +485,8 @@ impl Table {
         self.down.remove(&id);
         self.unlist(place);
         self.leave_order(place);
-        let at = self.place_in_order(id);
-        self.by_id.remove(at);
-        self.own_at -= usize::from(at < self.own_at);
+        self.by_id.remove(place, &self.rows);
+        self.own_at = self.by_id.search(self.own, &self.rows);
         self.line.remove(place, &self.rows);
         self.rows.remove(place);
     }
@@ -537,16 +530,14 @@ impl Table {
 
     /// The next member in the order of ids that can be probed, after this node and round to it again.
     pub(super) fn next_on_ring(&self) -> Option<NodeId> {
-        let (before, after) = self.by_id.split_at(self.own_at);
-        let mut heads = after.iter().chain(before).map(|place| self.rows.head(*place));
+        let mut heads = self.by_id.round(self.own_at).map(|place| self.rows.head(place));
         heads.find(|head| head.has(Marks::ORDERED)).map(|head| head.id)
     }
 
     /// The last member before `id` in the order of ids that can be probed, unless this node is that one. Nobody
     /// else pings `id` as often.
     pub(super) fn watcher_of(&self, id: NodeId) -> Option<Entry<'_>> {
-        let (before, after) = self.by_id.split_at(self.place_in_order(id));
-        let mut entries = before.iter().rev().chain(after.iter().rev()).map(|place| self.entry(*place));
+        let mut entries = self.by_id.round(self.by_id.search(id, &self.rows)).rev().map(|at| self.entry(at));
         entries
             .find(|entry| entry.id() == self.own || entry.head.has(Marks::ORDERED) && entry.id() != id)
             .filter(|entry| entry.id() != self.own)
@@ -669,8 +660,9 @@ impl Table {
     /// Checks the invariants between the parts of the table.
     pub(super) fn check(&self) {
         assert_eq!(self.by_id.len(), self.line.len(), "every entry stands on the line");
-        assert!(self.by_id.is_sorted_by_key(|place| self.rows.head(*place).id), "the ids are in order");
-        assert_eq!(self.own_at, self.place_in_order(self.own), "the own place is known");
+        self.line.check(&self.rows);
+        self.by_id.check(&self.rows);
+        assert_eq!(self.own_at, self.by_id.search(self.own, &self.rows), "the own place is known");
         let mut counts = Counts::default();
         self.iter().for_each(|entry| counts.replace(Counts::default(), Counts::of(entry.head)));
         assert_eq!(counts, self.counts, "tombstones, guards and shown members are counted");
@@ -688,7 +680,7 @@ impl Table {
 
     fn check_entry(&self, entry: Entry<'_>) {
         let (id, state, head) = (entry.id(), entry.state(), entry.head);
-        assert_eq!(self.find(id), self.by_id.get(self.place_in_order(id)).copied(), "{id} is found");
+        assert_eq!(self.find(id), self.by_id.find(id, &self.rows), "{id} is found");
         let older = entry.published().is_none_or(|record| record <= entry.incarnation());
         assert!(older, "no record of {id} is newer than its verdict");
         let probed = entry.is_live() && !entry.is_foreign() && id != self.own;

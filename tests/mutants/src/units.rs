@@ -579,8 +579,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["B4"],
         patches: &[(
             "core/src/membership/table/line.rs",
-            "            if self.home(position(rows.head(next & PLACE).id)) > at {",
-            "            if self.home(position(rows.head(next & PLACE).id)) > 0 {",
+            "**next >= cell(STEPS + 1, 0)",
+            "**next >= cell(2 * STEPS + 1, 0)",
         )],
         by: By::Unit("membership::table::line::tests::the_line_is_a_sorted_map"),
     },
@@ -589,7 +589,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["B2"],
         patches: &[(
             "core/src/membership/table/rows.rs",
-            "                self.heads[place].text = to;\n",
+            "                self.heads.get_mut(place).text = to;\n",
             "                let _ = to;\n",
         )],
         by: By::Unit("membership::table::tests::every_record_comes_out_as_it_went_in"),

@@ -85,7 +85,8 @@ impl Ring {
         self.own = position(me, peers.zone(me));
         self.version = Some(peers.version());
         self.members.clear();
-        self.members.extend(peers.receivers().map(|id| (position(id, peers.zone(id)), id)));
+        self.members.reserve_exact(peers.others());
+        self.members.extend(peers.receivers_with_zones().map(|(id, zone)| (position(id, zone), id)));
         self.members.sort_unstable();
         (self.empty, self.split) = (None, None);
     }

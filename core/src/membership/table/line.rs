@@ -1,10 +1,11 @@
-//! The index of the table, which is also the line on which the reconciliation places all ids.
+//! Entries in the order of a key: the index of the table, and the line on which the reconciliation places all ids.
 //!
-//! The *position* of an id is a fixed permutation of it, so positions are spread evenly. An entry stands in the cell that its
-//! position has as a share of the line, or as few cells behind it as there are others before it: all entries stand in the order
-//! of their positions, with gaps. So one array of four bytes a member finds a member by its id, and walks a range of the line.
+//! An entry stands in the cell that its key has as a share of all keys, or as few cells behind it as there are others before it: all
+//! entries stand in the order of their keys, with gaps. So one array of four bytes a member finds a member, takes a new one without
+//! moving many others, and walks a range. That is fastest if keys are spread evenly, as the *position* of an id always is.
 
 use alloc::vec::Vec;
+use core::marker::PhantomData;
 
 use serde::{Deserialize, Serialize};
 
@@ -13,84 +14,157 @@ use super::rows::Rows;
 use crate::base::id::NodeId;
 use crate::reconcile::position;
 
-/// A cell holds the place of an entry and, above it, the lowest bits of its position, which tell it from its neighbours without a
-/// look at the entry.
+/// A cell holds the place of an entry and, above it, its *lag*: how far the end of the cell is behind the point to which the key leads,
+/// in [`STEPS`] of a cell. Lags put neighbours in order without a look at their entries, each of which is a wait for memory.
 const PLACE_BITS: u32 = 22;
 const PLACE: u32 = (1 << PLACE_BITS) - 1;
-const EMPTY: u32 = u32::MAX;
+const STEPS: usize = 16;
+/// The lag of all entries that are this far behind, or further.
+const LAG_MAX: usize = (u32::MAX >> PLACE_BITS) as usize;
+/// No entry has the lag 0, so an empty cell comes behind all keys.
+const EMPTY: u32 = 0;
 /// A look-up passes this many cells one by one. A peer can choose ids that all want one cell; what stands further behind is searched
 /// for in steps that double.
 const NEAR: usize = 16;
 /// So many cells beside those that are needed keep a small table fast.
 const CELLS_MIN: usize = 64;
 
-/// The entries in the order of their positions.
+/// The order of a line. No two ids have the same key.
+pub(super) trait Key {
+    /// The most cells for each entry, where entries crowd.
+    const ROOM_MAX: usize;
+
+    fn of(id: NodeId) -> u64;
+
+    /// The factor by which keys up to this one cover the line.
+    fn stretch(greatest: u64) -> u64;
+}
+
+/// A newcomer is sent one range of positions after the other. They crowd until the line has the cells for the whole group.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ByPosition;
+
+impl Key for ByPosition {
+    const ROOM_MAX: usize = 16;
+
+    #[inline(always)]
+    fn of(id: NodeId) -> u64 {
+        position(id)
+    }
+
+    fn stretch(_: u64) -> u64 {
+        1
+    }
+}
+
+/// Ids are hashes of names, or members are numbered from 1.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ById;
+
+impl Key for ById {
+    const ROOM_MAX: usize = 1;
+
+    #[inline(always)]
+    fn of(id: NodeId) -> u64 {
+        id.0
+    }
+
+    fn stretch(greatest: u64) -> u64 {
+        u64::MAX / greatest.saturating_add(greatest / 8 + 8)
+    }
+}
+
+/// The entries in the order of their keys.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Line {
+pub(super) struct Line<K> {
     /// The cells, and behind them those that the last ones have pushed out.
     cells: Vec<u32>,
-    /// The number of cells that positions lead to.
+    /// The number of cells that keys lead to.
     homes: usize,
+    /// No key on the line exceeds 64 bits when it is multiplied by this.
+    stretch: u64,
     len: usize,
+    #[serde(skip)]
+    key: PhantomData<K>,
 }
 
-const fn cell(position: u64, place: u32) -> u32 {
-    tag(position) | place
+/// The cell for an entry with this lag.
+#[expect(clippy::cast_possible_truncation, reason = "the greatest lag fits")]
+#[inline(always)]
+fn cell(lag: usize, place: u32) -> u32 {
+    (lag.min(LAG_MAX) as u32) << PLACE_BITS | place
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "the lowest bits are what is wanted")]
-const fn tag(position: u64) -> u32 {
-    (position as u32) << PLACE_BITS
+/// The lag of an entry that stands in the cell `at`, and whose key leads to this point.
+#[inline(always)]
+const fn lag(point: usize, at: usize) -> usize {
+    (at + 1) * STEPS - point
 }
 
-impl Line {
+/// The places in some cells.
+fn places(cells: &[u32]) -> impl DoubleEndedIterator<Item = u32> {
+    cells.iter().filter(|cell| **cell != EMPTY).map(|cell| cell & PLACE)
+}
+
+impl<K: Key> Line<K> {
     pub(super) const fn len(&self) -> usize {
         self.len
     }
 
-    /// The first cell for this position.
-    fn home(&self, position: u64) -> usize {
-        let share = u128::from(position) * self.homes as u128;
-        usize::try_from(share >> 64).expect("below the number of cells")
+    /// The point to which a key leads, in steps from the first cell on.
+    #[inline(always)]
+    fn point(&self, key: u64) -> usize {
+        let share = u128::from(key.saturating_mul(self.stretch)) * (self.homes * STEPS) as u128;
+        usize::try_from(share >> 64).expect("below the number of steps")
+    }
+
+    /// The point to which the key of an entry leads.
+    fn point_of(&self, place: u32, rows: &Rows) -> usize {
+        self.point(K::of(rows.head(place).id))
     }
 
     /// The place of the entry with this id.
     pub(super) fn find(&self, id: NodeId, rows: &Rows) -> Option<u32> {
-        let position = position(id);
-        let home = self.home(position);
-        let (tag, near) = (tag(position), self.cells.get(home..)?);
-        for cell in &near[..near.len().min(NEAR)] {
-            if cell & !PLACE == tag && rows.has(cell & PLACE, id) {
-                return Some(cell & PLACE);
+        let point = self.point(K::of(id));
+        let near = self.cells.get(point / STEPS..)?;
+        let mut wanted = cell(lag(point, point / STEPS), 0);
+        for held in &near[..near.len().min(NEAR)] {
+            let place = held.checked_sub(wanted)?;
+            if place <= PLACE && rows.has(place, id) {
+                return Some(place);
             }
-            if *cell == EMPTY {
-                return None;
-            }
+            wanted += cell(STEPS, 0);
         }
-        let cell = self.cells.get(self.search(position, rows)).filter(|cell| **cell != EMPTY)?;
-        Some(cell & PLACE).filter(|place| rows.head(*place).id == id)
+        let held = self.cells.get(self.search(id, rows)).filter(|held| **held != EMPTY)?;
+        Some(held & PLACE).filter(|place| rows.head(*place).id == id)
     }
 
-    /// The first cell from the home of this position on that is empty or has an entry that does not come before it.
-    fn search(&self, position: u64, rows: &Rows) -> usize {
-        let is_before = |at: &usize| self.cells.get(*at).is_some_and(|cell| is_before(*cell, position, rows));
-        let mut low = self.home(position);
+    /// The cell of an id, or the one where it belongs.
+    pub(super) fn search(&self, id: NodeId, rows: &Rows) -> usize {
+        self.search_key(K::of(id), rows)
+    }
+
+    /// The first cell from the home of this key on that is empty or has an entry that does not come before it.
+    fn search_key(&self, key: u64, rows: &Rows) -> usize {
+        let point = self.point(key);
+        let is_before = |at: usize| {
+            let (held, wanted) = (self.cells.get(at).copied().unwrap_or(EMPTY), cell(lag(point, at), 0));
+            if held & !PLACE == wanted { K::of(rows.head(held & PLACE).id) < key } else { held > wanted }
+        };
+        let mut low = point / STEPS;
         let mut step = 1;
-        if !is_before(&low) {
+        if !is_before(low) {
             return low;
         }
-        while is_before(&(low + step)) {
+        while is_before(low + step) {
             low += step;
             step *= 2;
         }
         // Entries that have moved leave no gap behind them, so all that come before are next to each other.
         while step > 1 {
-            let half = step / 2;
-            if is_before(&(low + half)) {
-                low += half;
-                step -= half;
-            } else {
-                step = half;
+            step /= 2;
+            if is_before(low + step) {
+                low += step;
             }
         }
         low + 1
@@ -98,71 +172,98 @@ impl Line {
 
     /// Adds an entry.
     pub(super) fn insert(&mut self, place: u32, rows: &Rows) {
+        let key = K::of(rows.head(place).id);
         if (self.len + 1) * 8 > self.homes * 7 {
-            self.spread(self.len * 7 / 5 + CELLS_MIN, rows);
+            self.spread(self.len * 7 / 5 + CELLS_MIN, key, rows);
+        } else if key.checked_mul(self.stretch).is_none() {
+            self.spread(self.homes, key, rows);
         }
         self.len += 1;
-        let position = position(rows.head(place).id);
-        let at = self.search(position, rows);
-        match self.cells[at..].iter().position(|cell| *cell == EMPTY) {
-            Some(gap) => self.cells.copy_within(at..at + gap, at + 1),
-            None => {
-                grow(&mut self.cells, 1);
-                self.cells.insert(at, EMPTY);
-            }
+        let at = self.search_key(key, rows);
+        let lag = lag(self.point(key), at);
+        self.put(at, cell(lag, place));
+        if lag >= LAG_MAX / 2 && self.homes * 5 / 4 <= self.len * K::ROOM_MAX {
+            self.spread(self.homes * 5 / 4, key, rows);
         }
-        self.cells[at] = cell(position, place);
+    }
+
+    /// Fills the cell `at`. What stands from there up to the next gap moves on by one cell.
+    fn put(&mut self, at: usize, mut moving: u32) {
+        for held in &mut self.cells[at..] {
+            let former = core::mem::replace(held, moving);
+            if former == EMPTY {
+                return;
+            }
+            moving = cell((former >> PLACE_BITS) as usize + STEPS, former & PLACE);
+        }
+        grow(&mut self.cells, 1);
+        self.cells.push(moving);
     }
 
     /// Removes the entry at this place.
     pub(super) fn remove(&mut self, place: u32, rows: &Rows) {
-        let mut at = self.search(position(rows.head(place).id), rows);
+        let mut at = self.search(rows.head(place).id, rows);
         assert_eq!(self.cells[at] & PLACE, place, "every entry stands on the line");
         // What was moved because of it moves back.
-        while let Some(next) = self.cells.get(at + 1).copied().filter(|next| *next != EMPTY) {
-            if self.home(position(rows.head(next & PLACE).id)) > at {
-                break;
-            }
-            self.cells[at] = next;
+        while let Some(next) = self.cells.get(at + 1).filter(|next| **next >= cell(STEPS + 1, 0)) {
+            let next = next & PLACE;
+            self.cells[at] = cell(lag(self.point_of(next, rows), at), next);
             at += 1;
         }
         self.cells[at] = EMPTY;
         self.len -= 1;
         if self.len * 3 + CELLS_MIN < self.homes {
-            self.spread(self.len * 7 / 5 + CELLS_MIN, rows);
+            self.spread(self.len * 7 / 5 + CELLS_MIN, 0, rows);
         }
     }
 
-    /// Gives the entries another number of cells.
-    fn spread(&mut self, homes: usize, rows: &Rows) {
-        let cells = core::mem::take(&mut self.cells);
+    /// Gives the entries another number of cells, on which the key `next` has its home, too.
+    fn spread(&mut self, homes: usize, next: u64, rows: &Rows) {
+        let greatest = places(&self.cells).next_back().map_or(0, |place| K::of(rows.head(place).id));
+        self.stretch = K::stretch(greatest.max(next));
         self.homes = homes;
+        // A loop that does nothing else waits for many entries at a time.
+        let mut entries: Vec<_> = self.iter().map(|place| (0, place)).collect();
+        entries.iter_mut().for_each(|(point, place)| *point = self.point_of(*place, rows));
         self.cells = alloc::vec![EMPTY; homes];
         let mut free = 0;
-        for cell in cells.into_iter().filter(|cell| *cell != EMPTY) {
-            let at = self.home(position(rows.head(cell & PLACE).id)).max(free);
-            match self.cells.get_mut(at) {
-                Some(empty) => *empty = cell,
-                None => {
-                    grow(&mut self.cells, 1);
-                    self.cells.push(cell);
-                }
+        for (point, place) in entries {
+            let at = (point / STEPS).max(free);
+            if at == self.cells.len() {
+                grow(&mut self.cells, 1);
+                self.cells.push(EMPTY);
             }
+            self.cells[at] = cell(lag(point, at), place);
             free = at + 1;
         }
     }
 
-    /// The places of the entries between two positions, both included, in order.
-    pub(super) fn range(&self, first: u64, last: u64, rows: &Rows) -> impl Iterator<Item = u32> {
-        let from = if self.homes == 0 { 0 } else { self.home(first) };
-        let cells = self.cells[from..].iter().filter(|cell| **cell != EMPTY).map(|cell| cell & PLACE);
-        let at = move |place: &u32| position(rows.head(*place).id);
-        cells.skip_while(move |place| at(place) < first).take_while(move |place| at(place) <= last)
+    /// The places of all entries, in order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = u32> {
+        places(&self.cells)
     }
-}
 
-fn is_before(cell: u32, other: u64, rows: &Rows) -> bool {
-    cell != EMPTY && position(rows.head(cell & PLACE).id) < other
+    /// The places of all entries, from the cell `at` on and round to it again.
+    pub(super) fn round(&self, at: usize) -> impl DoubleEndedIterator<Item = u32> {
+        let (before, after) = self.cells.split_at(at);
+        places(after).chain(places(before))
+    }
+
+    /// The places of the entries between two keys, both included, in order.
+    pub(super) fn range(&self, first: u64, last: u64, rows: &Rows) -> impl Iterator<Item = u32> {
+        let end = last.checked_add(1).map_or(self.cells.len(), |next| self.search_key(next, rows));
+        places(self.cells.get(self.search_key(first, rows)..end).unwrap_or_default())
+    }
+
+    /// Checks that the entries are in order, and that each has its lag.
+    pub(super) fn check(&self, rows: &Rows) {
+        assert_eq!(self.iter().count(), self.len, "the entries are counted");
+        assert!(self.iter().is_sorted_by_key(|place| K::of(rows.head(place).id)), "the keys are in order");
+        for (at, held) in self.cells.iter().enumerate().filter(|(_, held)| **held != EMPTY) {
+            let place = held & PLACE;
+            assert_eq!(*held, cell(lag(self.point_of(place, rows), at), place), "an entry has its lag");
+        }
+    }
 }
 
 #[cfg(test)]
@@ -186,42 +287,61 @@ mod tests {
         ]
     }
 
+    fn add<K: Key>(line: &mut Line<K>, rows: &mut Rows, id: NodeId) -> u32 {
+        let place = rows.insert(Head::new(id, Claim::new(Incarnation::first(1), MemberState::Alive), 0));
+        line.insert(place, rows);
+        place
+    }
+
+    /// Entries that come and go in any order are found, and stand in order.
+    fn is_a_sorted_map<K: Key + Default>(ids: &[NodeId]) {
+        let (mut line, mut rows, mut model) = (Line::<K>::default(), Rows::default(), BTreeMap::new());
+        for id in ids {
+            let held = model.remove(&K::of(*id));
+            assert_eq!(line.find(*id, &rows), held);
+            if let Some(place) = held {
+                line.remove(place, &rows);
+                rows.remove(place);
+            } else {
+                model.insert(K::of(*id), add(&mut line, &mut rows, *id));
+            }
+            assert_eq!(line.len(), model.len());
+        }
+        line.check(&rows);
+        for keys in [0..=u64::MAX, 17..=90, 0x1234_5678_9abc_0010..=0x1234_5678_9abc_0020] {
+            let found = line.range(*keys.start(), *keys.end(), &rows);
+            assert!(found.eq(model.range(keys).map(|(_, place)| *place)));
+        }
+        assert!(model.values().all(|place| line.find(rows.head(*place).id, &rows) == Some(*place)));
+    }
+
     proptest! {
-        /// Entries that come and go in any order are found, and stand in order.
         #[test]
         #[ignore = "long"]
         fn the_line_is_a_sorted_map(ids in prop::collection::vec(any_id(), 1..600)) {
-            let (mut line, mut rows, mut model) = (Line::default(), Rows::default(), BTreeMap::new());
-            for id in ids {
-                if let Some(place) = model.remove(&position(id)) {
-                    prop_assert_eq!(line.find(id, &rows), Some(place));
-                    line.remove(place, &rows);
-                    rows.remove(place);
-                } else {
-                    prop_assert_eq!(line.find(id, &rows), None);
-                    let place = rows.insert(Head::new(id, Claim::new(Incarnation::first(1), MemberState::Alive), 0));
-                    line.insert(place, &rows);
-                    model.insert(position(id), place);
-                }
-                prop_assert_eq!(line.len(), model.len());
-            }
-            prop_assert!(line.range(0, u64::MAX, &rows).eq(model.values().copied()));
-            let (first, last) = (0x1234_5678_9abc_0010, 0x1234_5678_9abc_0020);
-            prop_assert!(line.range(first, last, &rows).eq(model.range(first..=last).map(|(_, place)| *place)));
-            for place in model.values() {
-                prop_assert_eq!(line.find(rows.head(*place).id, &rows), Some(*place));
-            }
+            is_a_sorted_map::<ByPosition>(&ids);
+            is_a_sorted_map::<ById>(&ids);
+            is_a_sorted_map::<ById>(&ids.into_iter().filter(|id| id.0 < 200).collect::<Vec<_>>());
         }
+    }
+
+    /// The greatest number of cells by which an entry stands behind its home, once these ids have come.
+    fn longest_way<K: Key + Default>(ids: impl Iterator<Item = NodeId>) -> usize {
+        let (mut line, mut rows) = (Line::<K>::default(), Rows::default());
+        ids.for_each(|id| _ = add(&mut line, &mut rows, id));
+        line.cells.iter().map(|cell| (cell >> PLACE_BITS) as usize / STEPS).max().unwrap_or(0)
+    }
+
+    #[test]
+    fn numbered_members_and_the_first_ranges_of_a_newcomer_do_not_crowd() {
+        assert!(longest_way::<ById>((1..3_000).map(NodeId)) < NEAR);
+        assert!(longest_way::<ByPosition>((1..2_000).map(|at| id_at(u64::MAX / 8_000 * at))) < 2 * NEAR);
     }
 
     #[test]
     fn a_cell_that_everybody_wants_is_searched_in_few_steps() {
-        let (mut line, mut rows) = (Line::default(), Rows::default());
-        for near in 0..5_000 {
-            let claim = Claim::new(Incarnation::first(1), MemberState::Alive);
-            let place = rows.insert(Head::new(id_at(near), claim, 0));
-            line.insert(place, &rows);
-        }
+        let (mut line, mut rows) = (Line::<ByPosition>::default(), Rows::default());
+        (0..5_000).for_each(|near| _ = add(&mut line, &mut rows, id_at(near)));
         assert!((0..5_000).all(|near| line.find(id_at(near), &rows).is_some()));
         assert_eq!(line.find(id_at(5_000), &rows), None);
     }

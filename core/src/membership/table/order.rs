@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::grow;
 use crate::base::rng::Rng;
 
+/// Up to so many members a new one is put between the others. To shift more of them would cost more than all else in a join.
+const SHIFTED_MAX: usize = 1_024;
+
 /// The places of the members that can be probed, shuffled anew each time around, so that two probes of one member are at most
 /// 2n − 1 periods apart.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -24,7 +27,14 @@ impl Order {
     pub(super) fn enter(&mut self, place: u32, rng: &mut Rng) {
         let at = rng.below(self.places.len() + 1);
         grow(&mut self.places, 1);
-        self.places.insert(at, place);
+        if self.places.len() < SHIFTED_MAX {
+            self.places.insert(at, place);
+        } else {
+            // Whoever stood there goes to the end of this round. Among those that have had their turn the place does not matter.
+            self.places.push(place);
+            let last = self.places.len() - 1;
+            self.places.swap(at.max(self.cursor), last);
+        }
         self.cursor += usize::from(at < self.cursor);
     }
 
@@ -52,5 +62,23 @@ impl Order {
 
     pub(super) fn check(&self) {
         assert!(self.cursor <= self.places.len(), "the cursor is within the order");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::rng::Stream;
+
+    #[test]
+    fn a_member_that_enters_a_long_order_takes_nobody_s_turn() {
+        let (mut order, mut rng) = (Order::default(), Rng::new([7; 32], Stream::Membership));
+        (0..2_000).for_each(|place| order.enter(place, &mut rng));
+        let mut probed: Vec<u32> = (0..900).filter_map(|_| order.next(&mut rng)).collect();
+        (2_000..3_000).for_each(|place| order.enter(place, &mut rng));
+        probed.extend(&order.places[order.cursor..]);
+        probed.retain(|place| *place < 2_000);
+        probed.sort_unstable();
+        assert!(probed.into_iter().eq(0..2_000));
     }
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::grow;
 use super::head::{self, Head, Marks, Processes};
+use super::heads::Heads;
 use super::profiles::Profiles;
 use super::reach::{Reach, Reaches};
 use crate::base::id::{NodeId, Rank};
@@ -19,7 +20,7 @@ use crate::wire::{Profile, RECORD_FIXED_BYTES, Record, RecordParts};
 /// The entries by their places.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Rows {
-    heads: Vec<Head>,
+    heads: Heads,
     vacant: Vec<u32>,
     /// For each record: the rank, an IPv6 address, the length of the name, the name, and a profile that nobody shares; the first
     /// two and the last one only if the head says so. From the address on they are as they stand in the record.
@@ -41,35 +42,33 @@ const RANK_BYTES: usize = 8 + 2;
 impl Rows {
     pub(super) fn insert(&mut self, head: Head) -> u32 {
         if let Some(place) = self.vacant.pop() {
-            self.heads[place as usize] = head;
+            *self.heads.get_mut(place) = head;
             return place;
         }
-        grow(&mut self.heads, 1);
-        self.heads.push(head);
-        u32::try_from(self.heads.len() - 1).expect("members_max and tombstones_max are at most 2²⁰")
+        self.heads.push(head)
     }
 
     pub(super) fn remove(&mut self, place: u32) {
         self.drop_record(place);
         self.set_reach(place, Reach::default());
-        self.heads[place as usize].id = NodeId::NOBODY;
+        self.heads.get_mut(place).id = NodeId::NOBODY;
         self.vacant.push(place);
     }
 
     /// Whether the entry at a place has this id.
     #[inline(always)]
     pub(super) fn has(&self, place: u32, id: NodeId) -> bool {
-        self.heads.get(place as usize).is_some_and(|head| head.id == id && id != NodeId::NOBODY)
+        self.head(place).id == id && id != NodeId::NOBODY
     }
 
     #[inline(always)]
     pub(super) fn head(&self, place: u32) -> &Head {
-        &self.heads[place as usize]
+        self.heads.get(place)
     }
 
     #[inline(always)]
     pub(super) fn head_mut(&mut self, place: u32) -> &mut Head {
-        &mut self.heads[place as usize]
+        self.heads.get_mut(place)
     }
 
     /// The processes that were at the incarnation of an entry.
@@ -82,7 +81,7 @@ impl Rows {
     }
 
     pub(super) fn set_processes(&mut self, place: u32, processes: Processes) {
-        let head = &mut self.heads[place as usize];
+        let head = self.heads.get_mut(place);
         let Processes { record, heard, other } = processes;
         let has_record = head.has(Marks::RECORD);
         let is_current = !has_record || record == head.incarnation().published();
@@ -113,7 +112,7 @@ impl Rows {
     }
 
     pub(super) fn set_reach(&mut self, place: u32, reach: Reach) {
-        let head = &mut self.heads[place as usize];
+        let head = self.heads.get_mut(place);
         let is_plain = reach == Reach::default();
         if !is_plain {
             self.reaches.insert(head.id, reach);
@@ -183,7 +182,7 @@ impl Rows {
 
     /// Replaces the record of an entry, but for its incarnation, which [`set_processes`](Self::set_processes) takes.
     pub(super) fn set_record(&mut self, place: u32, record: &RecordParts<'_>) {
-        let mut new = self.heads[place as usize];
+        let mut new = *self.heads.get(place);
         let held = if new.has(Marks::RECORD) { self.text_len(&new) } else { 0 };
         let RecordParts { rank, addr, name, profile, incarnation, .. } = *record;
         (new.boot, new.port) = (rank.boot, addr.port());
@@ -195,7 +194,7 @@ impl Rows {
         let len = name_place(&new) + 1 + name.len() + own_profile;
         if len != held {
             self.unused += held;
-            self.heads[place as usize].set(Marks::RECORD, false);
+            self.heads.get_mut(place).set(Marks::RECORD, false);
             self.sweep(len);
             grow(&mut self.texts, len);
             new.text = u32::try_from(self.texts.len()).expect("records of 700 bytes, below 2²¹ of them");
@@ -216,7 +215,7 @@ impl Rows {
             put(&mut text, &u16::try_from(profile.len()).expect("a record was checked").to_le_bytes());
             profile.parts().into_iter().for_each(|part| put(&mut text, part));
         }
-        self.heads[place as usize] = new;
+        *self.heads.get_mut(place) = new;
     }
 
     /// Keeps of a record only its address and its process.
@@ -228,7 +227,7 @@ impl Rows {
 
     /// Gives the record of an entry up.
     pub(super) fn drop_record(&mut self, place: u32) {
-        let head = self.heads[place as usize];
+        let head = *self.heads.get(place);
         if head.has(Marks::RECORD) {
             self.unused += self.text_len(&head);
             self.profiles.release(head.profile);
@@ -236,7 +235,7 @@ impl Rows {
         if head.has(Marks::ASIDE) {
             self.aside.remove(&head.id);
         }
-        let head = &mut self.heads[place as usize];
+        let head = self.heads.get_mut(place);
         (head.boot, head.ip, head.port, head.text, head.profile) = (0, 0, 0, 0, 0);
         for mark in [Marks::RECORD, Marks::RANKED, Marks::IPV6, Marks::HEARD, Marks::ASIDE] {
             head.set(mark, false);
@@ -259,11 +258,11 @@ impl Rows {
         }
         let mut texts = Vec::with_capacity(self.texts.len() - self.unused + len);
         for place in 0..self.heads.len() {
-            let head = self.heads[place];
+            let head = *self.heads.get(place);
             if head.has(Marks::RECORD) {
                 let to = u32::try_from(texts.len()).expect("they become fewer");
                 texts.extend_from_slice(&self.text(&head)[..self.text_len(&head)]);
-                self.heads[place].text = to;
+                self.heads.get_mut(place).text = to;
             }
         }
         (self.texts, self.unused) = (texts, 0);

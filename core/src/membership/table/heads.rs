@@ -1,0 +1,83 @@
+//! The heads of all entries, by their places.
+//!
+//! A large table grows by pages. As one array it would be copied again and again, and leave as much memory in holes as it uses.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::grow;
+use super::head::Head;
+
+/// So many heads stand in one array, where they are found in one step.
+const FIRST: usize = 1_024;
+const PAGE: usize = 128;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Heads {
+    first: Vec<Head>,
+    pages: Vec<Box<[Head]>>,
+    len: u32,
+}
+
+impl Heads {
+    pub(super) const fn len(&self) -> u32 {
+        self.len
+    }
+
+    /// Adds a head, and returns its place.
+    pub(super) fn push(&mut self, head: Head) -> u32 {
+        let place = self.len;
+        self.len += 1;
+        match (place as usize).checked_sub(FIRST) {
+            None => {
+                grow(&mut self.first, 1);
+                self.first.push(head);
+            }
+            Some(beyond) if beyond.is_multiple_of(PAGE) => self.pages.push(alloc::vec![head; PAGE].into()),
+            Some(_) => *self.get_mut(place) = head,
+        }
+        place
+    }
+
+    #[inline(always)]
+    pub(super) fn get(&self, place: u32) -> &Head {
+        let place = place as usize;
+        if place < self.first.len() { &self.first[place] } else { self.paged(place - FIRST) }
+    }
+
+    #[inline(always)]
+    pub(super) fn get_mut(&mut self, place: u32) -> &mut Head {
+        let place = place as usize;
+        if place < self.first.len() { &mut self.first[place] } else { self.paged_mut(place - FIRST) }
+    }
+
+    #[inline]
+    fn paged(&self, beyond: usize) -> &Head {
+        &self.pages[beyond / PAGE][beyond % PAGE]
+    }
+
+    #[inline]
+    fn paged_mut(&mut self, beyond: usize) -> &mut Head {
+        &mut self.pages[beyond / PAGE][beyond % PAGE]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::{Incarnation, MemberState, NodeId};
+    use crate::membership::rules::Claim;
+
+    #[test]
+    fn heads_keep_their_places_beyond_the_first_array() {
+        let (mut heads, claim) = (Heads::default(), Claim::new(Incarnation::first(1), MemberState::Alive));
+        for place in 0..1_500 {
+            assert_eq!(heads.push(Head::new(NodeId(place.into()), claim, 0)), place);
+            heads.get_mut(place).counter = place;
+        }
+        let kept = |place| (heads.get(place).id, heads.get(place).counter) == (NodeId(place.into()), place);
+        assert!((0..heads.len()).all(kept));
+    }
+}
