@@ -69,6 +69,7 @@ pub const SCENARIOS: &[(&str, &str)] = &[
     ("one-service", include_str!("../scenarios/one-service.toml")),
     ("two-sites", include_str!("../scenarios/two-sites.toml")),
     ("pair", include_str!("../scenarios/pair.toml")),
+    ("many", include_str!("../scenarios/many.toml")),
 ];
 
 /// The first eight of the [`SCENARIOS`].

@@ -147,6 +147,19 @@ fn a_scenario_can_be_drawn() {
 }
 
 #[test]
+fn a_run_without_checks_is_the_same_run_and_says_that_they_are_left_out() {
+    let run = |more: &[&str]| {
+        let output = bruit_sim(&[&["run", "many", "--nodes", "5"], more].concat());
+        assert_eq!(output.status.code(), Some(0));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    let unchecked =
+        run(&[]).replace("all checks held", "what the scenario expects has come true; no check has run");
+    assert_eq!(run(&["--no-checks"]), unchecked);
+    refuses(&["run", "nodes=8", "--no-checks"], "is for a scenario");
+}
+
+#[test]
 fn a_picture_that_cannot_be_written_is_an_error_with_its_name() {
     refuses(&["--svg", "nowhere/cut.svg"], "cannot write nowhere/cut.svg: ");
     refuses(&["run", "tour", "--svg", "nowhere/cut.svg"], "cannot write nowhere/cut.svg: ");

@@ -73,7 +73,7 @@ pub(crate) struct World {
     copied: BTreeSet<NodeId>,
     admissions: Admissions,
     /// The time until which a cut lay between the two processes of each pair, or `MAX` while one does. The position is the
-    /// greater index, then the smaller one.
+    /// greater index, then the smaller one. A row ends behind its last pair that a cut has parted.
     apart: Vec<Vec<Time>>,
     cuts: usize,
     /// Whether a cut lay between any two processes when this was last looked at.
@@ -263,7 +263,7 @@ impl World {
             last_ran: None,
         });
         self.by_id.entry(id).or_default().push(node);
-        self.apart.push(vec![Time::ZERO; node.get()]);
+        self.apart.push(Vec::new());
     }
 
     /// Records that a process goes on from a snapshot. It is not told to join, and two lives of the id may have used one epoch.
@@ -299,16 +299,23 @@ impl World {
         }
         self.was_cut = false;
         for (a, row) in self.apart.iter_mut().enumerate() {
-            for (b, until) in row.iter_mut().enumerate() {
-                let (a, b) = (Index::new(a), Index::new(b));
-                if !nodes.connected(a, b) || !nodes.connected(b, a) {
-                    *until = Time::MAX;
+            for b in 0..a {
+                let (one, other) = (Index::new(a), Index::new(b));
+                if !nodes.connected(one, other) || !nodes.connected(other, one) {
+                    row.resize(row.len().max(b + 1), Time::ZERO);
+                    row[b] = Time::MAX;
                     self.was_cut = true;
-                } else if *until == Time::MAX {
-                    *until = at;
+                } else if row.get(b) == Some(&Time::MAX) {
+                    row[b] = at;
                 }
             }
         }
+    }
+
+    /// The time until which a cut lay between two processes, or `MAX` while one does.
+    fn apart(&self, a: Index, b: Index) -> Time {
+        let (low, high) = (a.get().min(b.get()), a.get().max(b.get()));
+        self.apart[high].get(low).copied().unwrap_or(Time::ZERO)
     }
 
     /// The indices of all processes so far.
@@ -401,9 +408,7 @@ impl World {
     }
 
     fn free(&self, a: Index, b: Index, noise: Noise) -> Option<Time> {
-        let (low, high) = (a.get().min(b.get()), a.get().max(b.get()));
-        let apart = if low == high { Time::ZERO } else { self.apart[high][low] };
-        let mut since = apart.max(noise.until());
+        let mut since = self.apart(a, b).max(noise.until());
         for node in [a, b] {
             let history = &self.histories[node.get()];
             if !history.is_active() || history.paused {
@@ -432,8 +437,7 @@ impl World {
 
     /// Whether no cut lies between two processes now.
     pub(crate) fn is_connected(&self, a: Index, b: Index) -> bool {
-        let (low, high) = (a.get().min(b.get()), a.get().max(b.get()));
-        low == high || self.apart[high][low] != Time::MAX
+        self.apart(a, b) != Time::MAX
     }
 
     /// The time of the latest start, crash, cut, heal, join or leave. `None` while a process is paused or the loss is above

@@ -13,7 +13,7 @@ use bruit_sim::faults::{Plan, Plans};
 use bruit_sim::playground::Address;
 use bruit_sim::report::Views;
 use bruit_sim::scenario::{self, Scenario};
-use bruit_sim::{Check, Cluster};
+use bruit_sim::{Check, Cluster, checks};
 
 use super::canvas::{Canvas, Page};
 use super::{Exit, Failure};
@@ -32,6 +32,9 @@ pub(super) struct Arguments {
     /// The number of members that start; by default that of the scenario
     #[arg(long, requires = "scenario")]
     nodes: Option<u32>,
+    /// Judge only what the scenario expects, and leave out the checks, which take most of the time of a large cluster
+    #[arg(long, requires = "scenario")]
+    no_checks: bool,
     /// Print one JSON object a line instead of text
     #[arg(long)]
     json: bool,
@@ -102,6 +105,11 @@ impl Subject {
             return Ok((Self::Plan(Box::new(arguments.plans.draw(seed))), seed));
         };
         if let Some(text) = path.to_str().filter(|text| text.contains('=') && !path.exists()) {
+            if arguments.no_checks {
+                return Err(Failure::Usage(
+                    "--no-checks is for a scenario, and not for an address".to_owned(),
+                ));
+            }
             let mut address: Address = text.parse().map_err(Failure::Usage)?;
             address.seed = arguments.seed.unwrap_or(address.seed);
             address.nodes = arguments.nodes.unwrap_or(address.nodes);
@@ -112,6 +120,9 @@ impl Subject {
         }
         let mut scenario = super::scenario(path)?;
         scenario.nodes = arguments.nodes.unwrap_or(scenario.nodes);
+        if arguments.no_checks {
+            scenario.without = checks::promises().map(|(id, _)| id.to_owned()).collect();
+        }
         scenario.validate().map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?;
         let seed = arguments.seed.unwrap_or(scenario.seed);
         Ok((Self::Scenario(Box::new(scenario)), seed))
@@ -174,6 +185,9 @@ fn again(arguments: &Arguments, seed: u64) -> String {
     command += &format!(" --seed {seed}");
     if let Some(nodes) = arguments.nodes {
         command += &format!(" --nodes {nodes}");
+    }
+    if arguments.no_checks {
+        command += " --no-checks";
     }
     command
 }
@@ -241,6 +255,9 @@ pub(super) fn describe_outcome(outcome: &Outcome, out: &mut impl Write) -> Resul
         writeln!(out, "agreement {} after the last healing", Time::ZERO + healed_in)?;
     }
     match &outcome.verdict {
+        Verdict::Passed if outcome.judged.iter().all(|(_, cases)| *cases == 0) => {
+            writeln!(out, "what the scenario expects has come true; no check has run")?;
+        }
         Verdict::Passed => writeln!(out, "all checks held")?,
         Verdict::Violated(violation) => writeln!(out, "VIOLATION {violation}")?,
         Verdict::Inconclusive(kinds) => writeln!(out, "INCONCLUSIVE: no effect of: {}", trial::names(kinds))?,
