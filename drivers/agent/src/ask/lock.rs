@@ -82,7 +82,8 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
         };
     };
     let mut running = Command::new(program);
-    running.args(words).env("BRUIT_LOCK", &held.lock).env("BRUIT_TOKEN", &held.token).process_group(0);
+    let variables = group::variables(&held.lock, &held.token);
+    running.args(words).envs(variables).process_group(0);
     if let Some(control) = &control {
         running.env("BRUIT_CONTROL", control);
     }
@@ -91,7 +92,7 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
         Failure::Exit(code, format!("{}: {error}", program.display()))
     })?;
     let ends_within = Duration::from_millis(held.ends_ms);
-    let job = Job { group: Pid::from_child(&child), had_terminal: has_terminal(), ends_within };
+    let job = Job { group: Pid::from_child(&child), variables, had_terminal: has_terminal(), ends_within };
     job.take_terminal();
     guard(&held, Some(job.number()), control.as_deref());
     let result = job.wait(&ends);
@@ -143,14 +144,15 @@ fn has_terminal() -> bool {
 }
 
 /// The command with all that it has started.
-struct Job {
+struct Job<'a> {
     group: Pid,
+    variables: [(&'static str, &'a str); 2],
     had_terminal: bool,
     /// After the loss of the lock it has so long to end.
     ends_within: Duration,
 }
 
-impl Job {
+impl Job<'_> {
     fn number(&self) -> i32 {
         self.group.as_raw_nonzero().get()
     }
@@ -173,7 +175,8 @@ impl Job {
 
     /// Ends what still runs.
     fn end(&self, within: Duration) {
-        group::end(self.number(), within, || _ = waitpid(Some(self.group), WaitOptions::NOHANG));
+        let reap = || _ = waitpid(Some(self.group), WaitOptions::NOHANG);
+        group::Work::of(self.number(), self.variables).end(within, reap);
     }
 
     /// Waits for the end of the command, and ends it if the lock or this process does.

@@ -1,51 +1,102 @@
-//! Groups of processes: a command with all that it has started.
+//! The work under a lock: a command with all that it has started.
+//!
+//! The command is a group of processes. What it starts may leave that group, as `timeout` and `setsid` do. On Linux such a process is found
+//! by its parent, or by the variables of the lock, which it has inherited.
+
+#[cfg(target_os = "linux")]
+mod linux;
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};
+
+#[cfg(target_os = "linux")]
+use linux::Offspring;
+#[cfg(target_os = "linux")]
+pub(crate) use linux::is_started_by;
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// A process may start another one between the search and the signal, so the search is repeated, at most so often.
+const KILLS_MAX: usize = 20;
 
-/// Whether a process of the group still runs.
-pub(crate) fn runs(group: i32) -> bool {
-    Pid::from_raw(group).is_some_and(|group| test_kill_process_group(group).is_ok())
+/// The variables that a command gets under a lock.
+pub(crate) fn variables<'a>(lock: &'a str, token: &'a str) -> [(&'static str, &'a str); 2] {
+    [("BRUIT_LOCK", lock), ("BRUIT_TOKEN", token)]
 }
 
-fn signal(group: i32, signal: Signal) {
-    if let Some(group) = Pid::from_raw(group) {
-        let _ = kill_process_group(group, signal);
+/// A command with all that it has started.
+pub(crate) struct Work {
+    group: Option<Pid>,
+    offspring: Offspring,
+}
+
+impl Work {
+    /// The work of the command that leads this group, and has these [`variables`].
+    pub(crate) fn of(group: i32, variables: [(&str, &str); 2]) -> Self {
+        Self { group: Pid::from_raw(group), offspring: Offspring::new(group, variables) }
+    }
+
+    /// Whether anything of it still runs.
+    pub(crate) fn runs(&mut self) -> bool {
+        self.offspring.runs() || self.group.is_some_and(|group| test_kill_process_group(group).is_ok())
+    }
+
+    /// Sends a signal to each process, once. Returns whether there were any outside the group.
+    fn signal(&mut self, signal: Signal) -> bool {
+        // They are looked for first: the end of a parent hides whose children they were.
+        let strays = self.offspring.strays();
+        self.group.into_iter().for_each(|group| _ = kill_process_group(group, signal));
+        strays.iter().filter_map(|id| Pid::from_raw(*id)).for_each(|id| _ = kill_process(id, signal));
+        !strays.is_empty()
+    }
+
+    /// Ends it: with SIGTERM first, and with SIGKILL after this time. Whoever has started it takes note of its end in `reap`, because a
+    /// process counts until then.
+    pub(crate) fn end(&mut self, within: Duration, reap: impl Fn()) {
+        if !self.runs() {
+            return;
+        }
+        let until = Instant::now() + within;
+        self.signal(Signal::TERM);
+        while self.runs() && Instant::now() < until {
+            thread::sleep(LOOK_EVERY);
+            reap();
+        }
+        self.kill();
+    }
+
+    /// Kills it at once.
+    pub(crate) fn kill(&mut self) {
+        for _ in 0..KILLS_MAX {
+            if !self.signal(Signal::KILL) {
+                return;
+            }
+            thread::sleep(LOOK_EVERY);
+        }
     }
 }
 
-/// Ends a group: with SIGTERM first, and with SIGKILL after this time. Returns once nothing of it runs. Whoever has started it takes note of its end in
-/// `reap`, because a process counts until then.
-pub(crate) fn end(group: i32, within: Duration, reap: impl Fn()) {
-    if !runs(group) {
-        return;
-    }
-    signal(group, Signal::TERM);
-    let until = Instant::now() + within;
-    while runs(group) && Instant::now() < until {
-        thread::sleep(LOOK_EVERY);
-        reap();
-    }
-    kill(group);
-}
+/// Other systems tell nothing of what has left a group.
+#[cfg(not(target_os = "linux"))]
+struct Offspring;
 
-/// Kills a group at once.
-pub(crate) fn kill(group: i32) {
-    signal(group, Signal::KILL);
+#[cfg(not(target_os = "linux"))]
+impl Offspring {
+    const fn new(_: i32, _: [(&str, &str); 2]) -> Self {
+        Self
+    }
+
+    const fn runs(&mut self) -> bool {
+        false
+    }
+
+    const fn strays(&mut self) -> Vec<i32> {
+        Vec::new()
+    }
 }
 
 /// Whether the first process of a group was started by this one. Where the system does not tell, it is taken for granted.
-#[cfg(target_os = "linux")]
-pub(crate) fn is_started_by(group: i32, process: Option<i32>) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{group}/status")).unwrap_or_default();
-    let parent = status.lines().find_map(|line| line.strip_prefix("PPid:")?.trim().parse().ok());
-    parent.is_some() && parent == process
-}
-
 #[cfg(not(target_os = "linux"))]
 pub(crate) const fn is_started_by(_: i32, _: Option<i32>) -> bool {
     true

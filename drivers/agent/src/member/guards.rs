@@ -9,7 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::base::group;
+use crate::base::group::{self, Work};
+use crate::protocol::locks::LockedView;
 
 /// The pause between two looks at a group.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -49,25 +50,31 @@ impl Guards {
         Ok(())
     }
 
+    /// The command of the caller that holds this lock, unless it has ended.
+    fn work(&self, held: &LockedView) -> Option<Work> {
+        let group = self.groups().get(&held.user).copied().flatten()?;
+        Some(Work::of(group, group::variables(&held.lock, &held.token)))
+    }
+
     /// Waits until the command of a caller has ended, and kills it after this time.
-    pub(super) fn await_end(&self, user: u64, within: Duration) {
+    pub(super) fn await_end(&self, held: &LockedView, within: Duration) {
         let started = Instant::now();
-        let group = || self.groups().get(&user).copied().flatten();
-        while let Some(group) = group().filter(|group| group::runs(*group)) {
-            if started.elapsed() >= within {
-                group::kill(group);
-                break;
+        if let Some(mut work) = self.work(held) {
+            while self.work(held).is_some() && work.runs() {
+                if started.elapsed() >= within {
+                    work.kill();
+                    break;
+                }
+                thread::sleep(LOOK_EVERY);
             }
-            thread::sleep(LOOK_EVERY);
         }
-        self.groups().remove(&user);
+        self.groups().remove(&held.user);
     }
 
     /// Ends the command of a caller that has gone.
-    pub(super) fn end(&self, user: u64) {
-        let group = self.groups().get(&user).copied().flatten();
-        group.into_iter().for_each(|group| group::end(group, ENDS_WITHIN, || ()));
-        self.groups().remove(&user);
+    pub(super) fn end(&self, held: &LockedView) {
+        self.work(held).into_iter().for_each(|mut work| work.end(ENDS_WITHIN, || ()));
+        self.groups().remove(&held.user);
     }
 
     /// Lets all commands end before this member leaves.

@@ -39,6 +39,7 @@ impl Answerer {
         let (started, mut told) = (Instant::now(), String::new());
         let patience = if attempt { Duration::ZERO } else { within.unwrap_or(Duration::MAX) };
         let lock = self.line_up(&name, patience, caller)?;
+        let mut answered = Instant::now();
         let token = loop {
             if let Some(token) = lock.wait(LOOK_EVERY) {
                 break token;
@@ -47,7 +48,11 @@ impl Answerer {
                 return Err("the caller has gone".to_owned());
             }
             let waited = started.elapsed();
-            let words = self.bruit.read(|node| waits_for(node, &lock, waited));
+            // Another user of this agent may have given the lock up a moment ago, and the question for this one is new then.
+            if self.bruit.read(|node| !is_nowhere(node, lock.name())) {
+                answered = Instant::now();
+            }
+            let words = self.bruit.read(|node| waits_for(node, &lock, answered.elapsed()));
             let has_answer = words.is_some() && waited >= QUIET_FOR;
             if within.is_some_and(|within| waited >= within) || attempt && has_answer {
                 let words = words.unwrap_or_else(|| "no leader has answered".to_owned());
@@ -79,7 +84,8 @@ impl Answerer {
                 return Err(self.refused(&rejected));
             }
             let missing = self.bruit.read(|node| concerns::voters(node, &self.voters));
-            let text = missing.map_or_else(|| rejected.to_string(), |missing| missing.text);
+            let text =
+                missing.map_or_else(|| "the voters are about to begin".to_owned(), |missing| missing.text);
             if started.elapsed() >= patience || !caller.is_listening() {
                 return Err(text);
             }
@@ -99,7 +105,7 @@ impl Answerer {
         let (name, user) = (lock.name(), self.guards.begin());
         let ends_ms = millis(ends_within);
         let held = LockedView { lock: name.to_owned(), token: token.to_string(), user, ends_ms };
-        let mut is_there = self.send(caller, Reply::Locked(held)).is_ok();
+        let mut is_there = self.send(caller, Reply::Locked(held.clone())).is_ok();
         let left = || self.bruit.read(|node| node.locks().left(name, self.bruit.clock().now()));
         let leaves = || self.guards.leaves();
         let mut confirmed = None;
@@ -112,7 +118,7 @@ impl Answerer {
             is_there &= caller.is_listening();
         }
         if !is_there {
-            self.guards.end(user);
+            self.guards.end(&held);
             return Err("the caller has gone".to_owned());
         }
         let why = if leaves() {
@@ -122,7 +128,7 @@ impl Answerer {
         };
         let lost = Reply::LockLost { text: format!("lost {name}: {why}; ending the command") };
         let _ = self.send(caller, lost.clone());
-        self.guards.await_end(user, if leaves() { ENDS_WITHIN } else { ends_within });
+        self.guards.await_end(&held, if leaves() { ENDS_WITHIN } else { ends_within });
         Ok(lost)
     }
 
@@ -183,7 +189,7 @@ fn is_nowhere(node: &Node, name: &str) -> bool {
 }
 
 /// For whom a lock is waited for, in words; `None` while there is nothing to say yet.
-fn waits_for(node: &Node, lock: &Lock, waited: Duration) -> Option<String> {
+fn waits_for(node: &Node, lock: &Lock, unanswered: Duration) -> Option<String> {
     let state = node.locks().state(lock.name());
     let leadership = node.election().leadership();
     let leader = match leadership {
@@ -200,7 +206,7 @@ fn waits_for(node: &Node, lock: &Lock, waited: Duration) -> Option<String> {
             let most = span(millis(node.config().election.lease * 17 / 4));
             Some(format!("{leader} has begun to lead, and asks the holders first; at most {most}"))
         }
-        _ if waited >= ANSWERS_WITHIN => Some(format!(
+        _ if unanswered >= ANSWERS_WITHIN => Some(format!(
             "{leader} leads and does not answer. Earlier versions give out no locks: update {leader}, or run `bruit resign` there"
         )),
         _ => None,

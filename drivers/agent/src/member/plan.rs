@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use bruit_driver::split_list;
 use bruit_udp::Interface;
 use bruit_udp::core::broadcast::FirstPhase;
+use bruit_udp::core::limits::NAME_BYTES_MAX;
 use bruit_udp::core::{Config, ElectionMode};
 use clap::ValueEnum;
 
@@ -80,6 +81,12 @@ fn voters(args: &AgentArgs, config: &mut Config) -> Result<Vec<String>, Failure>
     if let Some(name) = voters.iter().find(|name| name.contains(':')) {
         return Err(Failure::Usage(format!(
             "--voters: {name} is an address; the names of --name are needed"
+        )));
+    }
+    if let Some(name) = voters.iter().find(|name| name.len() > NAME_BYTES_MAX) {
+        let len = name.len();
+        return Err(Failure::Usage(format!(
+            "--voters: a name has {len} bytes, but at most {NAME_BYTES_MAX} fit"
         )));
     }
     config.election.mode = ElectionMode::Lease;

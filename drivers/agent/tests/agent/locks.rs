@@ -43,7 +43,11 @@ fn a_command_runs_under_a_lock_and_each_end_has_its_exit_code() {
     assert_eq!(code(&["job", "--nonsense"]), Some(125));
 
     let file = dir.path().join("left");
-    let work = format!("(sleep 2; touch {}) & exec sleep 60", file.display());
+    let late = format!("sh -c 'sleep 3; touch {}'", file.display());
+    // These leave the group of the command: one has a parent in it and no variables, and one the variables and no parent.
+    let strays = format!("env -i setsid {late} & setsid -f {late};");
+    let strays = if cfg!(target_os = "linux") { strays.as_str() } else { "" };
+    let work = format!("{late} & {strays} exec sleep 60");
     let mut holder = bruit();
     holder.args(["lock", "job", "--control"]).arg(&one.control).args(["--", "sh", "-c", &work]);
     let mut holder = Ended(holder.stderr(Stdio::piped()).spawn().expect("it runs"));
@@ -61,7 +65,11 @@ fn a_command_runs_under_a_lock_and_each_end_has_its_exit_code() {
     // Who is killed leaves nothing behind that works without the lock.
     holder.0.kill().expect("it runs");
     assert_eq!(code(&["job", "--", "true"]), Some(0));
-    std::thread::sleep(Duration::from_secs(2));
+    assert_eq!(
+        code(&["job", "--", "sh", "-c", &format!("{} sleep 0.1", strays.replace("env -i", ""))]),
+        Some(0)
+    );
+    std::thread::sleep(Duration::from_secs(4));
     assert!(!file.exists(), "what the command has started ends with the lock");
 }
 
