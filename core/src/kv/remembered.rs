@@ -131,4 +131,6 @@ impl Remembered {
 }
 
 #[cfg(test)]
+mod model;
+#[cfg(test)]
 mod tests;
