@@ -214,6 +214,12 @@ impl Broadcast {
     /// Draws from a new seed from here on.
     pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
         self.rng = Rng::new(seed, Stream::Broadcast);
+        self.log.resume();
+    }
+
+    /// Notes that this process may be a copy.
+    pub(crate) const fn on_duplicate(&mut self) {
+        self.log.resume();
     }
 
     /// Splits the broadcast into its machines, and the tools for one call of them.
@@ -328,6 +334,9 @@ impl Broadcast {
         let accepted = |state: &State| self.is_accepted(state.origin, state.epoch, from, peers, cx);
         let all: Vec<State> = states.iter().filter(accepted).collect();
         let (machines, tools) = &mut self.parts(peers, cx);
+        if all.len() < states.iter().count() {
+            machines.repair.on_unknown_origin(tools);
+        }
         machines.repair.on_states(from.id, states.purpose, &all, tools);
     }
 

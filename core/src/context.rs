@@ -62,6 +62,8 @@ pub(crate) enum Signal {
     MemberExpired(NodeId),
     /// A member does not answer, so it is to be probed next.
     MemberSilent(NodeId),
+    /// Another process runs under the own id, so this one may have gone on from a snapshot (rule A2c).
+    Duplicate,
     /// Others have messages of this node that this process has not sent, in its own epoch or a later one (rule A1).
     EpochUsed(u64),
     /// This node has moved to a new epoch (rule A1).

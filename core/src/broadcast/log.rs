@@ -42,6 +42,9 @@ use seen::{Ranges, Seen, Take};
 /// What was sent so soon after this node has joined may have been sent before: the times of two members differ by that of a datagram.
 const SAME_MOMENT: Duration = Duration::from_millis(50);
 
+/// The time for which the clock of a snapshot is taken to have stood still.
+const STOOD_STILL: Duration = Duration::from_secs(24 * 3_600);
+
 /// Everything that this node knows of the broadcasts of all origins.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Log {
@@ -52,6 +55,8 @@ pub(super) struct Log {
     seq: u64,
     /// The time at which this node joined.
     joined: Time,
+    /// For how long its clock may have stood still since then.
+    stood_still: Duration,
     origins: ByMember<Origin>,
     /// The origins that are no members here, because they were forgotten or are only known from the disk. What was seen of them
     /// is kept, so that nothing is delivered again when they return.
@@ -235,6 +240,7 @@ impl Log {
             epoch,
             seq: 0,
             joined: Time::ZERO,
+            stood_still: Duration::ZERO,
             origins: ByMember::default(),
             absent: VecDeque::new(),
             largest: (me, 0),
@@ -260,14 +266,20 @@ impl Log {
     /// ages.
     pub(super) fn join(&mut self, now: Time) {
         self.joined = now;
+        self.stood_still = Duration::ZERO;
         for epoch in self.origins.values_mut().flat_map(|known| &mut known.epochs) {
             epoch.ages.note(epoch.seen.top(), Duration::ZERO, now);
         }
     }
 
-    /// For how long this node has been a member.
-    pub(super) const fn membership(&self, now: Time) -> Duration {
-        now.since(self.joined)
+    /// Notes that this process may have gone on from a snapshot (rule C4).
+    pub(super) const fn resume(&mut self) {
+        self.stood_still = STOOD_STILL;
+    }
+
+    /// For how long this node has been a member, at most.
+    pub(super) fn membership(&self, now: Time) -> Duration {
+        now.since(self.joined) + self.stood_still
     }
 
     /// Issues the id of the next own message.
@@ -403,7 +415,8 @@ impl Log {
             return false;
         }
         let predates = age > self.horizon(cx);
-        let is_early = age + SAME_MOMENT >= self.membership(cx.now);
+        // The age is that by another clock, which may be fast.
+        let is_early = age - age / 8 + SAME_MOMENT >= self.membership(cx.now);
         let Some(known) = self.get_mut(origin, epoch) else { return false };
         let news = known.seen.learn(top);
         if is_early {
@@ -705,7 +718,7 @@ impl Log {
         let all = known.state(origin, 0, now);
         let state = if all.more { known.state(origin, from, now) } else { all };
         // The other one has joined so much later that what may have been sent before this node has joined was sent before that one did.
-        let before = if self.membership(now) >= age { known.before.max(known.early) } else { 0 };
+        let before = if now.since(self.joined) >= age { known.before.max(known.early) } else { 0 };
         State { before: known.ages.top_at(age, now).max(before).min(state.top), ..state }
     }
 

@@ -314,7 +314,7 @@ impl Relay {
             let child = Child { offers, ..Child::new(place, to, part.arc, tools.cx.now) };
             match tools.peers.bridge_to(to).filter(|_| may_go_round) {
                 Some(bridge) => behind.push(Child { to: bridge, offers: true, ..child }),
-                None => add_child(child, task, children, window, tools),
+                None => add_child(Child { may_go_round, ..child }, task, children, window, tools),
             }
         }
         behind.into_iter().for_each(|child| add_child(child, task, children, window, tools));
@@ -564,7 +564,8 @@ impl Relay {
                 tools.cx.signals.push(Signal::MemberSilent(to));
             }
             self.split_around(tag, tools);
-            return self.close(tag, Tally::missing(to), tools);
+            let tally = if self.go_round(tag, tools) { Tally::default() } else { Tally::missing(to) };
+            return self.close(tag, tally, tools);
         }
         if !held {
             tools.links.on_repeat(to);
@@ -574,6 +575,23 @@ impl Relay {
             }
         }
         self.send_again(tag, None, tools);
+    }
+
+    /// Gives a short message for a delegate that has stayed silent to another member, which may reach it (rule B17). Returns whether one has it.
+    fn go_round(&mut self, tag: u32, tools: &mut Tools<'_, '_>) -> bool {
+        let Some(Child { task: place, to, may_go_round: true, held: false, .. }) =
+            self.children.get(tag).copied()
+        else {
+            return false;
+        };
+        // Long ones would only fill a link that is too narrow.
+        let is_short = |task: &&mut Task| tools.log.cache.get(task.handle).is_some_and(|it| it.pieces() == 1);
+        let Some(task) = self.tasks.get_mut(place).filter(is_short) else { return false };
+        let Some(bridge) = bridge_to(to, tools) else { return false };
+        let arc = RingArc::at(position(to, tools.peers.zone(to)));
+        let behind = Child { offers: true, ..Child::new(place, bridge, arc, tools.cx.now) };
+        add_child(behind, task, &mut self.children, &mut self.window, tools);
+        true
     }
 
     /// Gives the parts of a member that is gone to others.
@@ -615,6 +633,20 @@ fn fanout(tools: &Tools<'_, '_>) -> u8 {
 /// Whether the delegate of a child is not on its arc, but reaches the members there.
 fn is_behind(child: &Child, tools: &Tools<'_, '_>) -> bool {
     !child.arc.contains(position(child.to, tools.peers.zone(child.to)))
+}
+
+/// The member that reaches a silent one for this node. Until the probes have found that one, or have doubts, any member may.
+fn bridge_to(silent: NodeId, tools: &mut Tools<'_, '_>) -> Option<NodeId> {
+    let now = tools.cx.now;
+    let lately = now - tools.timeout(silent) * u32::from(TRIES);
+    // In an overload, more messages make all later still (rule D3).
+    if tools.peers.is_heard_since(silent, lately) || !tools.queue.lateness(now).is_zero() {
+        return None;
+    }
+    let Tools { peers, links, rng, .. } = tools;
+    let is_fit = |id| peers.is_responsive(id) && !links.is_silent(id);
+    let any = || peers.is_responsive(silent).then(|| peers.partner(rng, is_fit))?.map(|other| other.id);
+    peers.bridge_to(silent).or_else(any)
 }
 
 /// The delegate of a part. Consecutive messages of an origin have the same ones, so that they share datagrams; after 64 of

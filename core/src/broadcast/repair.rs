@@ -285,7 +285,7 @@ impl Repairs {
                 chosen.pop()
             })
         };
-        let runs = first_runs(origin, epoch, &ranges, settings.order);
+        let runs = next_runs(origin, epoch, ranges, wanted.tries, tools);
         wanted.tries = wanted.tries.saturating_add(1);
         wanted.asked = to;
         wanted.expected = runs.iter().map(|run| run.last - run.first + 1).sum();
@@ -474,6 +474,14 @@ impl Repairs {
         }
     }
 
+    /// Notes that a member has told of an origin whose record is missing here. A newcomer then asks one more member that it meets, which is
+    /// most likely that origin (rule C4).
+    pub(super) fn on_unknown_origin(&mut self, tools: &Tools<'_, '_>) {
+        if tools.log.membership(tools.cx.now) < tools.settings().request_timeout {
+            self.greeted = self.greeted.saturating_sub(1);
+        }
+    }
+
     /// Tells a member that was silent, and is heard again, what it may have missed.
     pub(super) fn on_member_heard(&self, id: NodeId, tools: &mut Tools<'_, '_>) {
         let states = self.recent(Duration::MAX, Purpose::Tell, tools);
@@ -586,6 +594,31 @@ fn answer_time(tools: &Tools<'_, '_>) -> Duration {
 /// The time until the next member is asked, after so many requests in a row have brought nothing.
 fn pause(timeout: Duration, tries: u8) -> Duration {
     timeout * (1 << (tries / 4).min(4))
+}
+
+/// What is requested of these ranges, after so many requests have brought no whole message.
+///
+/// Of a long answer, a narrow link passes only the front. So messages of which fragments have come go first, each with the fragments that it
+/// lacks. While fragments come and no message does, nothing else is asked for (rule C8).
+fn next_runs(
+    origin: NodeId,
+    epoch: u64,
+    ranges: Vec<(u64, u64)>,
+    tries: u8,
+    tools: &Tools<'_, '_>,
+) -> Vec<Run> {
+    let (mut rest, mut runs, mut is_coming) = (Ranges::of(ranges), Vec::new(), false);
+    for (seq, is_fresh) in tools.log.reassembly.begun(origin, epoch, tools.cx.now) {
+        if rest.within(seq, seq).next().is_some() {
+            rest.remove(seq, seq);
+            runs.push(Run { origin, epoch, first: seq, last: seq });
+            is_coming |= is_fresh;
+        }
+    }
+    if tries == 0 || !is_coming {
+        runs.extend(first_runs(origin, epoch, rest.as_slice(), tools.settings().order));
+    }
+    runs
 }
 
 /// The first ranges to be requested, as far as one request goes: the latest messages, or in the order of the origin the

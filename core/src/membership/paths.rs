@@ -229,11 +229,15 @@ impl Membership {
         let is_elsewhere = |entry: Entry<'_>| entry.is_live() && !entry.is_at(at);
         let was_asked = self.contacts.all_and_found().any(|asked| (asked.addr, asked.member) == (at, id));
         if was_asked && self.members.table.get(id).is_some_and(is_elsewhere) {
-            let reach = Reach { path: Some(at), uses_path: true, ..Reach::default() };
-            self.members.table.set_reach(id, reach);
             self.contacts.update(at, |contact| contact.is_shared = true);
-            self.on_silent(id);
+            self.take_first_path(id, at);
         }
+    }
+
+    /// Uses a path before the address in the record has been tried, because a Join has gone that way.
+    pub(super) fn take_first_path(&mut self, id: NodeId, at: SocketAddr) {
+        self.members.table.set_reach(id, Reach { path: Some(at), uses_path: true, ..Reach::default() });
+        self.on_silent(id);
     }
 }
 

@@ -1,5 +1,7 @@
 //! News of other members, and its consequences. Which news wins is decided in [`rules`]; this file applies it (rule B1).
 
+use core::net::SocketAddr;
+
 use super::name::identity::Signed;
 use super::rules::{self, Claim, Outcome, Visibility, Witness};
 use super::table::{Entry, Renewal, Update};
@@ -10,7 +12,8 @@ use crate::base::time::nanos;
 use crate::config::{Config, Hearsay, SHARED_FIELDS};
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
-use crate::wire::{Messages, Record, RecordBuffer, Standing, Verdict};
+use crate::reconcile::MEMBERS;
+use crate::wire::{Alive, Delta, Messages, Record, RecordBuffer, Standing, Verdict};
 
 impl Members {
     /// Takes the records that come next, as far as nothing in them is new but their numbers. Returns how many there were.
@@ -251,10 +254,13 @@ impl Membership {
         }
         let mut buffer = RecordBuffer::new();
         let held = entry.record(&mut buffer);
-        if held.is_some_and(|held| rules::are_two_contents(held, record)) {
-            cx.stats.count_misbehavior(Misbehavior::TwoContents);
-        }
         let newer = rules::is_newer(record, held);
+        if let Some(held) = held.filter(|held| rules::are_two_contents(*held, record)) {
+            cx.stats.count_misbehavior(Misbehavior::TwoContents);
+            if let Some(to) = entry.reached_at().filter(|_| newer && source.standing == Standing::Validated) {
+                tell_loser(held, to, cx);
+            }
+        }
         if revives && !self.members.may_be_live(id, cx) {
             return;
         }
@@ -341,4 +347,13 @@ impl Membership {
             self.members.table.set_removed(id);
         }
     }
+}
+
+/// Sends a member the one of its two records that has lost, as a difference that is not spread. A process that has gone on from a snapshot
+/// knows nothing of it, and must move above both (rule A2c).
+fn tell_loser(record: Record<'_>, to: SocketAddr, cx: &mut Ctx<'_>) {
+    let mut datagram = cx.datagram(to, record.id());
+    datagram.push(&Delta { table: MEMBERS }.into());
+    datagram.push(&Alive(record).into());
+    datagram.send_alone();
 }

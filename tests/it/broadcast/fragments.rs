@@ -132,3 +132,26 @@ fn unfinished_ones_give_way_and_are_asked_for_again() -> Checked {
     assert!(group.costs.sent(Kind::PublishAck).0 > 0);
     group.rest()
 }
+
+/// The link to the last member carries 200 fragments a second, and 27 may wait before it: 2 Mbit/s, with a queue of 30 kB.
+// Rule C8.
+#[test]
+#[ignore = "long"]
+fn long_messages_pass_a_narrow_link_with_a_short_queue() -> Checked {
+    const QUEUE: usize = 27;
+    let mut group = Group::of(351, 3, BroadcastConfig::relay())?;
+    let room = Arc::new(AtomicUsize::new(QUEUE));
+    let left = Arc::clone(&room);
+    group.lan.sim.set_filter(Some(Filter::new(move |passing| {
+        let take = || left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        passing.to != Some(Index(2)) || piece(&passing.message).is_none() || take().is_ok()
+    })));
+    let ids = (0..14).map(|_| group.broadcasts_bytes(0, 64_000)).collect::<Result<Vec<_>, _>>()?;
+    // The link needs 4.4 s for them.
+    for _ in 0..1_500 {
+        group.lan.sim.run_for(millis(10))?;
+        room.store((room.load(Ordering::Relaxed) + 2).min(QUEUE), Ordering::Relaxed);
+    }
+    assert_eq!(ids.iter().filter(|id| group.deliveries.has(2, **id)).count(), ids.len());
+    Ok(())
+}

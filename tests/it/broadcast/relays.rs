@@ -73,6 +73,25 @@ fn who_reaches_a_member_that_the_sender_does_not_brings_it_the_message() -> Chec
     group.rest()
 }
 
+/// Writes have no numbers by which a gap would show, so the repair finds them only after seconds.
+// Rule B17.
+#[test]
+#[ignore = "long"]
+fn a_write_goes_round_a_cut_that_no_probe_has_found_yet() -> Checked {
+    for seed in 400..406 {
+        let mut group = Group::of(seed, 8, BroadcastConfig::relay())?;
+        group.lan.sim.run_for(secs(10))?;
+        group.lan.sim.cut(&Cut::Pair { a: Index(0), b: Index(6) })?;
+        group.lan.sim.command(Index(0), bruit_core::Command::Kv(vec![bruit_core::Write::put("k", "v")]))?;
+        let has_it = |cluster: &bruit_sim::Cluster<bruit_core::Node>| {
+            cluster.nodes().all(|(_, node)| node.kv().get("k").is_some())
+        };
+        // Twelve sends, and the way round.
+        assert!(group.lan.sim.run_until(millis(1_500), has_it)?.is_some(), "seed {seed}");
+    }
+    Ok(())
+}
+
 /// The payload bytes between zones for forty messages in three zones of eight members, and the redundancy.
 fn across(seed: u64, prefer_zone: bool) -> Result<(u64, f64), Violation> {
     let config: Config = with(BroadcastConfig { prefer_zone, ..BroadcastConfig::relay() });

@@ -426,4 +426,24 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "broadcast::relays::who_reaches_a_member_that_the_sender_does_not_brings_it_the_message",
         ),
     },
+    Mutant {
+        name: "what-is-under-way-never-goes-round",
+        checks: &["B17"],
+        patches: &[(
+            RELAY,
+            "peers.bridge_to(silent).or_else(any)",
+            "peers.bridge_to(silent).and_then(|_| any())",
+        )],
+        by: By::Scenario("broadcast::relays::a_write_goes_round_a_cut_that_no_probe_has_found_yet"),
+    },
+    Mutant {
+        name: "unfinished-messages-are-asked-for-whole",
+        checks: &["C8"],
+        patches: &[(
+            "core/src/broadcast/repair.rs",
+            "rest.within(seq, seq).next().is_some()",
+            "rest.is_empty()",
+        )],
+        by: By::Scenario("broadcast::fragments::long_messages_pass_a_narrow_link_with_a_short_queue"),
+    },
 ];

@@ -54,6 +54,26 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::Unit("membership::tests::forged::an_echo_from_a_victim_draws_no_join_to_it"),
     },
     Mutant {
+        name: "a-joiner-is-answered-only-at-its-named-address",
+        checks: &["B18"],
+        patches: &[(JOIN, "self.fails_through(to) || self.is_named_in_vain(to)", "self.fails_through(to)")],
+        by: By::Unit(
+            "membership::tests::paths::a_member_whose_named_address_the_seed_does_not_reach_joins_from_its_source",
+        ),
+    },
+    Mutant {
+        name: "the-record-that-loses-is-told-to-nobody",
+        checks: &["A2c"],
+        patches: &[(
+            "core/src/membership/verdict.rs",
+            "|_| newer && source.standing",
+            "|_| false && source.standing",
+        )],
+        by: By::Unit(
+            "membership::tests::processes::a_snapshot_that_publishes_a_number_again_moves_above_it_whichever_record_wins",
+        ),
+    },
+    Mutant {
         name: "a-learnt-address-stays",
         checks: &["A6"],
         patches: &[(PATHS, "(true, true) => self.take_address(seen, cx),", "(true, true) => {}")],

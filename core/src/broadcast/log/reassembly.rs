@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::id::NodeId;
 use crate::base::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX, REASSEMBLIES_MAX};
 use crate::base::time::Time;
 use crate::wire::{Fragment, Payload};
@@ -81,6 +82,21 @@ impl Reassembly {
         Some(unfinished.missing())
     }
 
+    /// The numbers of the unfinished messages of an epoch, each with whether a fragment of it has come lately.
+    pub(in crate::broadcast) fn begun(
+        &self,
+        origin: NodeId,
+        epoch: u64,
+        now: Time,
+    ) -> impl Iterator<Item = (u64, bool)> {
+        self.oldest_first.iter().filter_map(move |unfinished| match unfinished.id {
+            Payload::Broadcast(id) if (id.origin, id.epoch) == (origin, epoch) => {
+                Some((id.seq, now.since(unfinished.came) < STALE))
+            }
+            Payload::Broadcast(_) | Payload::StoreWrite(_) => None,
+        })
+    }
+
     /// Drops an unfinished item.
     #[inline]
     pub(in crate::broadcast) fn remove(&mut self, id: Payload) {
@@ -120,7 +136,7 @@ const _: () = assert!(FRAGMENTS_MAX <= u128::BITS as usize);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::{MessageId, NodeId};
+    use crate::base::id::MessageId;
     use crate::wire::fragments;
 
     const NOW: Time = Time::ZERO;

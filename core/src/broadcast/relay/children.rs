@@ -28,6 +28,8 @@ pub(super) struct Child {
     pub(super) alone: bool,
     /// Whether the message is offered and not sent, because the member may have it already.
     pub(super) offers: bool,
+    /// Whether the message may go through a third member if the delegate is reached only so.
+    pub(super) may_go_round: bool,
     /// Whether an answer was late.
     pub(super) late: bool,
     /// How often the delegate has said that it goes on.
@@ -49,8 +51,21 @@ pub(super) struct Children {
 impl Child {
     /// A part of the forward task in this place, which is about to be sent.
     pub(super) const fn new(task: u32, to: NodeId, arc: RingArc, now: Time) -> Self {
-        let (held, alone, offers, late) = (false, false, false, false);
-        Self { task, to, arc, held, alone, offers, late, answers: 0, sends: 0, sent: now, due: now }
+        let [held, alone, offers, may_go_round, late] = [false; 5];
+        Self {
+            task,
+            to,
+            arc,
+            held,
+            alone,
+            offers,
+            may_go_round,
+            late,
+            answers: 0,
+            sends: 0,
+            sent: now,
+            due: now,
+        }
     }
 }
 

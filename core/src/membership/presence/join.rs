@@ -98,7 +98,8 @@ impl Membership {
     pub(in crate::membership) fn write_join(&mut self, to: SocketAddr, cookie: u64, cx: &mut Ctx<'_>) {
         self.contacts.update(to, |contact| contact.echoed |= ![0, Join::TO_GROUP].contains(&cookie));
         let own = &self.members.own;
-        let record = if self.fails_through(to) { own.record_at(NOWHERE) } else { own.record() };
+        let asks_at_source = self.fails_through(to) || self.is_named_in_vain(to);
+        let record = if asks_at_source { own.record_at(NOWHERE) } else { own.record() };
         let cluster = &cx.config.cluster;
         let join = Join { cookie, cluster, record: Record::trusted(&record) }.into();
         if self.contacts.leaves_anew(to) {
@@ -130,15 +131,14 @@ impl Membership {
             return;
         }
         let challenge = self.challenge(join.record, source.from, cx);
-        let is_echo = self.contacts.is_cookie(join.cookie, challenge.to, join.record, cx.now);
         let admits = self.members.phase == Phase::Running && source.sender != self.members.own.id;
-        if !admits || join.record.addr() != challenge.to || !is_echo {
+        let Some(from) = self.proven_by(join, source.from, cx).filter(|_| admits) else {
             // A member that is known, and is elsewhere, proves where it is (rule B16).
             let is_elsewhere = self.members.wants_path(source) && join.record.addr() != source.from;
             let challenge =
                 if is_elsewhere { self.challenge_at(source.from, join.record, cx) } else { challenge };
             return self.send_challenge(source, challenge, None, cx);
-        }
+        };
         let is_of_record = |entry: Entry<'_>| {
             entry.boot() == Some(join.record.boot())
                 && entry.published().is_some_and(|held| held >= join.record.incarnation())
@@ -147,11 +147,14 @@ impl Membership {
         let (was_known, was_live) =
             (held.is_some(), held.is_some_and(|entry| entry.is_live() && is_of_record(entry)));
         let standing = Standing::Validated;
-        let source = Source { from: challenge.to, delta: false, standing, ..*source };
+        let source = Source { from, delta: false, standing, ..*source };
         let mut reply = Reply::default();
         self.on_record(join.record, &source, &mut reply, cx);
         let Some(entry) = self.members.table.get(source.sender) else { return };
         if entry.is_live() && is_of_record(entry) {
+            if from != join.record.addr() {
+                self.take_first_path(source.sender, from);
+            }
             self.answer_join(&source, was_live, cx);
             self.learn_address_from(source.from, cx);
             if !was_known {
@@ -161,6 +164,15 @@ impl Membership {
         } else {
             self.members.turn_away(&source, join.record.boot(), cx);
         }
+    }
+
+    /// The address at which a joiner has shown by its cookie that it reads: that in its record, or else the source, if that is
+    /// another one of its host (rule B18).
+    fn proven_by(&self, join: &Join<'_>, source: SocketAddr, cx: &Ctx<'_>) -> Option<SocketAddr> {
+        let claimed = Some(join.record.addr()).filter(|claimed| is_reachable(*claimed))?;
+        let other = Some(source).filter(|source| source.ip() != claimed.ip());
+        let is_proven = |at: &SocketAddr| self.contacts.is_cookie(join.cookie, *at, join.record, cx.now);
+        [Some(claimed), other].into_iter().flatten().find(is_proven)
     }
 
     /// The number that the subject of this record must send back from the address in it. If no datagram can be sent there,
@@ -248,6 +260,7 @@ impl Membership {
         let is_news = waits || runs && !is_known;
         let was_asked = is_news && (self.contacts.take_asked(from) || self.contacts.take_found(from));
         let fails = was_asked && self.fails_through(from);
+        let is_in_vain = was_asked && self.is_named_in_vain(from);
         if was_asked {
             self.contacts.update(from, |contact| (contact.tries, contact.foreign) = (0, false));
         }
@@ -267,7 +280,7 @@ impl Membership {
             // The number was for the source. If that was a new port, the Join that follows gets another one
             // for the address.
             self.contacts.update(from, |contact| contact.asked |= contact.is_anew);
-        } else if !was_asked {
+        } else if !was_asked || is_in_vain {
             self.note_sight(source.sender, seen, cx);
         }
         self.contacts.update(from, |contact| contact.cookie = cookie);
@@ -312,6 +325,17 @@ impl Membership {
         let is_known = || self.members.table.iter().any(|entry| entry.is_live() && entry.addr() == Some(to));
         let keeps = self.members.group_size() > 1 && (tries.is_multiple_of(2) || is_known());
         tries > TRIES_WITH_ADDRESS && !keeps
+    }
+
+    /// Whether this Join to an address leaves the named address out of the record, because no answer has come to it. The address stays
+    /// that of this node, which then joins with the number for its source. That must be no port that is soon closed (rule B18).
+    fn is_named_in_vain(&self, to: SocketAddr) -> bool {
+        let is_silent = |contact: Contact| contact.addr == to && contact.tries > TRIES_WITH_ADDRESS;
+        !self.members.own.has_learnt_addr
+            && self.members.phase == Phase::Running
+            && !is_group(to.ip())
+            && !self.contacts.leaves_anew(to)
+            && self.contacts.all().any(is_silent)
     }
 
     /// Whether the sender may be sent a Join because it has been sent the own record: its address is held, and it has had none

@@ -544,3 +544,22 @@ fn a_process_in_a_used_epoch_that_a_member_contacts_moves_above_it_at_once() {
         assert_eq!((net.state(1, 2), net.state(2, 1)), (Some(MemberState::Alive), Some(MemberState::Alive)));
     }
 }
+
+// Rule A2c.
+#[test]
+fn a_snapshot_that_publishes_a_number_again_moves_above_it_whichever_record_wins() {
+    for (former, later) in [(b"a", b"b"), (b"b", b"a")] {
+        let mut lan = Lan::new(3);
+        lan.run(3_000);
+        let snapshot = lan.nodes[&2].clone();
+        lan.command(2, Command::SetMeta(former.to_vec()));
+        lan.run(5_000);
+        let used = lan.nodes[&2].incarnation();
+        lan.nodes.insert(2, snapshot);
+        lan.command(2, Command::SetMeta(later.to_vec()));
+        assert_eq!(lan.nodes[&2].incarnation(), used);
+        lan.run(20_000);
+        assert!(lan.nodes[&2].incarnation() > used, "{later:?} after {former:?}");
+        assert_eq!(lan.nodes[&1].member(NodeId(2)).expect("it is known").meta[..], later[..]);
+    }
+}
