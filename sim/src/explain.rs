@@ -256,13 +256,16 @@ fn concerned(violation: &Violation) -> BTreeSet<Index> {
     named.map(Index).chain(violation.node).collect()
 }
 
-/// Leaves out the middle of a long story.
+/// Leaves out the middle of a long story, but for its latest lines about locks: what happens much later may follow from them.
 fn shorten(lines: &mut Vec<Line>) {
     if lines.len() <= LINES_MAX {
         return;
     }
     let left_out = LINES_MAX / 2..lines.len() - LINES_MAX / 2;
-    let (at, count) = (lines[left_out.start].at, left_out.len());
+    let of_locks = lines[left_out.clone()].iter().rev().filter(|line| line.text.contains(" the lock \""));
+    let kept: Vec<Line> = of_locks.take(RARE_MAX).cloned().collect();
+    let (at, count) = (lines[left_out.start].at, left_out.len() - kept.len());
     let text = format!("({count} lines are left out)");
-    lines.splice(left_out, [Line { at, node: None, kind: "more", text }]);
+    let more = (count > 0).then_some(Line { at, node: None, kind: "more", text });
+    lines.splice(left_out, more.into_iter().chain(kept.into_iter().rev()));
 }

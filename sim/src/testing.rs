@@ -34,11 +34,13 @@ mod app;
 mod failure;
 mod hosted;
 mod run;
+mod voters;
 mod watch;
 
 use core::fmt;
 use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
+use std::io::Write as _;
 use std::sync::Arc;
 
 use bruit_core::{Config, Time};
@@ -81,6 +83,7 @@ pub fn check<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Test<A> {
         nodes: 3..=5,
         seeds: 0..100,
         config: Config::lan("test"),
+        voters: 0,
         faults: FAULTS.to_vec(),
         within: Duration::from_secs(60),
         shrinks_for: Duration::from_secs(30),
@@ -101,6 +104,7 @@ pub struct Test<A> {
     nodes: RangeInclusive<u32>,
     seeds: Range<u64>,
     config: Config,
+    voters: u32,
     faults: Vec<Kind>,
     within: Duration,
     shrinks_for: Duration,
@@ -116,6 +120,7 @@ impl<A> Clone for Test<A> {
             nodes: self.nodes.clone(),
             seeds: self.seeds.clone(),
             config: self.config.clone(),
+            voters: self.voters,
             faults: self.faults.clone(),
             within: self.within,
             shrinks_for: self.shrinks_for,
@@ -160,6 +165,12 @@ impl<A: App> Test<A> {
     pub fn config(mut self, config: Config) -> Self {
         config.validate().unwrap_or_else(|error| panic!("the configuration is invalid: {error}"));
         self.config = config;
+        self
+    }
+
+    /// Lets so many members from `n1` on vote, or all of a smaller cluster. They grant leases and locks, as with `voters` of the drivers.
+    pub fn voters(mut self, count: u32) -> Self {
+        self.voters = count;
         self
     }
 
@@ -267,10 +278,14 @@ impl<A: App> Test<A> {
     pub fn try_run(&self) -> Result<(), Box<Failure>> {
         let asked = std::env::var("BRUIT_SEED").ok();
         let seeds = asked.map_or_else(|| self.seeds.clone(), |text| run::seeds(&text));
-        match run::first_failure(self, seeds) {
-            Some(seed) => Err(Box::new(self.explain(seed))),
-            None => Ok(()),
+        if let Some(seed) = run::first_failure(self, seeds.clone()) {
+            return Err(Box::new(self.explain(seed)));
         }
+        if let Some(seed) = self.first_that_changes(seeds) {
+            // Not by `eprintln!`, which the test harness hides for a test that passes.
+            let _ = writeln!(std::io::stderr(), "warning: seed {seed}: {}", failure::changes::<A>());
+        }
+        Ok(())
     }
 }
 

@@ -4,8 +4,7 @@ use core::net::SocketAddr;
 use core::sync::atomic::{AtomicU32, Ordering};
 use core::time::Duration;
 
-use bruit_core::quorum::FirstRoster;
-use bruit_core::{Command, Config, Node, NodeId, Notice, Time, Write};
+use bruit_core::{Config, Node, Notice, Time, Write};
 use bruit_sim::explain;
 use bruit_sim::faults::Kind;
 use bruit_sim::testing::Test;
@@ -277,32 +276,23 @@ fn the_story_tells_who_has_heard_of_a_delete() {
     assert!(text.contains("has flag deleted") && !text.contains("suspects"), "{text}");
 }
 
-/// A member of which every machine names the same voters, as the drivers do it with `voters`.
+/// A member that does nothing but wait for a lock, and forgets to ask whether it still has it if it is `careless`.
 #[derive(Debug)]
-struct Named {
-    voters: Vec<NodeId>,
-    first_since: Option<Time>,
+struct Worker {
+    is_careless: bool,
+    works: bool,
 }
 
-impl App for Named {
+impl App for Worker {
     fn start(&mut self, cx: &mut Context<'_>) {
         cx.wake_in(millis(500));
     }
 
     fn wake(&mut self, cx: &mut Context<'_>) {
-        let own = match cx.node().quorum().first_roster_of(&self.voters) {
-            FirstRoster::Exists => return,
-            FirstRoster::Own(change) => Some(change),
-            FirstRoster::Waits(_) | FirstRoster::Other(_) | _ => None,
-        };
-        let since = own.as_ref().map(|_| *self.first_since.get_or_insert(cx.now()));
-        self.first_since = since;
-        let settles = cx.node().config().membership.probe_interval * 3;
-        if let (Some(change), Some(since)) = (own, since)
-            && cx.now().since(since) >= settles
-        {
-            let _ = cx.command(Command::ChangeRoster(change));
+        if cx.node().locks().state("job").is_none() {
+            let _ = cx.lock("job");
         }
+        self.works = cx.token("job").is_some() || self.is_careless && self.works;
         cx.wake_in(millis(500));
     }
 }
@@ -310,18 +300,28 @@ impl App for Named {
 // Rule E17.
 #[test]
 #[ignore = "long"]
-fn voters_that_all_machines_name_alike_get_one_roster() {
-    let ids = [1, 2, 3].map(NodeId);
-    for voters in [&ids[..], &ids[..2]] {
-        let voters = voters.to_vec();
-        let new = move || Named { voters: voters.clone(), first_since: None };
-        let test = check(new).nodes(3..=6).seeds(0..100).config(Config::local("named"));
-        test.finally("all have the same roster", |cluster| {
-            let mut rosters =
-                cluster.nodes().map(|(_, node)| node.quorum().roster().map(|_| node.quorum().version()));
-            let first = rosters.next().flatten();
-            first.is_some() && rosters.all(|other| other == first)
-        })
-        .run();
+fn voters_that_all_machines_name_alike_get_one_roster_and_give_out_a_lock() {
+    for voters in [3, 2] {
+        let test = check(|| Worker { is_careless: false, works: false }).voters(voters);
+        test.nodes(3..=6)
+            .config(Config::local("named"))
+            .finally("all have the same roster", |cluster| {
+                let mut rosters =
+                    cluster.nodes().map(|(_, node)| node.quorum().roster().map(|_| node.quorum().version()));
+                let first = rosters.next().flatten();
+                first.is_some() && rosters.all(|other| other == first)
+            })
+            .finally("one works", |cluster| cluster.apps().filter(|worker| worker.works).count() == 1)
+            .run();
     }
+}
+
+#[test]
+#[ignore = "long"]
+fn the_story_of_work_without_a_lock_tells_who_has_got_it() {
+    let test = check(|| Worker { is_careless: true, works: false }).voters(3).seeds(0..400);
+    let test = test.config(Config::local("careless")).shrink_for(secs(5));
+    let test = test.always("one works", |cluster| cluster.apps().filter(|worker| worker.works).count() <= 1);
+    let text = test.try_run().expect_err("two work").to_string();
+    assert!(text.matches("holds the lock \"job\"").count() > 1 && !text.contains("Tally"), "{text}");
 }

@@ -2,6 +2,7 @@
 
 use core::fmt;
 
+use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::{Command, Member, MemberChange, Notice, Time, Write, wire};
 
@@ -189,10 +190,18 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
             Some(format!("waits for the lock {name:?}, which {holder} holds"))
         }
         Notice::Lock { name, state: LockState::Waiting { holder: None } } => {
-            (detail >= Detail::Notices).then(|| format!("waits for the lock {name:?}"))
+            Some(format!("waits for the lock {name:?}, and does not hold it yet"))
         }
         Notice::Lock { name, state: LockState::Lost { .. } } => Some(format!("has lost the lock {name:?}")),
         Notice::KvChanged => (detail >= Detail::Notices).then(|| "sees keys of the cluster change".into()),
+        Notice::Leadership(Leadership::Leading { token }) => Some(format!("leads, with token {token}")),
+        Notice::Leadership(Leadership::Following { leader, .. }) => Some(format!("follows {leader}")),
+        Notice::Leadership(nobody) => Some(format!("is told that {nobody}")),
+        Notice::Standing { standing, reason } => Some(format!("is {standing}: {reason}")),
+        Notice::NodeStatus { id, status } => {
+            (detail >= Detail::Notices).then(|| format!("counts {id} of the roster as {status}"))
+        }
+        Notice::Roster { version, overruled: false } => Some(format!("follows the roster {version}")),
         other => Some(format!("is told {other:?}")),
     }
 }

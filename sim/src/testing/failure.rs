@@ -83,12 +83,7 @@ impl<A: App> Test<A> {
 impl Failure {
     /// The failure of an application that does not do the same in two runs of one seed, so that no story would be true.
     fn of_changing_app<A>(seed: u64, plan: Plan) -> Self {
-        let text = format!(
-            "{} does not do the same in two runs of this seed. Something decides that is not of the run: the order of a HashMap, the time of \
-             day, a thread, or random numbers that are not those of `Context::random`",
-            type_name::<A>()
-        );
-        let violation = Violation::new(CHANGES, bruit_core::Time::ZERO, text);
+        let violation = Violation::new(CHANGES, bruit_core::Time::ZERO, changes::<A>());
         let size = crate::shrink::size(&plan, &violation);
         let shrunk = Shrunk {
             smallest: plan,
@@ -100,6 +95,15 @@ impl Failure {
         };
         Self { seed, violation, shrunk, story: Vec::new(), apps: Vec::new(), report: None, test: name() }
     }
+}
+
+/// What is told of an application that does not do the same in two runs of a seed.
+pub(super) fn changes<A>() -> String {
+    format!(
+        "{} does not do the same in two runs of this seed. Something decides that is not of the run: the order of a HashMap, the time of \
+         day, a thread, or random numbers that are not those of `Context::random`",
+        type_name::<A>()
+    )
 }
 
 /// The command that runs a seed again.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bruit_core::{Event, Node, Time};
 
 use super::app::{App, Context};
+use super::voters::Voters;
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Cluster;
 use crate::process::{Heard, Input, Io, Process};
@@ -30,16 +31,26 @@ pub struct Hosted<A> {
     /// A moment, and how often it was woken in it.
     woken: (Time, u32),
     workload: Option<Workload<A>>,
+    voters: Voters,
 }
 
 impl<A> Hosted<A> {
     /// Puts an application on a node.
     pub fn new(app: A, node: Node) -> Self {
-        Self { app, node, heard: Heard::default(), wake: None, woken: (Time::ZERO, 0), workload: None }
+        let voters = Voters::default();
+        Self {
+            app,
+            node,
+            heard: Heard::default(),
+            wake: None,
+            woken: (Time::ZERO, 0),
+            workload: None,
+            voters,
+        }
     }
 
-    pub(super) fn with_workload(self, workload: Option<Workload<A>>) -> Self {
-        Self { workload, ..self }
+    pub(super) fn with(self, workload: Option<Workload<A>>, voters: Voters) -> Self {
+        Self { workload, voters, ..self }
     }
 }
 
@@ -83,6 +94,9 @@ impl<A: App> Hosted<A> {
 
     fn tick(&mut self, now: Time, io: &mut Io<'_>) {
         io.drive_for(&mut self.node, Event::Tick, now, Some(&mut self.heard));
+        if let Some(command) = self.voters.look(&self.node, now) {
+            io.drive_for(&mut self.node, Event::Command(command), now, Some(&mut self.heard));
+        }
         if self.wake.is_none_or(|wake| wake > now) {
             return self.call(now, io, |_, _| {});
         }
@@ -109,7 +123,7 @@ impl<A: App> Process for Hosted<A> {
     }
 
     fn next_wake(&self) -> Option<Time> {
-        self.node.next_wake().into_iter().chain(self.wake).min()
+        self.node.next_wake().into_iter().chain(self.wake).chain(self.voters.look_at).min()
     }
 
     fn node(&self) -> Option<&Node> {

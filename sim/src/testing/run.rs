@@ -5,17 +5,21 @@ use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::thread::{self, available_parallelism};
 
-use bruit_core::{Node, Time};
+use bruit_core::{ElectionMode, Node, Time};
 
+use super::voters::Voters;
 use super::watch::Healing;
 use super::{App, Hosted, Test};
-use crate::base::panics;
+use crate::base::{mix, of_bytes, panics};
 use crate::faults::{Plan, app, trial};
 use crate::kernel::{Check, Cluster, Sim, Violation};
 use crate::shrink::Failed;
 
 /// How long what is demanded in the end must stay true.
 const STAYS: Duration = Duration::from_secs(2);
+
+/// So many seeds of a test that holds are run twice more, to see whether the application does the same.
+const REPEATED_SEEDS: usize = 2;
 
 /// Reads `BRUIT_SEED`: one seed, or a range such as `0..1000`.
 pub(super) fn seeds(text: &str) -> Range<u64> {
@@ -58,6 +62,12 @@ impl<A: App> Test<A> {
         plan
     }
 
+    /// One of the first seeds whose runs differ.
+    pub(super) fn first_that_changes(&self, seeds: Range<u64>) -> Option<u64> {
+        let trace = |seed| self.run_traced(&self.plan(seed), Vec::new()).0;
+        panics::quietly(|| seeds.take(REPEATED_SEEDS).find(|seed| trace(*seed) != trace(*seed)))
+    }
+
     /// Runs a plan. `None` if everything that is demanded is true.
     pub(super) fn run_plan(
         &self,
@@ -73,10 +83,14 @@ impl<A: App> Test<A> {
         plan: &Plan,
         more: Vec<Box<dyn Check<Cluster<Hosted<A>>>>>,
     ) -> (u64, Option<Failed>) {
-        let (new, config, workload) = (self.new.clone(), self.config.clone(), self.workload.clone());
+        let (new, mut config, workload) = (self.new.clone(), self.config.clone(), self.workload.clone());
+        let voters = self.voters.min(plan.nodes);
+        if voters > 0 {
+            config.election.mode = ElectionMode::Lease;
+        }
         let mut sim = Sim::new(plan.seed, move |boot| {
             let node = Node::new(boot, config.clone(), Time::ZERO).expect("the configuration was validated");
-            Hosted::new(new(), node).with_workload(workload.clone())
+            Hosted::new(new(), node).with(workload.clone(), Voters::first(voters))
         });
         sim.list_losses();
         more.into_iter().for_each(|check| sim.check(check));
@@ -85,7 +99,8 @@ impl<A: App> Test<A> {
         let result = panics::catch(|| self.phases(&mut sim, plan, &healing));
         let result = result.unwrap_or_else(|text| Err(Violation::new("panic", sim.now(), text)));
         let failed = result.err().map(|violation| Failed { violation, lost: sim.losses() });
-        (sim.trace().value(), failed)
+        let notes = sim.cluster().notes().iter().map(|note| of_bytes(note.text.as_bytes()));
+        (notes.fold(sim.trace().value(), mix), failed)
     }
 
     fn phases(&self, sim: &mut Sim<Hosted<A>>, plan: &Plan, healing: &Healing) -> Result<(), Violation> {
@@ -126,6 +141,20 @@ impl<A: App> Test<A> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_application_that_changes_is_noticed_also_if_it_passes() {
+        #[derive(Debug)]
+        struct Counts(&'static AtomicU64, u64);
+        impl App for Counts {
+            fn start(&mut self, cx: &mut crate::Context<'_>) {
+                cx.note(self.0.fetch_add(self.1, Ordering::Relaxed).to_string());
+            }
+        }
+        static RUNS: AtomicU64 = AtomicU64::new(0);
+        let changes = |step| crate::check(move || Counts(&RUNS, step)).nodes(1..=1).first_that_changes(5..9);
+        assert_eq!([changes(0), changes(1)], [None, Some(5)]);
+    }
 
     #[test]
     fn the_environment_names_a_seed_or_a_range() {

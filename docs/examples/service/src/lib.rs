@@ -31,8 +31,8 @@ mod tests {
     use std::collections::BTreeSet;
     use std::time::Duration;
 
-    use bruit::{Command, Config, ElectionMode, Roster, RosterChange, Seat, Write};
-    use bruit_sim::{App, Context, Index};
+    use bruit::{Config, Write};
+    use bruit_sim::{App, Context};
 
     use super::{Job, Step};
 
@@ -50,13 +50,8 @@ mod tests {
 
         fn wake(&mut self, cx: &mut Context<'_>) {
             cx.wake_in(Duration::from_secs(1));
-            if cx.index() == Index(0) && cx.node().quorum().roster().is_none() {
-                // One voter is enough here: the first member.
-                let roster = Roster { nodes: [(cx.id(), Seat::voter("n1"))].into(), ..Roster::default() };
-                let _ = cx.command(Command::ChangeRoster(RosterChange::Replace(roster)));
-            }
             if cx.node().locks().state("orders").is_none() {
-                let _ = cx.lock("orders"); // refused until there is a voter
+                let _ = cx.lock("orders"); // refused until the voters have met
             }
             if cx.token("orders").is_none() {
                 *self = Self::default();
@@ -78,10 +73,9 @@ mod tests {
 
     #[test]
     fn no_order_is_left_out() {
-        let mut config = Config::local("orders");
-        config.election.mode = ElectionMode::Lease;
         bruit_sim::check(Member::default)
-            .config(config)
+            .config(Config::local("orders"))
+            .voters(3)
             .within(Duration::from_secs(20))
             .finally("orders are sent, and none is left out", |cluster| {
                 let sent: BTreeSet<u64> =
