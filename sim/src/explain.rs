@@ -5,6 +5,7 @@
 //! [shrunk](crate::shrink): every fault that is left there has a part in the failure.
 
 mod keys;
+mod locks;
 mod maps;
 mod messages;
 mod network;
@@ -15,6 +16,7 @@ use core::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use bruit_core::election::Leadership;
 use bruit_core::{Command, MemberChange, Notice, Time};
 
 use crate::base::Index;
@@ -24,14 +26,17 @@ use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::{BRUIT_PORT, DropReason, Fate};
 use crate::process::Process;
 use keys::Keys;
+use locks::Locks;
 use maps::Maps;
 use messages::Messages;
 use network::Trouble;
 use silence::Silence;
 use verdicts::Views;
 
-/// The most lines of a story. Those in the middle are left out.
+/// About the most lines of a story. Of a longer one, so many stay around each of so many faults and changes of locks.
 const LINES_MAX: usize = 60;
+const AROUND: usize = 4;
+const TURNS_MAX: usize = 6;
 
 /// Single losses are told if there are at most so many.
 const RARE_MAX: usize = 12;
@@ -53,6 +58,7 @@ struct Record {
     messages: Messages,
     maps: Maps,
     keys: Keys,
+    locks: Locks,
     trouble: Trouble,
     /// The number of processes that have started at time zero.
     members: usize,
@@ -80,6 +86,8 @@ enum Weight {
     IfRare,
     /// If the failure is about the members themselves: whoever suspects a member holds it for alive.
     IfDoubted,
+    /// If the failure is about the voters or the leader.
+    IfOfVoters,
 }
 
 /// What a process handles at the moment.
@@ -113,6 +121,11 @@ impl Record {
                 self.add(Some(*node), "map", text, vec![*node, owner], Weight::IfConcerned);
             }
         }
+        if let Happening::Noted { node, .. } | Happening::Handled { node } = happening {
+            for text in self.locks.look(*node, cluster) {
+                self.add(Some(*node), "lock", text, vec![*node], Weight::Always);
+            }
+        }
         match happening {
             Happening::Delivered { from, port: BRUIT_PORT, bytes, sent, .. } => {
                 self.input = Input::Heard { from: *from, sent: *sent, bytes: bytes.to_vec() };
@@ -134,7 +147,7 @@ impl Record {
             Happening::Notice { notice: Notice::StoreChanged, .. } => {}
             Happening::Notice { node, notice: Notice::KvChanged } => {
                 if let Some(text) = self.keys.changes(*node, &self.input, cluster) {
-                    self.add(Some(*node), "key", text, vec![*node], Weight::Always);
+                    self.add_key(*node, text);
                 }
             }
             Happening::NetworkChanged => {
@@ -161,9 +174,22 @@ impl Record {
                     self.keys.forget(*node);
                 }
                 if let Some((node, kind, text)) = timeline::line(happening, detail) {
-                    self.add(node, kind, text, node.into_iter().collect(), Weight::Always);
+                    self.add(node, kind, text, node.into_iter().collect(), weight(happening));
                 }
             }
+        }
+    }
+
+    /// Tells what a member has of the keys, in the last line if another member has got the same by the same member's datagram of that time.
+    fn add_key(&mut self, node: Index, text: String) {
+        let is_same = |last: &&mut Entry| {
+            let rest = last.line.text.strip_prefix(&text);
+            matches!(self.input, Input::Heard { .. })
+                && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(';'))
+        };
+        match self.lines.last_mut().filter(is_same) {
+            Some(last) => last.line.text += &format!("; so has {node}"),
+            None => self.add(Some(node), "key", text, vec![node], Weight::Always),
         }
     }
 
@@ -179,6 +205,17 @@ impl Record {
     }
 }
 
+/// When a happening matters that has no sentence of its own here.
+fn weight(happening: &Happening<'_>) -> Weight {
+    let Happening::Notice { notice, .. } = happening else { return Weight::Always };
+    let is_of_voters = matches!(notice, Notice::Standing { .. } | Notice::Roster { overruled: false, .. })
+        || matches!(
+            notice,
+            Notice::Leadership(Leadership::Following { .. } | Leadership::Vacant | Leadership::NoQuorum)
+        );
+    if is_of_voters { Weight::IfOfVoters } else { Weight::Always }
+}
+
 impl Story {
     /// Tells what led to a violation: lines in the order of their times, the violation itself last.
     #[must_use]
@@ -191,6 +228,7 @@ impl Story {
         let matters = |entry: &&Entry| match entry.weight {
             Weight::Always => true,
             Weight::IfRare => rare,
+            Weight::IfOfVoters => violation.check.starts_with("CQ") || violation.check.starts_with("CE"),
             Weight::IfDoubted if !is_of_members => false,
             Weight::IfConcerned | Weight::IfDoubted => {
                 concerned.is_empty() || entry.about.iter().any(|node| concerned.contains(node))
@@ -198,8 +236,7 @@ impl Story {
         };
         let start = Line { at: Time::ZERO, node: None, kind: "start", text: record.start() };
         let told = record.lines.iter().filter(matters).map(|entry| entry.line.clone());
-        let mut lines: Vec<Line> = core::iter::once(start).chain(told).collect();
-        shorten(&mut lines);
+        let mut lines = shorten(core::iter::once(start).chain(told).collect());
         let line = |kind, node, text| Line { at: violation.at, node, kind, text };
         let missing = record.messages.missing(&record.silence);
         lines.extend(missing.into_iter().map(|(node, text)| line("missing", Some(node), text)));
@@ -256,16 +293,48 @@ fn concerned(violation: &Violation) -> BTreeSet<Index> {
     named.map(Index).chain(violation.node).collect()
 }
 
-/// Leaves out the middle of a long story, but for its latest lines about locks: what happens much later may follow from them.
-fn shorten(lines: &mut Vec<Line>) {
+/// Leaves out parts of a long story. Its beginning and its end stay, and the lines around its latest faults and changes of locks: what happens
+/// much later may follow from them.
+fn shorten(lines: Vec<Line>) -> Vec<Line> {
     if lines.len() <= LINES_MAX {
-        return;
+        return lines;
     }
-    let left_out = LINES_MAX / 2..lines.len() - LINES_MAX / 2;
-    let of_locks = lines[left_out.clone()].iter().rev().filter(|line| line.text.contains(" the lock \""));
-    let kept: Vec<Line> = of_locks.take(RARE_MAX).cloned().collect();
-    let (at, count) = (lines[left_out.start].at, left_out.len() - kept.len());
-    let text = format!("({count} lines are left out)");
-    let more = (count > 0).then_some(Line { at, node: None, kind: "more", text });
-    lines.splice(left_out, more.into_iter().chain(kept.into_iter().rev()));
+    let is_turn = |line: &Line| {
+        matches!(line.kind, "crash" | "restart" | "pause" | "resume" | "cut" | "heal")
+            || ["holds the lock", "has lost the lock"].iter().any(|words| line.text.starts_with(words))
+    };
+    let turns = (0..lines.len()).rev().filter(|at| is_turn(&lines[*at]));
+    let turns: Vec<usize> = turns.take(TURNS_MAX).collect();
+    let ends = LINES_MAX.saturating_sub(turns.len() * AROUND * 2).max(4 * AROUND) / 2;
+    let stays = |at: usize| {
+        at < ends || at + ends >= lines.len() || turns.iter().any(|turn| turn.abs_diff(at) <= AROUND)
+    };
+    let places: Vec<usize> = (0..lines.len()).collect();
+    let mut told = Vec::new();
+    for part in places.chunk_by(|one, next| stays(*one) == stays(*next)) {
+        if stays(part[0]) || part.len() == 1 {
+            told.extend(part.iter().map(|at| lines[*at].clone()));
+        } else {
+            let text = format!("({} lines are left out)", part.len());
+            told.push(Line { at: lines[part[0]].at, node: None, kind: "more", text });
+        }
+    }
+    told
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_story_keeps_the_fault_in_its_middle() {
+        let line = |at| {
+            let kind = if at == 100 { "crash" } else { "note" };
+            Line { at: Time::from_secs(at), node: None, kind, text: at.to_string() }
+        };
+        let told: Vec<String> =
+            shorten((0..200).map(line).collect()).into_iter().map(|line| line.text).collect();
+        assert!(told.join(" ").contains("25 (70 lines are left out) 96 97 98 99 100 101"), "{told:?}");
+        assert_eq!(told.last().map(String::as_str), Some("199"));
+    }
 }

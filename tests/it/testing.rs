@@ -323,5 +323,6 @@ fn the_story_of_work_without_a_lock_tells_who_has_got_it() {
     let test = test.config(Config::local("careless")).shrink_for(secs(5));
     let test = test.always("one works", |cluster| cluster.apps().filter(|worker| worker.works).count() <= 1);
     let text = test.try_run().expect_err("two work").to_string();
+    assert!(text.contains("has asked for the lock \"job\", and does not hold it yet"), "{text}");
     assert!(text.matches("holds the lock \"job\"").count() > 1 && !text.contains("Tally"), "{text}");
 }

@@ -190,7 +190,7 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
             Some(format!("waits for the lock {name:?}, which {holder} holds"))
         }
         Notice::Lock { name, state: LockState::Waiting { holder: None } } => {
-            Some(format!("waits for the lock {name:?}, and does not hold it yet"))
+            (detail >= Detail::Notices).then(|| format!("waits for the lock {name:?}"))
         }
         Notice::Lock { name, state: LockState::Lost { .. } } => Some(format!("has lost the lock {name:?}")),
         Notice::KvChanged => (detail >= Detail::Notices).then(|| "sees keys of the cluster change".into()),
