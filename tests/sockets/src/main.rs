@@ -1,8 +1,10 @@
 //! What a broadcast over real sockets costs: `cargo run --release --manifest-path tests/sockets/Cargo.toml -- --help`.
 //!
 //! Each member is a process, so that its processor time is known. After each run a bare loop of `sendto` and `recvfrom` has its turn, with
-//! the same payload in datagrams of the same length, so that both see the same load of the machine.
+//! the same payload in datagrams of the same length, so that both see the same load of the machine. The commands `idle` and `writes`
+//! measure agents beside those of serf and etcd.
 
+mod agents;
 mod bare;
 mod member;
 mod process;
@@ -45,6 +47,10 @@ struct Options {
 /// What a process of a run does.
 #[derive(Clone, Copy, Debug, Subcommand)]
 enum Role {
+    /// Ten idle agents beside ten of serf; `bruit` and `serf` must be on the PATH
+    Idle,
+    /// Writes to three agents beside three members of etcd; `bruit` and `etcd` must be on the PATH
+    Writes,
     #[command(hide = true)]
     Member,
     #[command(hide = true)]
@@ -54,6 +60,8 @@ enum Role {
 fn main() -> Result<(), Box<dyn Error>> {
     let options = Options::parse();
     match options.role {
+        Some(Role::Idle) => return agents::idle(),
+        Some(Role::Writes) => return agents::writes(),
         Some(Role::Member) => return member::run(&options),
         Some(Role::Bare) => return bare::run(&options),
         None => {}

@@ -102,23 +102,23 @@ pub(crate) struct Meter {
 
 impl Meter {
     pub(crate) fn start() -> io::Result<Self> {
-        Ok(Self { started: Instant::now(), cpu: cpu()? })
+        Ok(Self { started: Instant::now(), cpu: cpu(process::id())? })
     }
 
     pub(crate) fn read(&self, messages: u64) -> io::Result<Spent> {
         Ok(Spent {
             messages,
             took: self.started.elapsed(),
-            cpu: cpu()?.saturating_sub(self.cpu),
+            cpu: cpu(process::id())?.saturating_sub(self.cpu),
             repeated: 0,
         })
     }
 }
 
-/// The time for which the threads of this process have run, by the scheduler's counters.
-fn cpu() -> io::Result<Duration> {
+/// The time for which the threads of a process have run, by the scheduler's counters.
+pub(crate) fn cpu(id: u32) -> io::Result<Duration> {
     let mut all = 0;
-    for task in fs::read_dir("/proc/self/task")? {
+    for task in fs::read_dir(format!("/proc/{id}/task"))? {
         let counters = fs::read_to_string(task?.path().join("schedstat")).unwrap_or_default();
         all += counters.split(' ').next().and_then(|nanos| nanos.parse::<u64>().ok()).unwrap_or(0);
     }
