@@ -53,12 +53,14 @@ impl Heads {
         if place < self.first.len() { &mut self.first[place] } else { self.paged_mut(place - FIRST) }
     }
 
-    #[inline]
+    #[cold]
+    #[inline(never)]
     fn paged(&self, beyond: usize) -> &Head {
         &self.pages[beyond / PAGE][beyond % PAGE]
     }
 
-    #[inline]
+    #[cold]
+    #[inline(never)]
     fn paged_mut(&mut self, beyond: usize) -> &mut Head {
         &mut self.pages[beyond / PAGE][beyond % PAGE]
     }

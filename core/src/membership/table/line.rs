@@ -33,11 +33,10 @@ const CELLS_MIN: usize = 64;
 pub(super) trait Key {
     /// The most cells for each entry, where entries crowd.
     const ROOM_MAX: usize;
+    /// Whether all keys may be small, so that they must be stretched to cover the line.
+    const MAY_BE_SMALL: bool;
 
     fn of(id: NodeId) -> u64;
-
-    /// The factor by which keys up to this one cover the line.
-    fn stretch(greatest: u64) -> u64;
 }
 
 /// A newcomer is sent one range of positions after the other. They crowd until the line has the cells for the whole group.
@@ -46,14 +45,11 @@ pub(super) struct ByPosition;
 
 impl Key for ByPosition {
     const ROOM_MAX: usize = 16;
+    const MAY_BE_SMALL: bool = false;
 
     #[inline(always)]
     fn of(id: NodeId) -> u64 {
         position(id)
-    }
-
-    fn stretch(_: u64) -> u64 {
-        1
     }
 }
 
@@ -63,14 +59,11 @@ pub(super) struct ById;
 
 impl Key for ById {
     const ROOM_MAX: usize = 1;
+    const MAY_BE_SMALL: bool = true;
 
     #[inline(always)]
     fn of(id: NodeId) -> u64 {
         id.0
-    }
-
-    fn stretch(greatest: u64) -> u64 {
-        u64::MAX / greatest.saturating_add(greatest / 8 + 8)
     }
 }
 
@@ -114,7 +107,8 @@ impl<K: Key> Line<K> {
     /// The point to which a key leads, in steps from the first cell on.
     #[inline(always)]
     fn point(&self, key: u64) -> usize {
-        let share = u128::from(key.saturating_mul(self.stretch)) * (self.homes * STEPS) as u128;
+        let key = if K::MAY_BE_SMALL { key.saturating_mul(self.stretch) } else { key };
+        let share = u128::from(key) * (self.homes * STEPS) as u128;
         usize::try_from(share >> 64).expect("below the number of steps")
     }
 
@@ -126,15 +120,25 @@ impl<K: Key> Line<K> {
     /// The place of the entry with this id.
     pub(super) fn find(&self, id: NodeId, rows: &Rows) -> Option<u32> {
         let point = self.point(K::of(id));
-        let near = self.cells.get(point / STEPS..)?;
-        let mut wanted = cell(lag(point, point / STEPS), 0);
-        for held in &near[..near.len().min(NEAR)] {
+        let mut wanted = cell(STEPS - point % STEPS, 0);
+        for held in self.cells.get(point / STEPS..)? {
             let place = held.checked_sub(wanted)?;
-            if place <= PLACE && rows.has(place, id) {
-                return Some(place);
+            if place <= PLACE || wanted > cell(NEAR * STEPS, 0) {
+                return if place <= PLACE && rows.has(place, id) {
+                    Some(place)
+                } else {
+                    self.find_among_many(id, rows)
+                };
             }
             wanted += cell(STEPS, 0);
         }
+        None
+    }
+
+    /// The same where entries crowd.
+    #[cold]
+    #[inline(never)]
+    fn find_among_many(&self, id: NodeId, rows: &Rows) -> Option<u32> {
         let held = self.cells.get(self.search(id, rows)).filter(|held| **held != EMPTY)?;
         Some(held & PLACE).filter(|place| rows.head(*place).id == id)
     }
@@ -219,8 +223,11 @@ impl<K: Key> Line<K> {
 
     /// Gives the entries another number of cells, on which the key `next` has its home, too.
     fn spread(&mut self, homes: usize, next: u64, rows: &Rows) {
-        let greatest = places(&self.cells).next_back().map_or(0, |place| K::of(rows.head(place).id));
-        self.stretch = K::stretch(greatest.max(next));
+        if K::MAY_BE_SMALL {
+            let last = places(&self.cells).next_back().map_or(0, |place| K::of(rows.head(place).id));
+            let greatest = last.max(next);
+            self.stretch = u64::MAX / greatest.saturating_add(greatest / 8 + 8);
+        }
         self.homes = homes;
         // A loop that does nothing else waits for many entries at a time.
         let mut entries: Vec<_> = self.iter().map(|place| (0, place)).collect();
