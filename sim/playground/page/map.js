@@ -133,7 +133,7 @@ function tellLegend() {
   entry("does not know yet that it is down", box("l6"));
   entry("does not know it", box("hole"));
   entry("has crashed", (icon) => draw(icon, "path", { class: "gone", d: "M0 4h16" }));
-  html(legend, "span", "★ leads");
+  html(legend, "span", "★ who leads");
   const words = { message: "has the message", key: "reads the key", lock: "has the lock (○ waits for it)" };
   frame.news.forEach(({ kind, text }, i) => html(legend, "span", `${"ABCD"[i]} ${words[kind]} “${text}”`));
 }

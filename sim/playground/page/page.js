@@ -102,7 +102,7 @@ function show(answer = frame) {
   const { views, sides, news, leads, clicks } = frame;
   renew("map", [views, sides, news, leads, chosen, map.clientWidth], paint);
   renew("legend", news.map(({ kind, text }) => [kind, text]), tellLegend);
-  renew("verdict", [views, leads, sides], tellVerdict);
+  renew("verdict", [views, leads, frame.leaders, sides], tellVerdict);
   renew("member", [chosen, views[chosen], views.map((row) => row === ""), frame.leaders, leads, sides, news], tellMember);
   renew("clicks", [clicks, clicks.filter(([at]) => at <= frame.at).length], tellClicks);
   renew("address", address(), writeAddress);
@@ -148,6 +148,8 @@ function tellMember() {
   part("isolate").textContent = `Cut ${name} off`;
   part("split").textContent = `Cut between ${name} and ${short(chosen + 1)}`;
   part("split").hidden = chosen + 1 === frame.views.length;
+  // A button that is disabled would drop the focus.
+  if (!frame.sides && document.activeElement === part("heal")) part("isolate").focus();
   part("heal").disabled = !frame.sides;
   document.querySelectorAll("form button").forEach((button) => (button.disabled = !runs));
   part("lock").lastChild.textContent = hasLock() ? "Unlock" : "Lock";
@@ -175,7 +177,9 @@ function tellClicks() {
     button.className = at > frame.at ? "later" : "";
     button.onclick = () => seek(at);
   }
-  list.scrollTop = list.scrollHeight;
+  // What is done now comes before what the run has in store.
+  const last = [...list.querySelectorAll("button:not(.later)")].at(-1);
+  if (last) list.scrollTop += last.getBoundingClientRect().bottom - list.getBoundingClientRect().bottom;
 }
 
 const click = (word, ...texts) => ask(`click ${[word, ...texts.map(encodeURIComponent)].join(":")}`);
