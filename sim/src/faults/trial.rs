@@ -230,6 +230,10 @@ fn phases(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<Duration,
         speak(sim)?;
         sim.run_for(bounds.broadcast.everywhere + transfer * 2 + SILENCE)?;
     }
+    // A replaced key is dropped ten minutes later, which changes all records. That may have been a moment ago.
+    if plan.acts.iter().any(|act| matches!(act.op, Op::Rotate { .. })) {
+        sim.run_until(within, Cluster::agree)?;
+    }
     sim.conclude()?;
     Ok(healed_in)
 }

@@ -295,8 +295,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB11"],
         patches: &[(
             RELAY,
-            "            self.split_around(tag, tools);\n            return self.close(tag, Tally::missing(to), tools);\n        }\n        if !held",
-            "            self.split_around(tag, tools);\n            return self.close(tag, Tally::one(member_hash(to)), tools);\n        }\n        if !held",
+            "if self.go_round(tag, tools) { Tally::default() } else { Tally::missing(to) }",
+            "Tally::one(member_hash(to))",
         )],
         by: By::Sweep,
     },
