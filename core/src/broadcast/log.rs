@@ -415,8 +415,9 @@ impl Log {
             return false;
         }
         let predates = age > self.horizon(cx);
-        // The age is that by another clock, which may be fast.
-        let is_early = age - age / 8 + SAME_MOMENT >= self.membership(cx.now);
+        // The age is that by another clock, which may be fast. Within a second that is less than a moment.
+        let is_early =
+            age - age.saturating_sub(Duration::from_secs(1)) / 8 + SAME_MOMENT >= self.membership(cx.now);
         let Some(known) = self.get_mut(origin, epoch) else { return false };
         let news = known.seen.learn(top);
         if is_early {

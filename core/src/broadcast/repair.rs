@@ -37,8 +37,9 @@ const SERVED_AT_ONCE: usize = 1_024;
 const LONG_AT_ONCE: u32 = 12;
 /// The number of members that are asked for the last messages of an epoch.
 const LAST_ASKED: usize = 8;
-/// The members that a newcomer asks what was sent before it has joined.
-const GREETED_MAX: usize = 3;
+/// The members that a newcomer asks at a time what was sent before it has joined, and in all.
+const GREETED: usize = 3;
+const GREETED_MAX: usize = 12;
 /// After so many last questions without an answer a member that is not heard counts as out of reach.
 const ASKS: u8 = 12;
 /// The least number of members that are asked, if there are so many, before a message counts as unknown to all.
@@ -54,6 +55,8 @@ pub(super) struct Repairs {
     pub(super) marks: Comparison,
     /// How many members were asked what was sent before this node has joined.
     greeted: usize,
+    /// How many are to be asked.
+    greets: usize,
 }
 
 /// Whom to ask for the missing messages of an epoch, and when.
@@ -148,13 +151,14 @@ fn fanout(rounds: &Rounds, others: usize) -> usize {
 
 impl Repairs {
     pub(super) fn new() -> Self {
-        Self { wanted: BTreeMap::new(), marks: Comparison::new(MARKS), greeted: 0 }
+        Self { wanted: BTreeMap::new(), marks: Comparison::new(MARKS), greeted: 0, greets: GREETED }
     }
 
     /// Starts the repair when the node starts or rejoins.
     pub(super) fn start(&mut self, tools: &mut Tools<'_, '_>) {
         self.marks.sync.start(tools.cx);
         self.greeted = 0;
+        self.greets = GREETED;
         self.compare(tools.log.me(), tools.log);
         self.arm_quiet(tools);
         let origins: Vec<NodeId> = tools.log.all().map(|(origin, _)| origin).collect();
@@ -468,17 +472,17 @@ impl Repairs {
 
     /// Asks the first members that a newcomer meets what was sent so far: they may be the last ones that know it (rule C4).
     pub(super) fn on_met(&mut self, id: NodeId, tools: &mut Tools<'_, '_>) {
-        if self.greeted < GREETED_MAX && tools.peers.receiver(id).is_some() {
+        if self.greeted < self.greets && tools.peers.receiver(id).is_some() {
             self.greeted += 1;
             send_states(id, Purpose::Ask, &[], tools);
         }
     }
 
-    /// Notes that a member has told of an origin whose record is missing here. A newcomer then asks one more member that it meets, which is
-    /// most likely that origin (rule C4).
+    /// Notes that a member has told of an origin whose record is missing here. A newcomer then asks the next members that it meets as
+    /// well (rule C4).
     pub(super) fn on_unknown_origin(&mut self, tools: &Tools<'_, '_>) {
-        if tools.log.membership(tools.cx.now) < tools.settings().request_timeout {
-            self.greeted = self.greeted.saturating_sub(1);
+        if tools.log.membership(tools.cx.now) < tools.settings().quiet_after {
+            self.greets = (self.greeted + GREETED).min(GREETED_MAX);
         }
     }
 
