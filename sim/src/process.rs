@@ -88,6 +88,12 @@ pub trait Process {
         None
     }
 
+    /// A copy of that node, which says what it would answer.
+    #[doc(hidden)]
+    fn copy_of_node(&self) -> Option<Node> {
+        self.node().cloned()
+    }
+
     /// Handles a request of a client, by its number in the run. A plan gives requests with
     /// [`Op::Request`](crate::Op::Request).
     fn request(&mut self, number: u64, now: Time, io: &mut Io<'_>) {

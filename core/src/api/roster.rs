@@ -217,6 +217,11 @@ impl Roster {
         self.nodes.iter().filter(|(_, seat)| seat.voter).map(|(id, seat)| (*id, seat))
     }
 
+    /// The voters that do not vote in another roster.
+    pub(crate) fn voters_beside(&self, other: &Self) -> impl Iterator<Item = NodeId> {
+        self.voters().map(|(id, _)| id).filter(|id| !other.nodes.get(id).is_some_and(|seat| seat.voter))
+    }
+
     /// The voters that count: all, or those of active domains.
     pub(crate) fn active_voters(&self) -> impl Iterator<Item = (NodeId, &Seat)> {
         self.voters().filter(|(_, seat)| self.is_active(&seat.domain))

@@ -6,6 +6,13 @@ use alloc::vec::Vec;
 use hashbrown::{Equivalent, HashMap, hash_map::Entry};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+/// Fills a tree item by item. `collect` sorts first, and brings four kilobytes of code for that with each type of tree.
+pub(crate) fn one_by_one<T, C: Default + Extend<T>>(items: impl Iterator<Item = T>) -> C {
+    let mut tree = C::default();
+    tree.extend(items);
+    tree
+}
+
 /// A hash map that cannot be iterated, so that no decision can depend on its order.
 ///
 /// The hasher is keyed from the node's seed. A replay therefore hashes alike, and a peer cannot choose ids that

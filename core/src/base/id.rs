@@ -36,6 +36,9 @@ pub(crate) fn hash64(bytes: &[u8]) -> u64 {
     SipHasher24::new().hash(bytes)
 }
 
+/// The [`hash64`] of no bytes.
+pub(crate) const HASH_OF_NOTHING: u64 = 0x1e92_4b9d_7377_00d7;
+
 /// The version of a member's record: the epoch of its boot, and a counter within the epoch. Ordered as a pair.
 ///
 /// The driver picks `epoch` at each boot, above all earlier ones. Only the member itself raises `counter`: to
@@ -291,6 +294,7 @@ mod tests {
     #[test]
     fn names_hash_to_frozen_ids() {
         assert_eq!(NodeId::from_name(""), NodeId(0x1e92_4b9d_7377_00d7));
+        assert_eq!(HASH_OF_NOTHING, hash64(&[]));
         assert_eq!(NodeId::from_name("web-1"), NodeId(hash64(b"web-1")));
         assert_ne!(NodeId::from_name("web-1"), NodeId::from_name("web-2"));
     }

@@ -267,13 +267,13 @@ impl Relay {
             return tools.queue.answer(key.0, key.1, progress, tools.cx.now);
         }
         self.forget_ended(tools.cx.now);
-        self.ring.follow(tools.peers, tools.log.me());
+        let me = tools.log.me();
         let writes_first = tools.settings().persist_seen == PersistSeen::BeforeDelivery;
         let Some(cached) = tools.log.cache.get_mut(handle) else { return };
         let awaits_disk = writes_first && !cached.is_delivered();
         // A node that does not know the group yet would leave most of the arc out.
         let knows_all = tools.peers.is_settled();
-        if knows_all && !awaits_disk && self.ring.is_empty(arc) {
+        if knows_all && !awaits_disk && self.ring.is_empty(arc, tools.peers, me) {
             // Whoever has nobody to bring it to remembers nothing.
             return self.tell_end(key, Tally::one(tools.queue.own()), tools);
         }

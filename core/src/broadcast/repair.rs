@@ -23,6 +23,7 @@ use super::log::Epoch;
 use super::log::seen::Ranges;
 use super::queue::Transmission;
 use super::{Timer, Tools};
+use crate::base::collections::one_by_one;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 use crate::config::{History, Order, Repair, Rounds};
@@ -106,7 +107,7 @@ impl Wanted {
 impl Poll {
     /// Begins to ask for these messages. Members that were `silent` before are asked once more.
     fn new(unheld: Ranges, silent: impl Iterator<Item = NodeId>, now: Time) -> Self {
-        let asked = silent.map(|id| (id, ASKS - 1)).collect();
+        let asked = one_by_one(silent.map(|id| (id, ASKS - 1)));
         Self { begun: now, unheld, refused: Vec::new(), asked, known: 0 }
     }
 

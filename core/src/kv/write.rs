@@ -8,6 +8,7 @@ use super::Kv;
 use super::entry::{Entry, LAST_END, STAMP_END};
 use crate::api::boot::EPOCH_CREDIBLE;
 use crate::api::command::{Answer, Expect, Write};
+use crate::base::collections::one_by_one;
 use crate::base::id::Version;
 use crate::base::key::Key;
 use crate::base::time::Time;
@@ -82,7 +83,7 @@ impl Kv {
             None => Entry::deleted(stamp, cx.now + cx.config.store.kv_grace),
         };
         let entries: BTreeMap<Key, Entry> =
-            last.into_iter().map(|(key, write)| (key.into(), entry_of(write))).collect();
+            one_by_one(last.into_iter().map(|(key, write)| (key.into(), entry_of(write))));
         self.must_have_room(&entries, cx.config.store.quota_bytes as usize)?;
         for (key, entry) in entries {
             // A delete is an entry also where the key has no value: one may be on its way (rule D10).

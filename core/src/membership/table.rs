@@ -8,6 +8,7 @@
 //! An entry is a *member* once it has been live here, also after it has gone. A tombstone of an id that was never live
 //! here is a *guard*. The two have limits of their own (rule B11).
 
+mod ahead;
 mod came;
 mod entry;
 mod expiries;
@@ -53,6 +54,9 @@ pub(super) use entry::Entry;
 pub(super) use queue::{Fate, Update};
 pub(super) use reach::{Answers, Reach};
 
+/// From so many entries on a table does not fit the nearest caches of a processor, and takes other ways to the same results.
+const LARGE: usize = 1_024;
+
 /// All known members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Table {
@@ -61,8 +65,8 @@ pub(super) struct Table {
     rows: Rows,
     line: Line<ByPosition>,
     by_id: Line<ById>,
-    /// The cell in `by_id` of this node, or the one where it belongs.
-    own_at: usize,
+    /// The cell in `by_id` of this node, or the one where it belongs; `None` if entries may have moved since it was looked for.
+    own_at: Option<usize>,
     order: Order,
     queue: Queue,
     sums: Sums,
@@ -123,7 +127,7 @@ impl Table {
             rows: Rows::default(),
             line: Line::default(),
             by_id: Line::default(),
-            own_at: 0,
+            own_at: None,
             order: Order::default(),
             queue: Queue::default(),
             sums: Sums::default(),
@@ -141,14 +145,17 @@ impl Table {
 
     #[inline(always)]
     fn find(&self, id: NodeId) -> Option<u32> {
-        self.near.find(id).or_else(|| self.line.find(id, &self.rows))
+        self.near.find(id).or_else(|| if self.near.lacks(id) { None } else { self.line.find(id, &self.rows) })
     }
 
     /// Finds an entry that will be looked for again.
     pub(super) fn seek(&mut self, id: NodeId) -> Option<u32> {
-        let place = self.find(id)?;
-        self.near.note(id, place);
-        Some(place)
+        let place = self.find(id);
+        match place {
+            Some(place) => self.near.note(id, place),
+            None => self.near.note_absent(id),
+        }
+        place
     }
 
     fn entry(&self, place: u32) -> Entry<'_> {
@@ -191,6 +198,11 @@ impl Table {
         self.by_id.iter().map(|place| self.entry(place))
     }
 
+    /// All entries in the order in which they lie in memory, on which nothing may depend.
+    pub(super) fn unordered(&self) -> impl Iterator<Item = Entry<'_>> {
+        self.rows.places().map(|place| self.entry(place))
+    }
+
     /// The number of members that are alive or suspected, this node included while it runs.
     pub(super) const fn live(&self) -> usize {
         self.by_id.len() - self.counts.terminal
@@ -220,11 +232,15 @@ impl Table {
     pub(super) fn insert(&mut self, id: NodeId, claim: Claim, stamp: u64) {
         assert!(self.seek(id).is_none(), "an id is added once");
         let place = self.rows.insert(Head::new(id, claim, stamp));
+        self.near.note_added(id, place);
         self.line.insert(place, &self.rows);
         self.by_id.insert(place, &self.rows);
-        self.own_at = self.by_id.search(self.own, &self.rows);
+        self.own_at = None;
         self.counts.replace(Counts::default(), Counts::of(self.rows.head(place)));
         self.hash(place);
+        if self.line.len() == LARGE {
+            self.refine_sums();
+        }
     }
 
     /// Replaces the record, and notes whether the member uses a protocol version of this node.
@@ -486,7 +502,7 @@ impl Table {
         self.unlist(place);
         self.leave_order(place);
         self.by_id.remove(place, &self.rows);
-        self.own_at = self.by_id.search(self.own, &self.rows);
+        self.own_at = None;
         self.line.remove(place, &self.rows);
         self.rows.remove(place);
     }
@@ -529,8 +545,9 @@ impl Table {
     }
 
     /// The next member in the order of ids that can be probed, after this node and round to it again.
-    pub(super) fn next_on_ring(&self) -> Option<NodeId> {
-        let mut heads = self.by_id.round(self.own_at).map(|place| self.rows.head(place));
+    pub(super) fn next_on_ring(&mut self) -> Option<NodeId> {
+        let own_at = *self.own_at.get_or_insert_with(|| self.by_id.search(self.own, &self.rows));
+        let mut heads = self.by_id.round(own_at).map(|place| self.rows.head(place));
         heads.find(|head| head.has(Marks::ORDERED)).map(|head| head.id)
     }
 
@@ -612,6 +629,9 @@ impl Table {
 
     /// Offers the queued updates to `pack`, each at most `limit` times in all.
     pub(super) fn pack(&mut self, limit: u32, pack: impl FnMut(Entry<'_>, Update, Option<&[u8]>) -> Fate) {
+        if self.is_large() {
+            self.fetch_queued();
+        }
         self.queue.pack(limit, &mut self.rows, pack);
     }
 
@@ -662,7 +682,8 @@ impl Table {
         assert_eq!(self.by_id.len(), self.line.len(), "every entry stands on the line");
         self.line.check(&self.rows);
         self.by_id.check(&self.rows);
-        assert_eq!(self.own_at, self.by_id.search(self.own, &self.rows), "the own place is known");
+        let own_at = self.by_id.search(self.own, &self.rows);
+        assert!(self.own_at.is_none_or(|known| known == own_at), "the own place is known");
         let mut counts = Counts::default();
         self.iter().for_each(|entry| counts.replace(Counts::default(), Counts::of(entry.head)));
         assert_eq!(counts, self.counts, "tombstones, guards and shown members are counted");
@@ -694,9 +715,10 @@ impl Table {
     }
 }
 
-/// Makes room for more elements by a part of them rather than by doubling: tables are large, and a large table grows slowly.
+/// Makes room for more elements by a part of them rather than by doubling, which would leave a third of a table unused.
 fn grow<T>(vec: &mut Vec<T>, more: usize) {
     if vec.len() + more > vec.capacity() {
-        vec.reserve_exact((vec.len() / 32).max(more).max(16));
+        let part = if vec.len() < LARGE { 32 } else { 12 };
+        vec.reserve_exact((vec.len() / part).max(more).max(16));
     }
 }

@@ -12,10 +12,16 @@ use crate::base::time::nanos;
 use crate::config::{Config, Hearsay, SHARED_FIELDS};
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
-use crate::reconcile::MEMBERS;
+use crate::reconcile::{Fingerprints as _, MEMBERS};
 use crate::wire::{Alive, Delta, Messages, Record, RecordBuffer, Standing, Verdict};
 
 impl Members {
+    /// Prepares the table for the records among these messages.
+    #[inline]
+    pub(crate) fn expect_records(&self, messages: &Messages<'_>) {
+        self.table.read_ahead(messages.records().filter_map(Record::peek).map(|(id, _)| id));
+    }
+
     /// Takes the records that come next, as far as nothing in them is new but their numbers. Returns how many there were.
     pub(crate) fn take_repeated(
         &mut self,
@@ -75,8 +81,9 @@ impl Members {
         let change = held.and_then(|held| rules::content_change(held, record)).filter(|_| before.is_live());
         let mismatch = held.map(Record::shared) != Some(record.shared());
         let (least, greatest) = cx.config.membership.protocol;
-        let foreign = record.protocol().1 < least || record.protocol().0 > greatest;
-        if foreign && held.map(Record::protocol) != Some(record.protocol()) {
+        let theirs = record.protocol();
+        let foreign = theirs.1 < least || theirs.0 > greatest;
+        if foreign && held.map(Record::protocol) != Some(theirs) {
             let Member { name, addr, protocol, .. } =
                 Member::new(&record.parts(), record.incarnation(), before).into_owned();
             cx.out.notify(Notice::OtherProtocol { id, name, addr, protocol });

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::api::action::Notice;
+use crate::base::collections::one_by_one;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 
@@ -45,7 +46,7 @@ impl Asked {
         now: Time,
     ) -> Self {
         let progress = |is_able| if is_able { Progress::Awaited } else { Progress::Unable };
-        let members = members.map(|(id, is_able)| (id, progress(is_able))).collect();
+        let members = one_by_one(members.map(|(id, is_able)| (id, progress(is_able))));
         let mut asked = Self { id, ends, members };
         asked.end_if_complete(now);
         asked

@@ -4,6 +4,7 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
 use super::{Roster, RosterChange, Seat, View};
+use crate::base::collections::one_by_one;
 use crate::base::id::NodeId;
 
 /// Who makes the first roster of the voters that all machines name.
@@ -49,7 +50,7 @@ impl View<'_> {
         match up.first() {
             Some(first) if up.len() > voters.len() / 2 => {
                 if *first == own.me {
-                    let nodes = voters.iter().map(|id| (*id, Seat::voter(id.to_string()))).collect();
+                    let nodes = one_by_one(voters.iter().map(|id| (*id, Seat::voter(id.to_string()))));
                     FirstRoster::Own(RosterChange::Replace(Roster { nodes, ..Roster::default() }))
                 } else {
                     FirstRoster::Other(*first)

@@ -112,7 +112,7 @@ impl Exchange {
         match message {
             Reconcile::Compare(compare) => self.on_compare(tree, table, from, compare, cx),
             Reconcile::Items(items) => self.on_items(tree, table, from, items, cx),
-            Reconcile::Want(want) => self.on_want(table, from, want, cx),
+            Reconcile::Want(want) => self.on_want(tree, table, from, want, cx),
             // The messages behind a Delta in its datagram are for the machine that owns the table.
             Reconcile::Delta(_) => {}
         }
@@ -148,8 +148,9 @@ impl Exchange {
             wire::put_compare_range(bytes, range, &tree.parts(range).map(|part| part.fingerprint));
         });
         let handed = steps.iter().filter_map(Step::handed_over);
-        let handed: Vec<NodeId> = handed.flat_map(|range| tree.items(range).map(|(id, _)| id)).collect();
-        self.send_items(table, from, &handed, &mut credit, cx);
+        // A newcomer lacks all of a large table, and the credit is for a small part of it.
+        let handed = handed.flat_map(|range| tree.items(range).map(|(id, _)| id));
+        self.send_items(table, from, handed, &mut credit, cx);
         self.close_credit(from.id, &credit);
         self.steps = steps;
     }
@@ -164,30 +165,41 @@ impl Exchange {
         items: &Items<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        let (mut give, mut want) = (Vec::new(), Vec::new());
+        tree.read_ahead(items.ranges().flat_map(|listed| listed.iter()).map(|(id, _)| id));
+        let (mut give, mut want, mut listed) = (Vec::new(), Vec::new(), Vec::new());
         let mut entries = items.ranges().peekable();
         while let Some(first) = entries.next() {
-            let mut listed: Vec<_> = first.iter().collect();
+            listed.clear();
+            listed.extend(first.iter());
             while let Some(more) = entries.next_if(|next| next.range == first.range) {
                 listed.extend(more.iter());
             }
-            tree.differences(first.range, listed.into_iter(), &mut give, &mut want);
+            tree.differences(first.range, &mut listed, &mut give, &mut want);
         }
         let ids: Vec<u8> = want.iter().flat_map(|id| id.0.to_le_bytes()).collect();
         for part in ids.chunks((cx.config.payload_max() - wire::RECONCILE_BYTES) / 8 * 8) {
             self.send(from, part, WANTS, cx);
         }
+        tree.read_ahead(give.iter().copied());
         self.serve(table, from, &give, items.credit, cx);
     }
 
-    fn on_want(&mut self, table: &impl Table, from: Partner, want: &Want<'_>, cx: &mut Ctx<'_>) {
+    fn on_want(
+        &mut self,
+        tree: &impl Fingerprints,
+        table: &impl Table,
+        from: Partner,
+        want: &Want<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         let wanted: Vec<NodeId> = want.ids().collect();
+        tree.read_ahead(wanted.iter().copied());
         self.serve(table, from, &wanted, want.credit, cx);
     }
 
     fn serve(&mut self, table: &impl Table, to: Partner, ids: &[NodeId], granted: u32, cx: &mut Ctx<'_>) {
         let mut credit = self.open_credit(to.id, granted, cx);
-        self.send_items(table, to, ids, &mut credit, cx);
+        self.send_items(table, to, ids.iter().copied(), &mut credit, cx);
         self.close_credit(to.id, &credit);
     }
 
@@ -253,24 +265,24 @@ impl Exchange {
         &self,
         table: &impl Table,
         to: Partner,
-        ids: &[NodeId],
+        ids: impl Iterator<Item = NodeId>,
         credit: &mut Credit,
         cx: &mut Ctx<'_>,
     ) {
-        let (now, mut left) = (cx.now, ids);
-        while !left.is_empty() {
+        let (now, mut left) = (cx.now, ids.peekable());
+        while left.peek().is_some() {
             let mut datagram = cx.datagram(to.addr, to.id);
             datagram.push(&Delta { table: self.table }.into());
             let empty = datagram.len();
-            let (mut taken, mut sent) = (0, 0);
-            for id in left {
+            let mut sent = 0;
+            while let Some(id) = left.peek() {
                 let before = datagram.len();
                 let fate = table.push_item(*id, now, &mut datagram);
                 if fate == ItemFate::TooLong || !credit.spend(datagram.len() - before) {
                     datagram.truncate(before);
                     break;
                 }
-                taken += 1;
+                left.next();
                 sent += u64::from(fate == ItemFate::Packed);
             }
             if datagram.len() == empty {
@@ -278,7 +290,6 @@ impl Exchange {
             }
             datagram.send_alone();
             cx.stats.reconciled_sent += sent;
-            left = &left[taken..];
         }
     }
 }

@@ -92,7 +92,7 @@ impl Sync {
     ///
     /// Gossip makes roots differ for short times. So an exchange starts only if all roots, or all of this sender, have
     /// differed for longer than the `spread_time` of an update, or if the node has just started. If `partner` returns
-    /// `None`, the root is only noted.
+    /// `None`, the root is only noted: it may be from a recorded datagram, and does not settle the table.
     pub(crate) fn on_root(
         &mut self,
         tree: &impl Fingerprints,
@@ -104,15 +104,15 @@ impl Sync {
     ) {
         if root == tree.root() {
             self.mismatch_since = None;
-            self.settled = true;
+            self.settled = self.settled || partner().is_some();
             if !self.differing.is_empty() {
                 self.differing.remove(&sender);
             }
             return;
         }
-        self.settled |= cx.now >= self.young_until;
         let all_since = *self.mismatch_since.get_or_insert(cx.now);
         let Some(partner) = partner() else { return };
+        self.settled |= cx.now >= self.young_until;
         let waited = cx.now.since(self.note_difference(sender, cx.now).min(all_since));
         // A first difference says nothing yet, whatever that time is.
         if cx.now < self.young_until || !waited.is_zero() && waited > spread_time() {

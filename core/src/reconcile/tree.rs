@@ -28,6 +28,9 @@ pub(crate) trait Fingerprints {
         self.sum_parts(range)
     }
 
+    /// Says that these items will be looked at next, which changes no result.
+    fn read_ahead(&self, _ids: impl Iterator<Item = NodeId>) {}
+
     /// The parts of a range, from a walk over its items.
     fn sum_parts(&self, range: KeyRange) -> [Part; WAYS] {
         let mut parts = [Part::default(); WAYS];
@@ -71,13 +74,14 @@ pub(crate) trait Fingerprints {
     fn differences(
         &self,
         range: KeyRange,
-        theirs: impl Iterator<Item = (NodeId, u64)>,
+        theirs: &mut [(NodeId, u64)],
         give: &mut Vec<NodeId>,
         want: &mut Vec<NodeId>,
     ) {
-        let theirs: BTreeMap<NodeId, u64> = theirs.collect();
-        give.extend(self.items(range).filter(|(id, fp)| theirs.get(id) != Some(fp)).map(|(id, _)| id));
-        want.extend(theirs.iter().filter(|(id, fp)| self.leaf(**id) != Some(**fp)).map(|(id, _)| *id));
+        theirs.sort_unstable();
+        give.extend(self.items(range).filter(|item| theirs.binary_search(item).is_err()).map(|(id, _)| id));
+        let once = theirs.chunk_by(|one, other| one.0 == other.0).map(|same| same[0]);
+        want.extend(once.filter(|(id, fp)| self.leaf(*id) != Some(*fp)).map(|(id, _)| id));
     }
 }
 

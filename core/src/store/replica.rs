@@ -136,7 +136,7 @@ impl Replica {
         self.former_until = None;
         // Changes are told in the order in which they were written.
         let mut entries: Vec<(Key, Entry)> = entries.into_iter().collect();
-        entries.sort_by_key(|(_, entry)| entry.version);
+        entries.sort_unstable_by(|one, other| (one.1.version, &one.0).cmp(&(other.1.version, &other.0)));
         let mut changed = Vec::new();
         if whole {
             let next = self.map.successor(epoch);

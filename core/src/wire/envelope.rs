@@ -211,6 +211,14 @@ impl<'a> Messages<'a> {
         (Kind::Alive.tag() == Some(tag)).then_some((body, Self { reader }))
     }
 
+    /// The bytes of all records among the messages, unread.
+    #[inline]
+    pub(crate) fn records(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let mut reader = self.reader;
+        let messages = core::iter::from_fn(move || reader.message().ok());
+        messages.filter(|(tag, _)| Kind::Alive.tag() == Some(*tag)).map(|(_, body)| body)
+    }
+
     /// The probe of a settled group, if it is all there is.
     #[inline]
     pub(crate) fn lone_probe(&self) -> Option<LoneProbe> {

@@ -244,9 +244,7 @@ onhashchange = () => begin(location.hash.slice(1));
 
 /** Unpacks the module that the page has. */
 async function load() {
-  const packed = Uint8Array.from(atob(part("module").textContent), (letter) => letter.charCodeAt(0));
-  const unpacked = new Blob([packed]).stream().pipeThrough(new DecompressionStream("gzip"));
-  program = new WebAssembly.Module(await new Response(unpacked).arrayBuffer());
+  program = new WebAssembly.Module(unpack(part("module").textContent));
   start();
   begin(location.hash.slice(1) || STORY);
   requestAnimationFrame(tick);

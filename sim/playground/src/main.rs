@@ -5,33 +5,29 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use data_encoding::BASE64;
-use zopfli::{Format, Options};
+use bruit_playground::{PAGE_MAX, pack};
 
 const TARGET: &str = "wasm32-unknown-unknown";
 const FRAME: &str = include_str!("../page/page.html");
 const STYLE: &str = concat!(include_str!("../../src/report/page.css"), include_str!("../page/page.css"));
 const PROGRAM: &str = concat!(
     include_str!("../../src/report/draw.js"),
+    include_str!("../page/unpack.js"),
     include_str!("../page/ask.js"),
     include_str!("../page/map.js"),
     include_str!("../page/page.js"),
 );
-/// The greatest size of the page on a disk.
-const PAGE_MAX: usize = 1_000_000;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let here = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let module = fs::read(build(&here)?)?;
-    let mut packed = Vec::new();
-    zopfli::compress(Options::default(), Format::Gzip, &module[..], &mut packed)?;
     let manifest = fs::read_to_string(here.join("../../Cargo.toml"))?;
     let version = manifest.lines().find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
     let page = FRAME
         .replace("{{style}}", STYLE)
         .replace("{{version}}", version.ok_or("Cargo.toml names no version")?)
         .replace("{{program}}", PROGRAM)
-        .replace("{{module}}", &BASE64.encode(&packed));
+        .replace("{{module}}", &pack(&module)?);
     if page.len() > PAGE_MAX {
         return Err(format!("the page has {} bytes, and must have at most {PAGE_MAX}", page.len()).into());
     }
@@ -53,7 +49,9 @@ fn build(here: &Path) -> Result<PathBuf, Box<dyn Error>> {
         Some(folder) => env::current_dir()?.join(folder),
         None => here.join("target"),
     };
-    let build = ["build", "--release", "--example", "module", "--target", TARGET];
+    // The linker leaves five bytes for each number of a function, unless it is told otherwise.
+    let short = "-Clink-args=--compress-relocations --strip-all";
+    let build = ["rustc", "--release", "--example", "module", "--target", TARGET, "--", short];
     let status =
         Command::new(cargo).args(build).current_dir(here).env("CARGO_TARGET_DIR", &target).status()?;
     if !status.success() {

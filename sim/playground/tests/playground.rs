@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
+use bruit_playground::{PAGE_MAX, pack};
 use bruit_sim::playground::Playground;
 
 const HERE: &str = env!("CARGO_MANIFEST_DIR");
@@ -53,17 +54,42 @@ fn module() -> PathBuf {
     target.join(TARGET).join("debug/examples/module.wasm")
 }
 
-#[test]
-fn the_module_answers_as_a_native_build() {
+/// What a script prints for this input.
+fn node(script: &str, files: &[PathBuf], text: &str) -> Vec<u8> {
     let mut node = Command::new("node");
-    node.args(["-e", SCRIPT]).arg(module()).stdin(Stdio::piped()).stdout(Stdio::piped());
+    node.args(["-e", script]).args(files).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut node = node.spawn().expect("node is installed");
     let mut input = node.stdin.take().expect("it is piped");
-    input.write_all(REQUESTS.join("\n").as_bytes()).expect("node reads");
+    input.write_all(text.as_bytes()).expect("node reads");
     drop(input);
     let output = node.wait_with_output().expect("node ends");
     assert!(output.status.success());
-    let answers = String::from_utf8(output.stdout).expect("it is text");
+    output.stdout
+}
+
+#[test]
+fn a_packed_module_is_unpacked_whole() {
+    const UNPACK: &str = concat!(
+        include_str!("../page/unpack.js"),
+        r#"process.stdout.write(unpack(require("fs").readFileSync(0, "utf8")));"#
+    );
+    let program = fs::read(env::current_exe().expect("it runs")).expect("it can be read");
+    for bytes in [&program[..1], &program[..10], &program[program.len() / 4..][..300_000]] {
+        let text = pack(bytes).expect("memory takes it");
+        assert!(text.bytes().all(|letter| (b' '..=b'~').contains(&letter) && letter != b'<'));
+        assert!(node(UNPACK, &[], &text) == bytes, "{} bytes", bytes.len());
+    }
+}
+
+#[test]
+fn the_page_is_small() {
+    assert!(include_bytes!("../../../docs/playground.html").len() <= PAGE_MAX);
+}
+
+#[test]
+fn the_module_answers_as_a_native_build() {
+    let answers = node(SCRIPT, &[module()], &REQUESTS.join("\n"));
+    let answers = String::from_utf8(answers).expect("it is text");
     let mut playground = Playground::default();
     let native = REQUESTS.map(|request| playground.ask(request));
     assert_eq!(answers.lines().collect::<Vec<_>>(), native);

@@ -150,8 +150,8 @@ impl<P: Process> Sim<P> {
         for stolen in core::mem::take(&mut self.engine.stolen) {
             let answers = self.cluster.network.roads().is_some_and(|roads| roads.answers(stolen.victim));
             let runs = self.cluster.status(stolen.victim) == Status::Running;
-            let node = self.cluster.node(stolen.victim).filter(|_| answers && runs);
-            let Some(mut node) = node.cloned() else { continue };
+            let process = self.cluster.process(stolen.victim).filter(|_| answers && runs);
+            let Some(mut node) = process.and_then(P::copy_of_node) else { continue };
             let event = Event::Datagram { from: stolen.source, bytes: &stolen.bytes };
             let incarnation = node.incarnation();
             let actions = node.handle(event, self.cluster.local_now(stolen.victim));

@@ -42,7 +42,7 @@ impl Ledger {
     }
 
     pub(super) fn choose(&mut self, datagrams: &[Lost]) {
-        self.chosen = Some(datagrams.iter().copied().collect());
+        self.chosen.insert(BTreeSet::new()).extend(datagrams);
     }
 
     pub(super) fn losses(&self) -> Vec<Lost> {

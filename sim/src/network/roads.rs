@@ -26,7 +26,9 @@ struct Ways {
 
 impl Default for Ways {
     fn default() -> Self {
-        Self { lans: BTreeSet::from([Lan::USUAL]), translator: None, sockets: 0 }
+        let mut lans = BTreeSet::new();
+        lans.insert(Lan::USUAL);
+        Self { lans, translator: None, sockets: 0 }
     }
 }
 
@@ -183,7 +185,7 @@ impl Roads {
 
     /// The networks in which a process can send.
     fn lans(&self, node: Index) -> BTreeSet<Lan> {
-        self.hosts.get(&node).map_or_else(|| BTreeSet::from([Lan::USUAL]), |ways| ways.lans.clone())
+        self.hosts.get(&node).map_or_else(|| Ways::default().lans, |ways| ways.lans.clone())
     }
 
     /// Whether two processes can exchange datagrams at some of their addresses, cuts aside.

@@ -204,11 +204,13 @@ impl FromStr for Address {
                 _ => {
                     let at =
                         time(key).ok_or_else(|| wrong("write nodes=, seed=, until= or a time up to 1h"))?;
-                    address.clicks.push((at, value.parse().map_err(|error: String| wrong(&error))?));
+                    let click = value.parse().map_err(|error: String| wrong(&error))?;
+                    address
+                        .clicks
+                        .insert(address.clicks.partition_point(|(other, _)| *other <= at), (at, click));
                 }
             }
         }
-        address.clicks.sort_by_key(|(at, _)| *at);
         address.validate()?;
         Ok(address)
     }

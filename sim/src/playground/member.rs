@@ -1,4 +1,5 @@
-//! The process of a member: a node that does the same as a bare one, and cannot be saved. So the code for that is no part of the page.
+//! The process of a member: a node that does the same as a bare one, and can be neither saved nor copied. So the code for that is
+//! no part of the page.
 
 use bruit_core::{Action, Boot, Config, Event, Node, Outbox, Time};
 
@@ -43,5 +44,9 @@ impl Process for Member {
 
     fn node(&self) -> Option<&Node> {
         Some(&self.node)
+    }
+
+    fn copy_of_node(&self) -> Option<Node> {
+        None
     }
 }

@@ -51,7 +51,7 @@ impl Files {
         let files = core::mem::take(&mut self.files).into_iter();
         let old = files
             .filter_map(|(name, file)| Some((name, File { latest: file.earlier?, earlier: None, ..file })));
-        self.files = old.collect();
+        self.files.extend(old);
     }
 
     pub(crate) fn wipe(&mut self) {

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use crate::base::id::{NodeId, hash64};
+use crate::base::id::{HASH_OF_NOTHING, NodeId, hash64};
 use crate::membership::Peers;
 use crate::wire::RingArc;
 
@@ -18,7 +18,8 @@ const ID_BITS: u32 = 48;
 
 /// The position of a member.
 pub(in crate::broadcast) fn position(id: NodeId, zone: &str) -> u64 {
-    hash64(zone.as_bytes()) >> ID_BITS << ID_BITS | hash64(&id.0.to_le_bytes()) >> (u64::BITS - ID_BITS)
+    let zone = if zone.is_empty() { HASH_OF_NOTHING } else { hash64(zone.as_bytes()) };
+    zone >> ID_BITS << ID_BITS | hash64(&id.0.to_le_bytes()) >> (u64::BITS - ID_BITS)
 }
 
 /// The other members in the order of their positions.
@@ -29,8 +30,8 @@ pub(in crate::broadcast) struct Ring {
     /// The position of this node, which is not among the members.
     own: u64,
     members: Vec<(u64, NodeId)>,
-    /// The arc on which nobody was found last. The next message mostly comes with the same one.
-    empty: Option<RingArc>,
+    /// The arc on which nobody was found last, and the version of the view then. The next message mostly comes with the same arc.
+    empty: Option<(RingArc, u64)>,
     /// The arc that was split last, and its parts.
     split: Option<(RingArc, Cut)>,
     parts: Vec<Part>,
@@ -88,19 +89,30 @@ impl Ring {
         self.members.reserve_exact(peers.others());
         self.members.extend(peers.receivers_with_zones().map(|(id, zone)| (position(id, zone), id)));
         self.members.sort_unstable();
-        (self.empty, self.split) = (None, None);
+        self.split = None;
     }
 
     /// Whether no other member is known on an arc.
-    pub(in crate::broadcast) fn is_empty(&mut self, arc: RingArc) -> bool {
-        if self.empty != Some(arc) {
-            let start = self.members.partition_point(|(position, _)| *position < arc.first);
-            if self.members.get(start).is_some_and(|(position, _)| *position <= arc.last) {
-                return false;
-            }
-            self.empty = Some(arc);
+    #[inline]
+    pub(in crate::broadcast) fn is_empty(&mut self, arc: RingArc, peers: Peers<'_>, me: NodeId) -> bool {
+        self.empty == Some((arc, peers.version())) || self.find_empty(arc, peers, me)
+    }
+
+    /// Most members pass a message on to nobody. So the first question about a view is answered by a walk, and only the second one is
+    /// worth the ring.
+    fn find_empty(&mut self, arc: RingArc, peers: Peers<'_>, me: NodeId) -> bool {
+        let version = peers.version();
+        let is_first = self.version != Some(version) && self.empty.is_none_or(|(_, then)| then != version);
+        let is_empty = if is_first {
+            !peers.receivers_with_zones().any(|(id, zone)| arc.contains(position(id, zone)))
+        } else {
+            self.follow(peers, me);
+            self.part(arc.first, arc.last).len() == 0
+        };
+        if is_empty {
+            self.empty = Some((arc, version));
         }
-        true
+        is_empty
     }
 
     /// Whether this node lies on an arc.

@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::grow;
 use super::head::Head;
+use super::{LARGE, grow};
 
 /// So many heads stand in one array, where they are found in one step.
-const FIRST: usize = 1_024;
+const FIRST: usize = LARGE;
 const PAGE: usize = 128;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -9,8 +9,8 @@ use core::marker::PhantomData;
 
 use serde::{Deserialize, Serialize};
 
-use super::grow;
 use super::rows::Rows;
+use super::{LARGE, grow};
 use crate::base::id::NodeId;
 use crate::reconcile::position;
 
@@ -135,7 +135,23 @@ impl<K: Key> Line<K> {
         None
     }
 
-    /// The same where entries crowd.
+    /// The cell to which an id leads.
+    #[inline(always)]
+    pub(super) fn home(&self, id: NodeId) -> u32 {
+        self.cells.get(self.point(K::of(id)) / STEPS).copied().unwrap_or(EMPTY)
+    }
+
+    /// The place at which [`find`](Self::find) would look first for this id.
+    #[inline(always)]
+    pub(super) fn guess(&self, id: NodeId) -> Option<u32> {
+        let point = self.point(K::of(id));
+        let cells = self.cells.get(point / STEPS..)?.iter().take(NEAR);
+        let mut beyond =
+            (1..).zip(cells).map(|(nth, held)| held.checked_sub(cell(nth * STEPS - point % STEPS, 0)));
+        beyond.find(|place| place.is_none_or(|place| place <= PLACE))?
+    }
+
+    /// As [`find`](Self::find), where entries crowd.
     #[cold]
     #[inline(never)]
     fn find_among_many(&self, id: NodeId, rows: &Rows) -> Option<u32> {
@@ -178,7 +194,7 @@ impl<K: Key> Line<K> {
     pub(super) fn insert(&mut self, place: u32, rows: &Rows) {
         let key = K::of(rows.head(place).id);
         if (self.len + 1) * 8 > self.homes * 7 {
-            self.spread(self.len * 7 / 5 + CELLS_MIN, key, rows);
+            self.spread(self.homes_needed(), key, rows);
         } else if key.checked_mul(self.stretch).is_none() {
             self.spread(self.homes, key, rows);
         }
@@ -189,6 +205,11 @@ impl<K: Key> Line<K> {
         if lag >= LAG_MAX / 2 && self.homes * 5 / 4 <= self.len * K::ROOM_MAX {
             self.spread(self.homes * 5 / 4, key, rows);
         }
+    }
+
+    /// The cells that the entries get when there are too few or too many. To spread a large table costs a read of all its heads.
+    const fn homes_needed(&self) -> usize {
+        self.len * 7 / if self.len < LARGE { 5 } else { 4 } + CELLS_MIN
     }
 
     /// Fills the cell `at`. What stands from there up to the next gap moves on by one cell.
@@ -217,7 +238,7 @@ impl<K: Key> Line<K> {
         self.cells[at] = EMPTY;
         self.len -= 1;
         if self.len * 3 + CELLS_MIN < self.homes {
-            self.spread(self.len * 7 / 5 + CELLS_MIN, 0, rows);
+            self.spread(self.homes_needed(), 0, rows);
         }
     }
 

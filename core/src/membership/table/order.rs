@@ -4,11 +4,8 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::grow;
+use super::{LARGE, grow};
 use crate::base::rng::Rng;
-
-/// Up to so many members a new one is put between the others. To shift more of them would cost more than all else in a join.
-const SHIFTED_MAX: usize = 1_024;
 
 /// The places of the members that can be probed, shuffled anew each time around, so that two probes of one member are at most
 /// 2n − 1 periods apart.
@@ -27,13 +24,15 @@ impl Order {
     pub(super) fn enter(&mut self, place: u32, rng: &mut Rng) {
         let at = rng.below(self.places.len() + 1);
         grow(&mut self.places, 1);
-        if self.places.len() < SHIFTED_MAX {
+        if self.places.len() < LARGE {
             self.places.insert(at, place);
         } else {
-            // Whoever stood there goes to the end of this round. Among those that have had their turn the place does not matter.
+            // To shift so many would cost more than all else in a join. It only matters whether its turn in this round is over.
             self.places.push(place);
-            let last = self.places.len() - 1;
-            self.places.swap(at.max(self.cursor), last);
+            if at < self.cursor {
+                let last = self.places.len() - 1;
+                self.places.swap(self.cursor, last);
+            }
         }
         self.cursor += usize::from(at < self.cursor);
     }
@@ -49,6 +48,10 @@ impl Order {
         if self.cursor >= self.places.len() {
             rng.shuffle(&mut self.places);
             self.cursor = 0;
+        }
+        if self.places.len() >= LARGE {
+            let drawn = self.cursor + rng.below(self.places.len() - self.cursor);
+            self.places.swap(self.cursor, drawn);
         }
         let place = *self.places.get(self.cursor)?;
         self.cursor += 1;

@@ -130,6 +130,11 @@ impl Queue {
         }
     }
 
+    /// The places in the order in which they will be offered, the stale ones among them.
+    pub(super) fn next(&self) -> impl Iterator<Item = u32> {
+        self.levels.iter().flat_map(|level| level.iter().rev()).map(|queued| queued.place)
+    }
+
     /// Removes the stale places once no other is left.
     fn tidy(&mut self) {
         if self.len == 0 {

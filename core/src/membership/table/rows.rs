@@ -71,6 +71,17 @@ impl Rows {
         self.heads.get_mut(place)
     }
 
+    /// The places that are not vacant.
+    pub(super) fn places(&self) -> impl Iterator<Item = u32> {
+        (0..self.heads.len()).filter(|place| self.head(*place).id != NodeId::NOBODY)
+    }
+
+    /// Some byte of the texts of a record.
+    #[inline(always)]
+    pub(super) fn first_byte(&self, head: &Head) -> u8 {
+        self.texts.get(head.text as usize).copied().unwrap_or(0)
+    }
+
     /// The processes that were at the incarnation of an entry.
     pub(super) fn processes(&self, head: &Head) -> Processes {
         if head.has(Marks::ASIDE) {

@@ -1,12 +1,14 @@
 //! The fingerprints of the entries, as the reconciliation sees them (rule B4).
 
+use alloc::vec::Vec;
+
 use serde::{Deserialize, Serialize};
 
 use super::Table;
 use super::entry::Entry;
 use super::head::Marks;
 use super::rows::Rows;
-use crate::base::id::{MemberState, NodeId, hash64};
+use crate::base::id::{HASH_OF_NOTHING, MemberState, NodeId, hash64};
 use crate::reconcile::{Fingerprints, Part, position};
 use crate::wire::{KeyRange, RecordBuffer, WAYS};
 
@@ -15,17 +17,29 @@ use crate::wire::{KeyRange, RecordBuffer, WAYS};
 pub(super) struct Sums {
     root: u64,
     parts: [Part; WAYS],
+    /// The parts of each part, once the table has been large.
+    finer: Vec<[Part; WAYS]>,
 }
 
 impl Sums {
     /// Replaces a leaf at this position.
     fn replace(&mut self, position: u64, before: Option<u64>, now: Option<u64>) {
         let change = now.unwrap_or(0).wrapping_sub(before.unwrap_or(0));
-        let part = &mut self.parts[usize::try_from(position >> 60).expect("four bits")];
+        let follow = |part: &mut Part| {
+            part.fingerprint = part.fingerprint.wrapping_add(change);
+            part.count = part.count + usize::from(now.is_some()) - usize::from(before.is_some());
+        };
         self.root = self.root.wrapping_add(change);
-        part.fingerprint = part.fingerprint.wrapping_add(change);
-        part.count = part.count + usize::from(now.is_some()) - usize::from(before.is_some());
+        follow(&mut self.parts[way(position)]);
+        if let Some(finer) = self.finer.get_mut(way(position)) {
+            follow(&mut finer[way(position << 4)]);
+        }
     }
+}
+
+/// The part of the whole line in which a position lies.
+fn way(position: u64) -> usize {
+    usize::try_from(position >> 60).expect("four bits")
 }
 
 impl Table {
@@ -60,8 +74,16 @@ impl Table {
         self.sums.replace(position(head.id), before, leaf);
     }
 
+    /// Keeps the sums of the second depth, too, from now on.
+    pub(super) fn refine_sums(&mut self) {
+        if self.sums.finer.is_empty() {
+            self.sums.finer = (0..).take(WAYS).map(|way| self.sum_parts(KeyRange::ROOT.child(way))).collect();
+        }
+    }
+
     pub(super) fn check_sums(&self) {
-        let mut sums = Sums::default();
+        let finer = alloc::vec![[Part::default(); WAYS]; self.sums.finer.len()];
+        let mut sums = Sums { finer, ..Sums::default() };
         for entry in self.iter() {
             let (id, leaf) = (entry.id(), self.leaf(entry.id()));
             assert_eq!(leaf, fingerprint(entry), "{id} has its leaf");
@@ -77,7 +99,7 @@ fn fingerprint(entry: Entry<'_>) -> Option<u64> {
         return None;
     }
     let mut buffer = RecordBuffer::new();
-    let content = hash64(entry.record(&mut buffer).map_or(&[], |record| record.bytes()));
+    let content = entry.record(&mut buffer).map_or(HASH_OF_NOTHING, |record| hash64(record.bytes()));
     if entry.is_live() {
         return Some(content);
     }
@@ -91,6 +113,7 @@ fn fingerprint(entry: Entry<'_>) -> Option<u64> {
     Some(hash64(&verdict))
 }
 
+#[inline]
 fn leaf_at(rows: &Rows, place: u32) -> Option<(NodeId, u64)> {
     let head = rows.head(place);
     head.has(Marks::LISTED).then_some((head.id, head.leaf))
@@ -111,6 +134,17 @@ impl Fingerprints for Table {
     }
 
     fn parts(&self, range: KeyRange) -> [Part; WAYS] {
-        if range == KeyRange::ROOT { self.sums.parts } else { self.sum_parts(range) }
+        match (range.depth(), self.sums.finer.get(way(range.first()))) {
+            (0, _) => self.sums.parts,
+            (1, Some(finer)) => *finer,
+            _ => self.sum_parts(range),
+        }
+    }
+
+    #[inline]
+    fn read_ahead(&self, ids: impl Iterator<Item = NodeId>) {
+        if self.is_large() {
+            self.fetch(ids);
+        }
     }
 }

@@ -1,6 +1,7 @@
 use super::*;
 use crate::base::id::Rank;
-use crate::wire::{Candidacy, RecordBuffer, RecordFields};
+use crate::reconcile::Fingerprints as _;
+use crate::wire::{Candidacy, KeyRange, RecordBuffer, RecordFields};
 use core::time::Duration;
 
 const NOW: Time = Time::from_secs(100);
@@ -298,4 +299,25 @@ fn every_record_comes_out_as_it_went_in() {
         }
     }
     table.check();
+}
+
+#[test]
+fn a_large_table_answers_as_a_walk_does_while_it_grows_and_shrinks() {
+    let (ids, mut table) = ((2..1_300).map(NodeId), Table::new(NodeId(1)));
+    let is_as_walked = |table: &Table| {
+        table.check();
+        table.read_ahead((0..1_400).map(NodeId));
+        assert_eq!(table.unordered().count(), table.iter().count());
+        let mut ranges = (0..16).map(|way| KeyRange::ROOT.child(way));
+        ranges.all(|range| table.parts(range) == table.sum_parts(range))
+    };
+    for id in ids.clone() {
+        assert_eq!(table.seek(id), None);
+        table.insert(id, claim(1, MemberState::Down), NOW.as_nanos());
+        table.set_content(id, Record::trusted(&record(id)), false);
+    }
+    assert!(table.is_large() && is_as_walked(&table));
+    assert!(ids.clone().filter(|id| table.line.guess(*id) == table.find(*id)).count() > 1_200);
+    ids.step_by(2).for_each(|id| table.remove(id));
+    assert!(!table.is_large() && is_as_walked(&table));
 }

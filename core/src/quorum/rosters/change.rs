@@ -1,6 +1,5 @@
 //! Changing the roster.
 
-use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use super::{News, Rosters};
@@ -98,15 +97,13 @@ impl Rosters {
         self.own.must_have_majority(roster, peers)?;
         let Some(held) = &self.own.roster else { return Ok(()) };
         let token = token.ok_or(Rejected::NotLeader)?;
-        let ids = |roster: &Roster| roster.voters().map(|(id, _)| id).collect::<BTreeSet<_>>();
-        let (before, after) = (ids(held), ids(roster));
-        let changed = before.symmetric_difference(&after).count();
+        let changed = roster.voters_beside(held).count() + held.voters_beside(roster).count();
         if changed > 1 {
             return Err(Rejected::VotersAtOnce);
         }
-        if let Some(id) = after.difference(&before).find(|id| peers.gives_up_vote(**id)) {
+        if let Some(id) = roster.voters_beside(held).find(|id| peers.gives_up_vote(*id)) {
             // This leader, or the next one, would take the vote away again.
-            return Err(Rejected::GaveUpVote(*id));
+            return Err(Rejected::GaveUpVote(id));
         }
         if self.published_by != token {
             // A former leader may have made one change that no majority knows. This number is beyond it.

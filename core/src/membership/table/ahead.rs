@@ -1,0 +1,61 @@
+//! Reading ahead in a large table.
+//!
+//! A datagram is about some twenty members, and each of them is three waits for memory, one after the other: its cell, its head, its
+//! texts. A loop that only reads waits for all twenty at once. Nothing here changes what a node does.
+
+use core::hint::black_box;
+
+use super::{LARGE, Table};
+use crate::base::id::NodeId;
+
+/// About as many members as a datagram has records.
+const AHEAD: usize = 24;
+
+impl Table {
+    /// Whether the table is so large that it pays to read ahead.
+    #[inline]
+    pub(super) const fn is_large(&self) -> bool {
+        self.line.len() >= LARGE
+    }
+
+    /// Fetches into the processor's cache what is needed to find these members, or to add them.
+    pub(super) fn fetch(&self, mut ids: impl Iterator<Item = NodeId>) {
+        let mut batch = [NodeId::NOBODY; AHEAD];
+        loop {
+            let len = batch.iter_mut().zip(&mut ids).map(|(slot, id)| *slot = id).count();
+            self.fetch_batch(&batch[..len]);
+            if len < AHEAD {
+                return;
+            }
+        }
+    }
+
+    fn fetch_batch(&self, ids: &[NodeId]) {
+        let (mut places, mut known) = ([0; AHEAD], 0);
+        let mut seen = ids.iter().fold(0, |seen, id| seen ^ self.line.home(*id));
+        for id in ids {
+            match self.line.guess(*id) {
+                Some(place) => {
+                    places[known] = place;
+                    known += 1;
+                }
+                None => seen ^= self.by_id.home(*id),
+            }
+        }
+        self.fetch_rows(&places[..known]);
+        black_box(seen);
+    }
+
+    /// Fetches the entries whose updates will be sent next.
+    pub(super) fn fetch_queued(&self) {
+        let mut places = [0; AHEAD];
+        let len = places.iter_mut().zip(self.queue.next()).map(|(slot, place)| *slot = place).count();
+        self.fetch_rows(&places[..len]);
+    }
+
+    fn fetch_rows(&self, places: &[u32]) {
+        let heads = || places.iter().map(|place| self.rows.head(*place));
+        black_box(heads().fold(0, |seen, head| seen ^ head.text));
+        black_box(heads().fold(0, |seen, head| seen ^ self.rows.first_byte(head)));
+    }
+}

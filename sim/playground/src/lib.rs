@@ -1,0 +1,37 @@
+//! Packs the module into text for the page. `page/unpack.js` undoes it.
+//!
+//! What browsers unpack by themselves, gzip in base64, is half as long again.
+
+use std::io::{self, Write};
+
+use lzma_rust2::{LzmaOptions, LzmaWriter};
+
+/// The greatest size of the page on a disk.
+pub const PAGE_MAX: usize = 500_000;
+
+/// Digits are the printable letters of ASCII but `<`, which could end the element that holds them.
+const RADIX: u128 = 94;
+/// So many bytes become so many digits.
+const GROUP: (usize, u32) = (9, 11);
+
+/// The bytes in the format `.lzma`, without bits of the position, as digits.
+///
+/// # Errors
+/// The encoder fails.
+pub fn pack(bytes: &[u8]) -> io::Result<String> {
+    let mut options = LzmaOptions::with_preset(9);
+    (options.lc, options.lp, options.pb) = (4, 0, 0);
+    (options.dict_size, options.nice_len) = (1 << 21, 273);
+    let mut writer = LzmaWriter::new_use_header(Vec::new(), &options, Some(bytes.len() as u64))?;
+    writer.write_all(bytes)?;
+    Ok(writer.finish()?.chunks(GROUP.0).flat_map(digits).collect())
+}
+
+/// The digits of a group, the lowest first. Its first byte is its lowest.
+fn digits(group: &[u8]) -> impl Iterator<Item = char> {
+    let number = group.iter().rfold(0, |number, byte| number << 8 | u128::from(*byte));
+    (0..GROUP.1).map(move |place| {
+        let letter = b' ' + u8::try_from(number / RADIX.pow(place) % RADIX).expect("it is a digit");
+        char::from(letter + u8::from(letter >= b'<'))
+    })
+}
