@@ -460,7 +460,7 @@ impl Broadcast {
     }
 
     /// Counts the bytes that were packed into a datagram of this call.
-    pub(crate) const fn on_packed(&mut self, bytes: usize) {
+    pub(crate) fn on_packed(&mut self, bytes: usize) {
         self.queue.charge(bytes);
     }
 

@@ -54,7 +54,11 @@ pub(super) struct Queue {
     transmissions: usize,
     /// The bytes that may be sent at once, as computed at `reckoned`; below zero if the last datagram was longer.
     tokens: i64,
+    /// As many as there would be if nothing that arrives gave tokens back; never below zero.
+    steady_tokens: i64,
     reckoned: Time,
+    /// What arrives gives no tokens back before this time.
+    steady_until: Time,
     /// The member that is served first when not all can be served.
     turn: NodeId,
     /// A buffer that is reused while answers are written.
@@ -89,7 +93,9 @@ impl Queue {
             due: BTreeSet::new(),
             transmissions: 0,
             tokens: i64::from(settings.steady_rate()) / BURST,
+            steady_tokens: i64::from(settings.steady_rate()) / BURST,
             reckoned: Time::ZERO,
+            steady_until: Time::ZERO,
             turn: NodeId::NOBODY,
             bytes: Vec::new(),
         }
@@ -235,21 +241,30 @@ impl Queue {
         let gained = i64::try_from(u128::from(rate) * passed / 1_000_000_000).unwrap_or(i64::MAX);
         if gained > 0 || self.tokens <= 0 {
             self.reckoned = cx.now;
-            self.tokens = self.tokens.saturating_add(gained).min(i64::from(rate) / BURST);
+            for tokens in [&mut self.tokens, &mut self.steady_tokens] {
+                *tokens = tokens.saturating_add(gained).min(i64::from(rate) / BURST);
+            }
         }
     }
 
     /// Takes the tokens for `bytes` bytes that are sent.
-    pub(super) const fn charge(&mut self, bytes: usize) {
+    pub(super) fn charge(&mut self, bytes: usize) {
         self.tokens = self.tokens.saturating_sub(bytes as i64);
+        self.steady_tokens = self.steady_tokens.saturating_sub(bytes as i64).max(0);
     }
 
     /// Takes back the tokens of what has arrived at once, so that the rate follows the receivers (rule C13).
-    pub(super) fn on_arrived(&mut self, bytes: usize, settings: &BroadcastConfig) {
-        if settings.follows_receivers() {
+    pub(super) fn on_arrived(&mut self, bytes: usize, settings: &BroadcastConfig, now: Time) {
+        if settings.follows_receivers() && now >= self.steady_until {
             let most = i64::from(settings.steady_rate()) / BURST;
             self.tokens = self.tokens.saturating_add(bytes as i64).min(most);
         }
+    }
+
+    /// Falls back to the steady rate, because a member lags. At the pace of the others, what it lacks would leave the cache too soon.
+    pub(super) fn slow_down(&mut self, until: Time) {
+        self.tokens = self.tokens.min(self.steady_tokens);
+        self.steady_until = self.steady_until.max(until);
     }
 
     /// Sends what is due, as far as the tokens go.

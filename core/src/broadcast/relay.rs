@@ -52,6 +52,8 @@ const SPLIT_HELD_AFTER: u8 = 6;
 const SPLIT_PARTS: usize = 3;
 /// The number of sends, or of questions, after which a member counts as silent.
 const TRIES: u8 = 12;
+/// For how long a member lags that needs something a third time. Twice is what any short stall of a process causes.
+const LAGS_FOR: Duration = Duration::from_millis(100);
 /// The number of forward tasks with one message that a node does.
 const TASKS_OF_ONE: u8 = 3;
 /// The longest time after which a delegate that has the message is asked again.
@@ -382,7 +384,7 @@ impl Relay {
     fn on_arrived(&self, child: &Child, tools: &mut Tools<'_, '_>) {
         let payload = self.tasks.get(child.task).and_then(|task| tools.log.cache.get(task.handle));
         let bytes = payload.map_or(0, |payload| payload.item().bytes().len());
-        tools.queue.on_arrived(bytes, tools.settings());
+        tools.queue.on_arrived(bytes, tools.settings(), tools.cx.now);
     }
 
     /// Asks a delegate that has the message for the end of its task, ever more rarely, and at last gives its part to others.
@@ -569,6 +571,9 @@ impl Relay {
         }
         if !held {
             tools.links.on_repeat(to);
+            if sends > 1 {
+                tools.queue.slow_down(tools.cx.now + LAGS_FOR);
+            }
             if counted {
                 let timeout = tools.timeout(to);
                 self.window.on_repeat(to, timeout, tools.cx.now);

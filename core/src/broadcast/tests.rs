@@ -596,6 +596,24 @@ fn what_arrives_makes_room_for_as_much() {
     assert!(follows > 2 * fixed, "{fixed} and {follows} messages of 64 KiB");
 }
 
+// Rule C13.
+#[test]
+fn a_member_that_lags_keeps_the_sender_at_the_steady_rate() {
+    let taken = |rate_bytes_max| {
+        let mut lan = lan(3, BroadcastConfig { rate_bytes_max, ..BroadcastConfig::relay() });
+        for millis in 0..400 {
+            lan.deaf = if millis % 40 < 30 { vec![3] } else { vec![] };
+            while lan.nodes[&1].pending().bytes < 1 << 19 {
+                lan.command(1, Command::Broadcast(Broadcast::new("", vec![7; 16 << 10])));
+            }
+            lan.run(1);
+        }
+        lan.nodes[&2].stats().broadcasts_delivered
+    };
+    let [fixed, follows] = [16 << 20, u32::MAX].map(taken);
+    assert!(follows < fixed * 4 / 3, "{fixed} and {follows} messages of 16 KiB");
+}
+
 #[test]
 fn recent_messages_of_a_topic_come_newest_first() {
     let mut lan = lan(2, BroadcastConfig::relay());

@@ -130,7 +130,8 @@ pub struct BroadcastConfig {
     /// an eighth of it at once. Messages beyond it wait, unless they fit into a datagram that is sent anyway. One member is sent
     /// at most a quarter of it at its request.
     ///
-    /// Default [`u32::MAX`], with which the rate follows the receivers: it begins at 16 MiB (a guess), and what arrives is not counted.
+    /// Default [`u32::MAX`], with which the rate follows the receivers: it begins at 16 MiB (a guess), and what arrives is not counted
+    /// while no member lags.
     /// Set it where the network carries less. It counts what this node sends, relayed messages included.
     pub rate_bytes_max: u32,
     /// **Shared.** The longest payload in bytes, 1 to 73 600 (what the fragments of one message carry beside a topic).

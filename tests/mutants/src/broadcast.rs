@@ -32,8 +32,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "the-rate-does-not-follow-the-receivers",
         checks: &["C13"],
-        patches: &[(QUEUE, "        if settings.follows_receivers() {\n", "        if false {\n")],
+        patches: &[(QUEUE, "settings.follows_receivers() && now", "false && now")],
         by: By::Unit("broadcast::tests::what_arrives_makes_room_for_as_much"),
+    },
+    Mutant {
+        name: "the-rate-follows-the-fastest-receiver",
+        checks: &["C13"],
+        patches: &[(RELAY, "            if sends > 1 {\n", "            if false {\n")],
+        by: By::Unit("broadcast::tests::a_member_that_lags_keeps_the_sender_at_the_steady_rate"),
     },
     Mutant {
         name: "nobody-is-told-of-a-former-epoch-above-its-own",
