@@ -25,7 +25,7 @@ use crate::checks::timeline::{self, Detail, Line};
 use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::{BRUIT_PORT, DropReason, Fate};
 use crate::process::Process;
-use keys::Keys;
+pub(crate) use keys::Keys;
 use locks::Locks;
 use maps::Maps;
 use messages::Messages;
@@ -146,7 +146,7 @@ impl Record {
             }
             Happening::Notice { notice: Notice::StoreChanged, .. } => {}
             Happening::Notice { node, notice: Notice::KvChanged } => {
-                if let Some(text) = self.keys.changes(*node, &self.input, cluster) {
+                if let Some(text) = self.keys.changes_by(*node, &self.input, cluster) {
                     self.add_key(*node, text);
                 }
             }

@@ -31,6 +31,7 @@
 //! ```
 
 mod app;
+mod ends;
 mod failure;
 mod hosted;
 mod run;

@@ -274,6 +274,11 @@ fn the_story_tells_who_has_heard_of_a_delete() {
     });
     let text = test.try_run().expect_err("a delete is ignored").to_string();
     assert!(text.contains("has flag deleted") && !text.contains("suspects"), "{text}");
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(
+        text.contains("has flag deleted at ") && text.contains("its application does not change"),
+        "{text}"
+    );
 }
 
 /// A member that does nothing but wait for a lock, and forgets to ask whether it still has it if it is `careless`.

@@ -15,16 +15,25 @@ const KEYS_MAX: usize = 6;
 
 /// How far the changes of each member were told.
 #[derive(Debug, Default)]
-pub(super) struct Keys(BTreeMap<Index, Cursor>);
+pub(crate) struct Keys(BTreeMap<Index, Cursor>);
 
 impl Keys {
-    /// The changes of a member since the last call, in a sentence.
-    pub(super) fn changes<P: Process>(
+    /// The [`changes`](Self::changes) of a member, and the datagram that has brought them.
+    pub(super) fn changes_by<P: Process>(
         &mut self,
         node: Index,
         input: &Input,
         cluster: &Cluster<P>,
     ) -> Option<String> {
+        let changes = self.changes(node, cluster)?;
+        Some(match input {
+            Input::Heard { from, sent, .. } => format!("{changes}, from {from}'s datagram of {sent}"),
+            Input::Own => changes,
+        })
+    }
+
+    /// The changes of a member since the last call, in a sentence.
+    pub(crate) fn changes<P: Process>(&mut self, node: Index, cluster: &Cluster<P>) -> Option<String> {
         let keys = cluster.node(node)?.kv();
         let since = self.0.insert(node, keys.cursor());
         // A member that has started anew had none.
@@ -40,14 +49,10 @@ impl Keys {
         if changes.len() > KEYS_MAX {
             names.push(format!("{} more", changes.len() - KEYS_MAX));
         }
-        let from = match input {
-            Input::Heard { from, sent, .. } => format!(", from {from}'s datagram of {sent}"),
-            Input::Own => String::new(),
-        };
-        (!names.is_empty()).then(|| format!("has {}{from}", names.join(", ")))
+        (!names.is_empty()).then(|| format!("has {}", names.join(", ")))
     }
 
-    pub(super) fn forget(&mut self, node: Index) {
+    pub(crate) fn forget(&mut self, node: Index) {
         self.0.remove(&node);
     }
 }

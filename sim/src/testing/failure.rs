@@ -4,6 +4,7 @@ use core::any::type_name;
 use core::fmt;
 use std::path::PathBuf;
 
+use super::ends::Ends;
 use super::{App, Test};
 use crate::checks::timeline::Line;
 use crate::explain::{self, Story};
@@ -44,7 +45,7 @@ impl<A: App> Test<A> {
         let shrunk = if self.is_repeatable(&plan) { self.shrink(plan.clone()) } else { None };
         let Some(shrunk) = shrunk else { return Failure::of_changing_app::<A>(seed, plan) };
         let (story, report) = (Story::default(), Report::new());
-        let ends = super::watch::Ends::default();
+        let ends = Ends::default();
         crate::base::panics::quietly(|| {
             self.run_plan(
                 &shrunk.smallest,
@@ -55,7 +56,10 @@ impl<A: App> Test<A> {
         let title = format!("{test}: {}", violation.check);
         let about = About::new(title, violation.at).again(again(seed, &test)).violation(Some(&violation));
         let report = page(&test, seed).filter(|path| report.write(path, &about).is_ok());
-        Failure { seed, story: story.tell(&violation), apps: ends.take(), violation, shrunk, report, test }
+        let mut story = story.tell(&violation);
+        let last = story.len() - 1;
+        story.splice(last..last, ends.stale(violation.at));
+        Failure { seed, story, apps: ends.apps(), violation, shrunk, report, test }
     }
 }
 

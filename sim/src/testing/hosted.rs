@@ -17,6 +17,8 @@ use crate::process::{Heard, Input, Io, Process};
 /// An application may be woken so often in a moment.
 const WAKES_MAX: u32 = 10_000;
 const MOMENT: Duration = Duration::from_millis(1);
+/// What is said of one that wants more.
+pub(super) const RESTLESS: &str = "asks to be woken again after no time";
 
 /// What a client asks of an application.
 pub(super) type Workload<A> = Arc<dyn Fn(&mut A, &mut Context<'_>) + Send + Sync>;
@@ -87,7 +89,7 @@ impl<A: App> Hosted<A> {
         self.woken.1 += 1;
         assert!(
             self.woken.1 <= WAKES_MAX,
-            "{} asks to be woken again after no time: {WAKES_MAX} times in {MOMENT:?} (`Context::wake_in`)",
+            "{} {RESTLESS}: {WAKES_MAX} times in {MOMENT:?} (`Context::wake_in`)",
             type_name::<A>()
         );
     }

@@ -7,6 +7,7 @@ use std::thread::{self, available_parallelism};
 
 use bruit_core::{ElectionMode, Node, Time};
 
+use super::hosted::RESTLESS;
 use super::voters::Voters;
 use super::watch::Healing;
 use super::{App, Hosted, Test};
@@ -32,6 +33,14 @@ pub(super) fn seeds(text: &str) -> Range<u64> {
     range.unwrap_or_else(|| {
         panic!("BRUIT_SEED is `{text}`, and must be a seed such as 17, or a range such as 0..1000")
     })
+}
+
+/// The failure of a run that a panic has ended. The place of the panic is left out if it is not the application's.
+fn violation_of_panic(text: &str, now: Time) -> Violation {
+    match text.split_once(": ").filter(|(_, text)| text.contains(RESTLESS)) {
+        Some((_, text)) => Violation::new("time goes on", now, text),
+        None => Violation::new("panic", now, text),
+    }
 }
 
 /// The lowest seed that fails. All cores look for it, and the result does not depend on their number.
@@ -97,7 +106,7 @@ impl<A: App> Test<A> {
         let healing = Healing::default();
         self.checks.iter().for_each(|new| sim.check(new(&healing)));
         let result = panics::catch(|| self.phases(&mut sim, plan, &healing));
-        let result = result.unwrap_or_else(|text| Err(Violation::new("panic", sim.now(), text)));
+        let result = result.unwrap_or_else(|text| Err(violation_of_panic(&text, sim.now())));
         let failed = result.err().map(|violation| Failed { violation, lost: sim.losses() });
         let notes = sim.cluster().notes().iter().map(|note| of_bytes(note.text.as_bytes()));
         (notes.fold(sim.trace().value(), mix), failed)

@@ -75,25 +75,3 @@ impl<A: App, W> Check<Cluster<Hosted<A>>> for Whenever<A, W> {
         }
     }
 }
-
-/// The applications as they were last seen.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Ends(Rc<core::cell::RefCell<Vec<(String, String)>>>);
-
-impl Ends {
-    pub(super) fn take(&self) -> Vec<(String, String)> {
-        self.0.take()
-    }
-}
-
-impl<A: App> Check<Cluster<Hosted<A>>> for Ends {
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Hosted<A>>) -> Result<(), Violation> {
-        if let Happening::Handled { node } | Happening::Crashed { node } = happening {
-            let mut ends = self.0.borrow_mut();
-            ends.resize(cluster.len(), (String::new(), String::new()));
-            let app = cluster.app(*node).map_or_else(|| "crashed".to_owned(), |app| format!("{app:?}"));
-            ends[node.get()] = (node.to_string(), app);
-        }
-        Ok(())
-    }
-}
