@@ -54,7 +54,8 @@ pub(super) use entry::Entry;
 pub(super) use queue::{Fate, Update};
 pub(super) use reach::{Answers, Reach};
 
-/// From so many entries on a table does not fit the nearest caches of a processor, and takes other ways to the same results.
+/// From so many entries on a table does not fit the nearest caches of a processor. It reads ahead, keeps finer sums,
+/// grows in larger steps, and draws the next member to probe only when its turn comes.
 const LARGE: usize = 1_024;
 
 /// All known members.

@@ -32,7 +32,7 @@ impl Ends {
         (0..).zip(ends).map(|(node, end)| (Index(node).to_string(), end.app.clone())).collect()
     }
 
-    /// A line for each application that used to follow the keys and has not followed their last change, as a stale cache does.
+    /// A line for each application that changes with some writes to the keys and not with a later one, as a stale cache does.
     pub(super) fn stale(&self, at: Time) -> Vec<Line> {
         let ends = &self.0.borrow().1;
         let line = |(node, end): (u32, &End)| {
