@@ -31,12 +31,16 @@ fn start(mut program: Command, name: &str, others: &[&Member]) -> Member {
     program.args([name, "127.0.0.1:0"]).args(others.iter().map(|other| &other.addr));
     let mut child = program.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program starts");
     let (keyboard, output) = (child.stdin.take().expect("piped"), child.stdout.take().expect("piped"));
-    let (sender, lines) = channel();
+    let ((sender, lines), (first, started)) = (channel(), channel());
+    let (own, mut first) = (format!("{name} at "), Some(first));
+    // Other threads of the program may print before it names its address.
     thread::spawn(move || {
-        BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+        BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| {
+            first.take_if(|_| line.starts_with(&own)).as_ref().unwrap_or(&sender).send(line)
+        })
     });
     let mut member = Member { child, keyboard, lines, addr: String::new() };
-    let own = member.says(&format!("{name} at "));
+    let own = started.recv_timeout(PATIENCE).expect("it names its address");
     member.addr = own.split(' ').nth(2).expect("an address").trim_end_matches(':').to_owned();
     member
 }
