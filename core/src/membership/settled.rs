@@ -39,6 +39,7 @@ impl Membership {
         cx: &mut Ctx<'_>,
     ) {
         let Self { members, detector, .. } = self;
+        members.table.note_agreement();
         if detector.health.on_heard(cx.now) {
             members.extend_suspicions(cx);
         }

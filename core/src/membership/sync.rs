@@ -44,6 +44,9 @@ impl reconcile::Table for Items<'_> {
 impl Members {
     /// Compares the own table with the sender's by the root that its ping or ack has brought.
     pub(super) fn compare_root(&mut self, source: &Source, roots: [u64; TABLES], cx: &mut Ctx<'_>) {
+        if source.standing == Standing::Validated && roots[usize::from(MEMBERS)] == self.root() {
+            self.table.note_agreement();
+        }
         let (config, members) = (cx.config, self.group_size());
         let partner = || (source.standing == Standing::Validated).then(|| source.partner());
         let spread_time = || super::peers::spread_time(config, members);

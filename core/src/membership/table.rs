@@ -628,6 +628,11 @@ impl Table {
         }
     }
 
+    /// Notes that a member has shown the root of this table.
+    pub(super) fn note_agreement(&mut self) {
+        self.queue.note_agreement(self.own, &mut self.rows);
+    }
+
     /// Offers the queued updates to `pack`, each at most `limit` times in all.
     pub(super) fn pack(&mut self, limit: u32, pack: impl FnMut(Entry<'_>, Update, Option<&[u8]>) -> Fate) {
         if self.is_large() {

@@ -69,6 +69,10 @@ impl Members {
         self.deadlines.at(Timer::Probation(id))
     }
 
+    pub(crate) fn doubts_nobody(&self) -> bool {
+        self.suspicions.is_empty() && !self.deadlines.keys().any(|timer| matches!(timer, Timer::Probation(_)))
+    }
+
     pub(crate) fn why_down(&self, id: NodeId) -> Option<&Obituary> {
         self.obituaries.get(&id)
     }

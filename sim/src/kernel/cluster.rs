@@ -292,8 +292,10 @@ pub(crate) fn have_equal_keys<'a>(nodes: impl Iterator<Item = &'a Node>) -> bool
 }
 
 fn knows_alive(node: &Node, count: usize) -> bool {
-    let suspects = node.members().filter(|member| member.state == MemberState::Suspect).count();
-    suspects == 0 && held_alive(node) == count
+    if node.doubts_nobody() {
+        return node.member_count() == count;
+    }
+    node.members().all(|member| member.state != MemberState::Suspect) && held_alive(node) == count
 }
 
 /// The number of members that a node holds alive, itself included. Those on probation are alive and shown as Down.

@@ -62,6 +62,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         ),
     },
     Mutant {
+        name: "every-echo-of-a-member-draws-a-join",
+        checks: &["B10"],
+        patches: &[(JOIN, "let is_known = own.introduced == 0 &&", "let is_known = false &&")],
+        by: By::Unit(
+            "membership::tests::rules::the_echo_of_a_member_that_holds_this_node_as_it_is_draws_no_join",
+        ),
+    },
+    Mutant {
         name: "the-record-that-loses-is-told-to-nobody",
         checks: &["A2c"],
         patches: &[(

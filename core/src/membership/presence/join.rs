@@ -21,7 +21,7 @@ use super::multicast::is_join_to_group;
 use super::own::NOWHERE;
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
-use crate::base::id::{NodeId, is_group, is_reachable};
+use crate::base::id::{MemberState, NodeId, is_group, is_reachable};
 use crate::context::Ctx;
 use crate::error::Field;
 use crate::membership::source::Challenge;
@@ -29,8 +29,8 @@ use crate::membership::table::Entry;
 use crate::membership::updates::{accusation_to, doubt_of};
 use crate::membership::{Members, Membership, Reply, Source, Timer};
 use crate::wire::{
-    Alive, Datagram, Header, Join, JoinAnswer, JoinEcho, Message, NameState, Record, RecordBuffer, Standing,
-    Swim,
+    Alive, Datagram, Header, Holder, Join, JoinAnswer, JoinEcho, Message, NameState, Record, RecordBuffer,
+    Standing, Swim,
 };
 
 /// After so many Joins without an answer a node leaves a learnt address out of its record: the answers may go
@@ -264,7 +264,7 @@ impl Membership {
         if was_asked {
             self.contacts.update(from, |contact| (contact.tries, contact.foreign) = (0, false));
         }
-        let is_used = was_asked || runs && self.is_introduced_to(source, cx);
+        let is_used = was_asked || runs && self.is_introduced_to(source, name, cx);
         if !is_used {
             cx.stats.ignored_unknown_sender += 1;
             return;
@@ -339,10 +339,17 @@ impl Membership {
     }
 
     /// Whether the sender may be sent a Join because it has been sent the own record: its address is held, and it has had none
-    /// in this probe interval.
-    fn is_introduced_to(&mut self, source: &Source, cx: &Ctx<'_>) -> bool {
-        let held = self.members.table.get(source.sender).and_then(Entry::addr);
-        held.is_some() && self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now)
+    /// in this probe interval. One that holds this node as it is, and has not called for it, only answers for a service address.
+    fn is_introduced_to(&mut self, source: &Source, name: NameState, cx: &Ctx<'_>) -> bool {
+        let (table, own) = (&self.members.table, &self.members.own);
+        let is_as_it_is = |it: Holder| {
+            let incarnation = table.get(own.id).map(Entry::incarnation);
+            (it.state, Some(it.incarnation), it.addr) == (MemberState::Alive, incarnation, own.addr)
+        };
+        let is_known = own.introduced == 0 && matches!(name, NameState::Held(it) if is_as_it_is(it));
+        !is_known
+            && table.get(source.sender).and_then(Entry::addr).is_some()
+            && self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now)
     }
 
     /// Handles the answer to a Join, and fetches from its sender the records that the answer leaves out.

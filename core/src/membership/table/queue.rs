@@ -14,6 +14,7 @@ use super::came::{Came, Number};
 use super::entry::Entry;
 use super::head::Head;
 use super::rows::Rows;
+use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::RETRANSMIT_MAX;
 
 /// What others are to learn of a member.
@@ -46,6 +47,8 @@ pub(super) struct Queue {
     /// The number of valid places.
     len: usize,
     serial: u32,
+    /// How often a member has shown the same table since the last update was queued.
+    agreed: u8,
     /// The records that are queued as they came.
     #[serde(skip)]
     came: Came,
@@ -82,6 +85,10 @@ const STALE: u32 = 0;
 /// record does not.
 const NO_RECORD: u8 = u8::MAX;
 
+/// More updates than these are a backlog, which is given up when members have shown the same table so often (rule G6).
+const BACKLOG: usize = 64;
+const AGREED: u8 = 4;
+
 impl Queue {
     pub(super) const fn is_empty(&self) -> bool {
         self.len == 0
@@ -100,7 +107,7 @@ impl Queue {
 
     #[inline]
     fn add(&mut self, place: u32, update: Update, came: Number, rows: &mut Rows) {
-        self.serial = self.serial.wrapping_add(1).max(1);
+        (self.serial, self.agreed) = (self.serial.wrapping_add(1).max(1), 0);
         let head = rows.head_mut(place);
         if head.queued == 0 {
             self.len += 1;
@@ -128,6 +135,34 @@ impl Queue {
         if head.sent == NO_RECORD {
             self.cancel(head);
         }
+    }
+
+    /// Notes that a member has the same table, so that no queued record is news to it.
+    #[inline]
+    pub(super) fn note_agreement(&mut self, own: NodeId, rows: &mut Rows) {
+        if self.len > BACKLOG {
+            self.agreed = self.agreed.saturating_add(1);
+            if self.agreed == AGREED {
+                self.give_up_records(own, rows);
+            }
+        }
+    }
+
+    /// Drops the updates of which the root tells all: it says nothing of suspicions and refutations.
+    #[cold]
+    fn give_up_records(&mut self, own: NodeId, rows: &mut Rows) {
+        for level in &mut self.levels {
+            level.retain(|queued| {
+                let head = rows.head_mut(queued.place);
+                let is_plain = head.state == MemberState::Alive && head.incarnation().refutations() == 0;
+                if head.queued == queued.serial && head.sent != NO_RECORD && is_plain && head.id != own {
+                    head.queued = 0;
+                    self.len -= 1;
+                }
+                head.queued == queued.serial
+            });
+        }
+        self.tidy();
     }
 
     /// The places in the order in which they will be offered, the stale ones among them.

@@ -88,3 +88,21 @@ fn an_update_that_is_useless_to_one_receiver_waits_for_the_next() {
     assert_eq!(packed(&mut updates, 9, 1), [1]);
     assert_eq!(packed(&mut updates, 9, 1), [0; 0]);
 }
+
+// Rule G6.
+#[test]
+fn a_backlog_of_records_is_given_up_when_four_have_shown_the_same_table() {
+    let queued_after = |records: u64, agreements: u32| {
+        let mut updates = Table::new(NodeId(3));
+        (1..=records).for_each(|id| updates.insert(NodeId(id), CLAIM, 0));
+        updates.set_verdict(NodeId(2), Claim::new(CLAIM.incarnation, MemberState::Suspect), 0);
+        (2..=records).for_each(|id| updates.enqueue(NodeId(id), Update::Record));
+        (0..3).for_each(|_| updates.note_agreement());
+        updates.enqueue(NodeId(1), Update::Verdict);
+        (0..agreements).for_each(|_| updates.note_agreement());
+        packed(&mut updates, 999, 1)
+    };
+    assert_eq!(queued_after(65, 4), [1, 3, 2], "a verdict, the own record and a suspect stay");
+    assert_eq!(queued_after(65, 3).len(), 65, "news begins the count anew");
+    assert_eq!(queued_after(64, 9).len(), 64, "no backlog");
+}

@@ -234,6 +234,24 @@ fn an_echo_is_answered_once() {
     assert_eq!(joins, [true, false, false, true, false]);
 }
 
+// Rule B10.
+#[test]
+fn the_echo_of_a_member_that_holds_this_node_as_it_is_draws_no_join() {
+    let mut lan = Lan::new(3);
+    lan.run(10_000);
+    let incarnation = |lan: &Lan, id| lan.nodes[&3].member(NodeId(id)).expect("a member").incarnation;
+    let (own, other) = (incarnation(&lan, 3), incarnation(&lan, 2));
+    let alive =
+        wire::Holder { state: MemberState::Alive, incarnation: own, boot: 1, seniority: 0, addr: addr(3) };
+    let joins = [alive, wire::Holder { addr: addr(9), ..alive }].map(|holder| {
+        let echo = wire::JoinEcho { cookie: 7, seen: addr(3), name: wire::NameState::Held(holder) };
+        let before = lan.kinds.get(&Kind::Join).copied();
+        lan.event(3, Event::Datagram { from: addr(2), bytes: &letter(2, other, 1, 3, &[echo.into()]) });
+        lan.kinds.get(&Kind::Join).copied() != before
+    });
+    assert_eq!(joins, [false, true]);
+}
+
 // Rule B20.
 #[test]
 fn three_of_four_probes_go_to_the_next_on_the_ring() {
