@@ -34,7 +34,7 @@ mod world;
 use core::fmt;
 use core::time::Duration;
 
-use bruit_core::Config;
+use bruit_core::{Config, Time};
 
 use crate::kernel::{Check, Happening, Violation};
 use broadcast::{Delivery, Holes, Integrity, Latency, Limits, Once, Queries, Quiet, Reports};
@@ -225,6 +225,10 @@ impl<N: Nodes> Check<N> for Checks {
         self.each(nodes, |check, scene| check.observe(happening, scene))?;
         self.messages.after(at, happening, &self.config);
         Ok(())
+    }
+
+    fn needs_routine(&self, _until: Time) -> bool {
+        !self.checks.is_empty()
     }
 
     fn conclude(&mut self, nodes: &N) -> Result<(), Violation> {

@@ -108,6 +108,11 @@ impl DatagramWriter<'_> {
         push(&mut self.out.arena, self.end, |arena| message.encode(arena))
     }
 
+    /// The same for a message that is given as the parts of its bytes.
+    pub(crate) fn push_parts<const N: usize>(&mut self, parts: [&[u8]; N]) -> bool {
+        push(&mut self.out.arena, self.end, |arena| parts.into_iter().for_each(|part| arena.put(part)))
+    }
+
     /// Adds a message of a known kind in the same way.
     pub(crate) fn push_known(&mut self, message: &impl Known) -> bool {
         push(&mut self.out.arena, self.end, |arena| message.encode_whole(arena))

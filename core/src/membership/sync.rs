@@ -11,7 +11,7 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::link::DatagramWriter;
 use crate::reconcile::{self, ItemFate, MEMBERS, Partner, TABLES};
-use crate::wire::{Alive, Message, Reconcile, RecordBuffer, Standing};
+use crate::wire::{Reconcile, Standing};
 
 /// The member table, as the reconciliation sees it.
 struct Items<'a> {
@@ -29,15 +29,11 @@ impl reconcile::Table for Items<'_> {
         let Some(entry) = entry else { return ItemFate::Empty };
         let about = if entry.is_live() { doubt_of } else { verdict_of };
         let verdict = about(entry, self.suspicions, now);
-        let verdict = verdict.map(Message::from);
-        let mut buffer = RecordBuffer::new();
-        let record = entry.record(&mut buffer).map(|record| Alive(record).into());
-        let parts = if entry.is_live() { [record, verdict] } else { [verdict, record] };
-        if parts.iter().flatten().all(|message| datagram.push(message)) {
-            ItemFate::Packed
-        } else {
-            ItemFate::TooLong
-        }
+        let (before, behind) = if entry.is_live() { (None, verdict) } else { (verdict, None) };
+        let fits = before.is_none_or(|verdict| datagram.push(&verdict.into()))
+            && entry.parts().is_none_or(|record| record.message(|parts| datagram.push_parts(parts)))
+            && behind.is_none_or(|verdict| datagram.push(&verdict.into()));
+        if fits { ItemFate::Packed } else { ItemFate::TooLong }
     }
 }
 

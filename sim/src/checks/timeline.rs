@@ -73,6 +73,10 @@ impl<P: Process, S: FnMut(Line)> Check<Cluster<P>> for Timeline<S> {
         }
         Ok(())
     }
+
+    fn needs_routine(&self, _until: Time) -> bool {
+        self.detail > Detail::Verdicts
+    }
 }
 
 /// A line without its time: process, kind and text.

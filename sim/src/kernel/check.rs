@@ -25,6 +25,13 @@ pub trait Check<View: ?Sized> {
         Ok(())
     }
 
+    /// Whether the check needs the routine before this time: that members come up, that datagrams are sent and delivered, and that
+    /// inputs are handled. [`Sim::run_for`](crate::Sim::run_for) leaves these out if no check does, which spares a large run a tenth of its time.
+    fn needs_routine(&self, until: Time) -> bool {
+        let _ = until;
+        true
+    }
+
     /// Looks at the end of the run.
     ///
     /// # Errors
@@ -38,6 +45,10 @@ pub trait Check<View: ?Sized> {
 impl<View: ?Sized, C: Check<View> + ?Sized> Check<View> for Box<C> {
     fn observe(&mut self, happening: &Happening<'_>, view: &View) -> Result<(), Violation> {
         (**self).observe(happening, view)
+    }
+
+    fn needs_routine(&self, until: Time) -> bool {
+        (**self).needs_routine(until)
     }
 
     fn conclude(&mut self, view: &View) -> Result<(), Violation> {

@@ -224,6 +224,13 @@ impl<P: Process> Sim<P> {
     /// A check objects.
     pub fn run_for(&mut self, duration: Duration) -> Result<(), Violation> {
         let until = self.cluster.now + duration;
+        self.engine.outputs.skips_routine = !self.checks.iter().any(|check| check.needs_routine(until));
+        let stepped = self.step_until(until);
+        self.engine.outputs.skips_routine = false;
+        stepped
+    }
+
+    fn step_until(&mut self, until: Time) -> Result<(), Violation> {
         while self.step(until)? {}
         self.advance(until);
         Ok(())
@@ -252,9 +259,7 @@ impl<P: Process> Sim<P> {
             let (changes, at_latest) =
                 (self.cluster.changes, (self.cluster.now + LOOK_AT_LEAST_EVERY).min(end));
             while self.cluster.changes == changes && self.cluster.now < at_latest {
-                let until = (self.cluster.now + LOOK_EVERY).min(at_latest);
-                while self.step(until)? {}
-                self.advance(until);
+                self.step_until((self.cluster.now + LOOK_EVERY).min(at_latest))?;
             }
         }
     }

@@ -113,7 +113,7 @@ impl<P: Process> Sim<P> {
         let datagram = self.cluster.datagrams.take(id);
         self.cluster.network.counters_mut().delivered += 1;
         let (port, bytes) = (datagram.port, datagram.bytes.as_slice());
-        if self.engine.outputs.on {
+        if self.engine.outputs.has_routine() {
             let (from, sent, damaged) = (datagram.from, datagram.sent, datagram.damaged);
             let bytes = &*self.keys.readable(bytes);
             self.observe(&Happening::Delivered { from, to, port, bytes, sent, damaged })?;
@@ -221,8 +221,10 @@ impl<P: Process> Sim<P> {
         if !self.engine.queried.is_empty() {
             self.respond(index);
         }
-        if self.engine.outputs.on {
+        if !self.engine.outputs.entries.is_empty() {
             self.report_outputs(index)?;
+        }
+        if self.engine.outputs.has_routine() {
             self.observe(&Happening::Handled { node: index })?;
         }
         if !self.engine.stolen.is_empty() {

@@ -98,6 +98,8 @@ impl Writes {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outputs {
     pub(crate) on: bool,
+    /// Whether no check needs the [routine](crate::Check::needs_routine) now.
+    pub(crate) skips_routine: bool,
     pub(crate) entries: Vec<Output>,
     /// The bytes of all datagrams in `entries`.
     pub(crate) bytes: Vec<u8>,
@@ -114,6 +116,10 @@ pub(crate) enum Output {
 }
 
 impl Outputs {
+    pub(crate) const fn has_routine(&self) -> bool {
+        self.on && !self.skips_routine
+    }
+
     pub(super) fn record(&mut self, output: impl FnOnce() -> Output) {
         if self.on {
             self.entries.push(output());
@@ -121,7 +127,7 @@ impl Outputs {
     }
 
     pub(super) fn record_datagram(&mut self, to: SocketAddr, port: Port, bytes: &[u8], fate: Fate) {
-        if self.on {
+        if self.has_routine() {
             let start = self.bytes.len();
             self.bytes.extend_from_slice(bytes);
             self.entries.push(Output::Sent { to, port, bytes: start..self.bytes.len(), fate });

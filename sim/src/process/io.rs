@@ -3,7 +3,7 @@
 use core::net::SocketAddr;
 use std::collections::VecDeque;
 
-use bruit_core::{Action, Answer, Event, Node, Notice, Outbox, Rejected, Slot, Time};
+use bruit_core::{Action, Answer, Event, MemberChange, Node, Notice, Outbox, Rejected, Slot, Time};
 
 use super::digest;
 use super::engine::{Engine, Output, Write};
@@ -216,7 +216,11 @@ impl Io<'_> {
         if let Notice::Query { id, .. } = notice {
             self.engine.queried.push(*id);
         }
-        self.engine.outputs.record(|| Output::Notice(notice.clone().into_owned()));
+        if self.engine.outputs.has_routine()
+            || !matches!(notice, Notice::Member { change: MemberChange::Up, .. })
+        {
+            self.engine.outputs.record(|| Output::Notice(notice.clone().into_owned()));
+        }
     }
 
     fn store(&mut self, slot: Slot, serial: u64, bytes: &[u8]) {

@@ -131,6 +131,10 @@ impl Check<Cluster<Node>> for Expected {
         if late { self.object(at) } else { Ok(()) }
     }
 
+    fn needs_routine(&self, until: Time) -> bool {
+        !self.met && until.since(Time::ZERO) >= self.of.after
+    }
+
     fn conclude(&mut self, cluster: &Cluster<Node>) -> Result<(), Violation> {
         if self.met || holds(&self.of.that, cluster) { Ok(()) } else { self.object(cluster.now()) }
     }

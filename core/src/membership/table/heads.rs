@@ -2,7 +2,6 @@
 //!
 //! A large table grows by pages. As one array it would be copied again and again, and leave as much memory in holes as it uses.
 
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
@@ -10,14 +9,13 @@ use serde::{Deserialize, Serialize};
 use super::head::Head;
 use super::{LARGE, grow};
 
-/// So many heads stand in one array, where they are found in one step.
-const FIRST: usize = LARGE;
-const PAGE: usize = 128;
+/// So many heads stand in one array. Those of the first are found in one step.
+const PAGE: usize = LARGE;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Heads {
     first: Vec<Head>,
-    pages: Vec<Box<[Head]>>,
+    pages: Vec<Vec<Head>>,
     len: u32,
 }
 
@@ -30,27 +28,25 @@ impl Heads {
     pub(super) fn push(&mut self, head: Head) -> u32 {
         let place = self.len;
         self.len += 1;
-        match (place as usize).checked_sub(FIRST) {
-            None => {
-                grow(&mut self.first, 1);
-                self.first.push(head);
-            }
-            Some(beyond) if beyond.is_multiple_of(PAGE) => self.pages.push(alloc::vec![head; PAGE].into()),
-            Some(_) => *self.get_mut(place) = head,
+        if place > 0 && (place as usize).is_multiple_of(PAGE) {
+            self.pages.push(Vec::with_capacity(PAGE));
         }
+        let page = self.pages.last_mut().unwrap_or(&mut self.first);
+        grow(page, 1);
+        page.push(head);
         place
     }
 
     #[inline(always)]
     pub(super) fn get(&self, place: u32) -> &Head {
         let place = place as usize;
-        if place < self.first.len() { &self.first[place] } else { self.paged(place - FIRST) }
+        if place < self.first.len() { &self.first[place] } else { self.paged(place - PAGE) }
     }
 
     #[inline(always)]
     pub(super) fn get_mut(&mut self, place: u32) -> &mut Head {
         let place = place as usize;
-        if place < self.first.len() { &mut self.first[place] } else { self.paged_mut(place - FIRST) }
+        if place < self.first.len() { &mut self.first[place] } else { self.paged_mut(place - PAGE) }
     }
 
     #[cold]
@@ -75,7 +71,7 @@ mod tests {
     #[test]
     fn heads_keep_their_places_beyond_the_first_array() {
         let (mut heads, claim) = (Heads::default(), Claim::new(Incarnation::first(1), MemberState::Alive));
-        for place in 0..1_500 {
+        for place in 0..2_500 {
             assert_eq!(heads.push(Head::new(NodeId(place.into()), claim, 0)), place);
             heads.get_mut(place).counter = place;
         }
