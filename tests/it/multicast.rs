@@ -77,7 +77,7 @@ fn large(seed: u64) -> Result<Lan, Violation> {
 #[test]
 #[ignore = "long"]
 fn however_many_members_there_are_a_few_answer_a_newcomer() -> Checked {
-    for (seed, members) in [(940, 200), (941, 200), (942, 1_000)] {
+    for (seed, members) in (940..948).map(|seed| (seed, 200)).chain([(942, 1_000)]) {
         let mut lan = large(seed)?;
         // The members join through the first one.
         lan.sim.spawn_many(members)?;

@@ -146,12 +146,23 @@ impl Table {
 
     #[inline(always)]
     fn find(&self, id: NodeId) -> Option<u32> {
-        self.near.find(id).or_else(|| if self.near.lacks(id) { None } else { self.line.find(id, &self.rows) })
+        self.near.find(id).or_else(|| self.find_far(id))
+    }
+
+    #[inline(never)]
+    fn find_far(&self, id: NodeId) -> Option<u32> {
+        if self.near.lacks(id) { None } else { self.line.find(id, &self.rows) }
     }
 
     /// Finds an entry that will be looked for again.
+    #[inline]
     pub(super) fn seek(&mut self, id: NodeId) -> Option<u32> {
-        let place = self.find(id);
+        self.near.find(id).or_else(|| self.seek_far(id))
+    }
+
+    #[inline(never)]
+    fn seek_far(&mut self, id: NodeId) -> Option<u32> {
+        let place = if self.near.lacks(id) { None } else { self.line.find(id, &self.rows) };
         match place {
             Some(place) => self.near.note(id, place),
             None => self.near.note_absent(id),
@@ -163,6 +174,7 @@ impl Table {
         Entry::new(&self.rows, place)
     }
 
+    #[inline]
     pub(super) fn get(&self, id: NodeId) -> Option<Entry<'_>> {
         Some(self.entry(self.find(id)?))
     }
@@ -724,7 +736,13 @@ impl Table {
 /// Makes room for more elements by a part of them rather than by doubling, which would leave a third of a table unused.
 fn grow<T>(vec: &mut Vec<T>, more: usize) {
     if vec.len() + more > vec.capacity() {
-        let part = if vec.len() < LARGE { 32 } else { 12 };
-        vec.reserve_exact((vec.len() / part).max(more).max(16));
+        let len = vec.len();
+        vec.reserve_exact(room(len, len + (len / 8).max(more).max(16)) - len);
     }
+}
+
+/// The capacity for what has `len` elements and is to hold `needed`. Large ones have few sizes: the allocator of a simulation with
+/// thousands of tables walks a list of all sizes that are free.
+const fn room(len: usize, needed: usize) -> usize {
+    if len < LARGE { needed } else { needed.next_multiple_of(LARGE) }
 }

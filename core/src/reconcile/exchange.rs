@@ -4,9 +4,10 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::tree::{Fingerprints, Step};
-use super::{ItemFate, Partner, Table};
+use super::{ItemFate, MEMBERS, Partner, Table};
 use crate::base::id::NodeId;
 use crate::base::limits::CREDIT_MAX;
 use crate::base::time::Time;
@@ -17,6 +18,9 @@ use crate::wire::{self, Compare, Delta, Items, KeyRange, Message, Reconcile, WAY
 const SERVED_MAX: usize = 4_096;
 /// The number of items in one entry of a list. A range has more only if it cannot be divided; its list has several entries.
 const LISTED_MAX: usize = 32;
+type Listed = SmallVec<[(NodeId, u64); LISTED_MAX]>;
+/// About as many ids as differ in one datagram of lists.
+const IDS: usize = 128;
 /// The bytes of fingerprints that a partner is sent in an interval while ranges of depth 1 are divided; for each depth more
 /// as many again, and for lists those of depth 8. So the first ranges are followed down to their items within the interval,
 /// however much differs, and at least half of [`CREDIT_MAX`] is left for items.
@@ -141,7 +145,7 @@ impl Exchange {
         let lists = lists.map(|list| (KeyRange::DEPTH_MAX, list));
         self.send_ranges(from, lists, LISTS, &mut credit, cx, |bytes, (range, entry)| {
             let items = tree.items(range).skip(entry * LISTED_MAX).take(LISTED_MAX);
-            wire::put_items_range(bytes, range, &items.collect::<Vec<_>>());
+            wire::put_items_range(bytes, range, &items.collect::<Listed>());
         });
         let divisions = steps.iter().filter_map(Step::divided).map(|range| (range.depth(), range));
         self.send_ranges(from, divisions, DIVISIONS, &mut credit, cx, |bytes, range| {
@@ -166,7 +170,8 @@ impl Exchange {
         cx: &mut Ctx<'_>,
     ) {
         tree.read_ahead(items.ranges().flat_map(|listed| listed.iter()).map(|(id, _)| id));
-        let (mut give, mut want, mut listed) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut give, mut want, mut listed) =
+            (Vec::with_capacity(IDS), Vec::with_capacity(IDS), Listed::new());
         let mut entries = items.ranges().peekable();
         while let Some(first) = entries.next() {
             listed.clear();
@@ -257,7 +262,8 @@ impl Exchange {
         let mut datagram = cx.datagram(to.addr, to.id);
         let fits = datagram.push(&message);
         debug_assert!(fits, "what a datagram is about fits the least mtu");
-        datagram.send();
+        // Updates of members would spend their transmissions on the one partner that is learning them anyway.
+        if self.table == MEMBERS { datagram.send_alone() } else { datagram.send() }
     }
 
     /// Sends the items with these ids until the credit is spent.

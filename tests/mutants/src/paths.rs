@@ -64,9 +64,21 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "every-echo-of-a-member-draws-a-join",
         checks: &["B10"],
-        patches: &[(JOIN, "let is_known = own.introduced == 0 &&", "let is_known = false &&")],
+        patches: &[(JOIN, "own.introduced == 0 &&", "false &&")],
         by: By::Unit(
             "membership::tests::rules::the_echo_of_a_member_that_holds_this_node_as_it_is_draws_no_join",
+        ),
+    },
+    Mutant {
+        name: "a-backlog-takes-the-own-record-along",
+        checks: &["G6"],
+        patches: &[(
+            "core/src/membership/table/queue.rs",
+            " && head.id != own {",
+            " && (head.id != own || true) {",
+        )],
+        by: By::Unit(
+            "membership::table::queue_tests::a_backlog_of_records_is_given_up_when_four_have_shown_the_same_table",
         ),
     },
     Mutant {

@@ -467,7 +467,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-running-member-answers-no-echo",
         checks: &["B10"],
-        patches: &[(JOIN, "        held.is_some() && self", "        held.is_none() && self")],
+        patches: &[(JOIN, "        !is_other\n", "        is_other\n")],
         by: By::Unit(
             "membership::tests::hostile::a_member_introduces_itself_to_another_one_once_in_an_interval",
         ),
@@ -477,8 +477,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["B10"],
         patches: &[(
             JOIN,
-            "held.is_some() && self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now)",
-            "held.is_some() && (self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now) || true)",
+            "&& self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now)",
+            "&& (self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now) || true)",
         )],
         by: By::Unit(
             "membership::tests::hostile::a_member_introduces_itself_to_another_one_once_in_an_interval",

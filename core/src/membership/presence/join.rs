@@ -339,15 +339,19 @@ impl Membership {
     }
 
     /// Whether the sender may be sent a Join because it has been sent the own record: its address is held, and it has had none
-    /// in this probe interval. One that holds this node as it is, and has not called for it, only answers for a service address.
+    /// in this probe interval. Unless a member has called for the record, an echo may answer something else: one that holds this
+    /// node as it is comes from behind a service address, and one just after the start is late for the call to a group.
     fn is_introduced_to(&mut self, source: &Source, name: NameState, cx: &Ctx<'_>) -> bool {
         let (table, own) = (&self.members.table, &self.members.own);
         let is_as_it_is = |it: Holder| {
             let incarnation = table.get(own.id).map(Entry::incarnation);
             (it.state, Some(it.incarnation), it.addr) == (MemberState::Alive, incarnation, own.addr)
         };
-        let is_known = own.introduced == 0 && matches!(name, NameState::Held(it) if is_as_it_is(it));
-        !is_known
+        let is_late = self.contacts.called.is_some_and(|called| is_group(called.ip()))
+            && cx.now < self.contacts.since + cx.config.membership.join_interval;
+        let is_other =
+            own.introduced == 0 && (is_late || matches!(name, NameState::Held(it) if is_as_it_is(it)));
+        !is_other
             && table.get(source.sender).and_then(Entry::addr).is_some()
             && self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now)
     }

@@ -49,14 +49,12 @@ impl Heads {
         if place < self.first.len() { &mut self.first[place] } else { self.paged_mut(place - PAGE) }
     }
 
-    #[cold]
-    #[inline(never)]
+    #[inline]
     fn paged(&self, beyond: usize) -> &Head {
         &self.pages[beyond / PAGE][beyond % PAGE]
     }
 
-    #[cold]
-    #[inline(never)]
+    #[inline]
     fn paged_mut(&mut self, beyond: usize) -> &mut Head {
         &mut self.pages[beyond / PAGE][beyond % PAGE]
     }

@@ -10,7 +10,7 @@ use core::marker::PhantomData;
 use serde::{Deserialize, Serialize};
 
 use super::rows::Rows;
-use super::{LARGE, grow};
+use super::{LARGE, grow, room};
 use crate::base::id::NodeId;
 use crate::reconcile::position;
 
@@ -202,8 +202,8 @@ impl<K: Key> Line<K> {
         let at = self.search_key(key, rows);
         let lag = lag(self.point(key), at);
         self.put(at, cell(lag, place));
-        if lag >= LAG_MAX / 2 && self.homes * 5 / 4 <= self.len * K::ROOM_MAX {
-            self.spread(self.homes * 5 / 4, key, rows);
+        if lag >= LAG_MAX / 4 && self.homes * 3 / 2 <= self.len * K::ROOM_MAX {
+            self.spread(self.homes * 3 / 2, key, rows);
         }
     }
 
@@ -253,7 +253,8 @@ impl<K: Key> Line<K> {
         // A loop that does nothing else waits for many entries at a time.
         let mut entries: Vec<_> = self.iter().map(|place| (0, place)).collect();
         entries.iter_mut().for_each(|(point, place)| *point = self.point_of(*place, rows));
-        self.cells = alloc::vec![EMPTY; homes];
+        self.cells = Vec::with_capacity(room(homes, homes + NEAR));
+        self.cells.resize(homes, EMPTY);
         let mut free = 0;
         for (point, place) in entries {
             let at = (point / STEPS).max(free);
