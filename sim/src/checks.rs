@@ -205,10 +205,11 @@ impl Checks {
         mut f: impl FnMut(&mut BoxedCheck, &Scene<'_>) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         let Self { config, bounds, world, messages, checks, audit, .. } = self;
-        let at = nodes.now();
+        let (check, judged, at) = (TABLE[0].0, audit.counter(0), nodes.now());
+        let mut scene = Scene { check, judged, at, world, messages, nodes, config, bounds };
         checks.iter_mut().try_for_each(|(row, boxed)| {
-            let (check, judged) = (TABLE[*row].0, audit.counter(*row));
-            f(boxed, &Scene { check, judged, at, world, messages, nodes, config, bounds })
+            (scene.check, scene.judged) = (TABLE[*row].0, audit.counter(*row));
+            f(boxed, &scene)
         })
     }
 }

@@ -162,7 +162,7 @@ impl Table {
 
     #[inline(never)]
     fn seek_far(&mut self, id: NodeId) -> Option<u32> {
-        let place = if self.near.lacks(id) { None } else { self.line.find(id, &self.rows) };
+        let place = self.find_far(id);
         match place {
             Some(place) => self.near.note(id, place),
             None => self.near.note_absent(id),

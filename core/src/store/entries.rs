@@ -1,7 +1,6 @@
 //! The entries of a map by their keys.
 
 use alloc::boxed::Box;
-use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::hash::{Hash, Hasher};
@@ -94,11 +93,6 @@ impl Entries {
 
     pub(super) fn remove(&mut self, key: &Key) -> Option<Entry> {
         self.0.take(key).map(|(slot, ())| slot.entry)
-    }
-
-    /// All entries in the order of their keys, which costs a sort.
-    pub(super) fn sorted(&self) -> Vec<(&Key, &Entry)> {
-        self.0.sorted().into_iter().map(|(slot, ())| (&slot.key, &slot.entry)).collect()
     }
 }
 

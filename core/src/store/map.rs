@@ -206,11 +206,12 @@ impl Map {
     /// Checks the invariants between the fields.
     pub(super) fn check(&self) {
         assert_eq!(self.entries.len(), self.order.len(), "each entry has its place in the order");
-        let (mut sum, mut bytes) = (0_u64, 0);
+        let (mut sum, mut bytes, mut deleted) = (0_u64, 0, 0);
         assert_eq!(self.entries.len(), self.keys.len(), "each key is listed");
-        for (key, entry) in self.entries.sorted() {
-            assert!(self.keys.contains(key), "{key} is listed");
-            assert!(self.order.contains(&(entry.version, Key::clone(key))), "{key} has its place");
+        assert!(self.keys.iter().all(|key| self.entries.get(key).is_some()), "each listed key has an entry");
+        for (version, key) in &self.order {
+            let entry = self.entries.get(key).filter(|entry| entry.version == *version);
+            let entry = entry.unwrap_or_else(|| panic!("{key} has its place"));
             assert!(entry.version <= self.version, "no entry is ahead of its map");
             assert!(
                 entry.value.is_some() || entry.version > self.floor,
@@ -218,9 +219,9 @@ impl Map {
             );
             sum = sum.wrapping_add(entry.fingerprint(key));
             bytes += entry.bytes(key.as_bytes());
+            deleted += usize::from(entry.value.is_none());
         }
         assert_eq!((sum, bytes), (self.sum, self.bytes), "the content is counted");
-        let deleted = self.entries.sorted().into_iter().filter(|(_, entry)| entry.value.is_none()).count();
         assert_eq!(deleted, self.deleted, "and so are the deleted keys");
     }
 }

@@ -10,15 +10,15 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct Secret {
     /// The quarters of all keys.
     quarters: Vec<u64>,
+    /// For each byte whether a quarter begins with it.
+    begins: Vec<bool>,
 }
 
 impl Secret {
     fn is_in(&self, bytes: &[u8]) -> bool {
-        let is_quarter = |window: &[u8]| {
-            let window = window.first_chunk().map(|window| u64::from_le_bytes(*window));
-            window.is_some_and(|window| self.quarters.contains(&window))
-        };
-        bytes.windows(8).any(is_quarter)
+        let is_quarter = |window: &[u8; 8]| self.quarters.contains(&u64::from_le_bytes(*window));
+        let may_begin = |at: &usize| self.begins.get(usize::from(bytes[*at])) == Some(&true);
+        (0..bytes.len()).filter(may_begin).any(|at| bytes[at..].first_chunk().is_some_and(is_quarter))
     }
 }
 
@@ -33,6 +33,8 @@ impl Check<Scene<'_>> for Secret {
                 if self.quarters.len() < 4 * keys.len() {
                     let quarters = keys.iter().flat_map(|key| key.as_chunks::<8>().0);
                     self.quarters = quarters.map(|quarter| u64::from_le_bytes(*quarter)).collect();
+                    let begins = |byte| self.quarters.iter().any(|quarter| quarter.to_le_bytes()[0] == byte);
+                    self.begins = (0..=u8::MAX).map(begins).collect();
                 }
                 (from, bytes)
             }
