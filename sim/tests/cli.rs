@@ -47,6 +47,17 @@ fn a_usage_error_names_the_mistake() {
 }
 
 #[test]
+#[ignore = "long"]
+fn what_many_members_do_alike_is_three_lines_of_text_and_all_in_json() {
+    let starts = |more: &[&str]| {
+        let output = bruit_sim(&[&["run", "many", "--nodes", "150", "--no-checks"], more].concat());
+        let text = String::from_utf8(output.stdout).expect("it is text");
+        (text.matches("starts").count(), text.contains("and 148 more such lines"))
+    };
+    assert_eq!((starts(&[]), starts(&["--json"])), ((2, true), (150, false)));
+}
+
+#[test]
 fn help_is_not_an_error() {
     let output = bruit_sim(&["--help"]);
     assert_eq!(output.status.code(), Some(0));

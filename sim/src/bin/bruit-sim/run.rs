@@ -192,6 +192,9 @@ fn again(arguments: &Arguments, seed: u64) -> String {
     command
 }
 
+/// Of more lines in a row that say the same only the first and the last are printed as text.
+const ALIKE_MAX: usize = 100;
+
 /// The lines of a timeline, which are printed when the run is over.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lines(Rc<RefCell<Vec<Line>>>);
@@ -203,8 +206,13 @@ impl Lines {
     }
 
     pub(super) fn print(&self, out: &mut impl Write) -> Result<(), Failure> {
-        for line in self.0.borrow().iter() {
-            writeln!(out, "{line}")?;
+        for alike in self.0.borrow().chunk_by(|one, next| one.text == next.text) {
+            match alike {
+                [first, between @ .., last] if alike.len() > ALIKE_MAX => {
+                    writeln!(out, "{first}\n{:12}and {} more such lines\n{last}", "", between.len())?;
+                }
+                _ => alike.iter().try_for_each(|line| writeln!(out, "{line}"))?,
+            }
         }
         Ok(())
     }
