@@ -70,6 +70,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         ),
     },
     Mutant {
+        name: "a-backlog-is-gossiped-to-its-end",
+        checks: &["G6"],
+        patches: &[(
+            "core/src/membership/table/queue.rs",
+            "if self.agreed == AGREED {",
+            "if self.agreed < AGREED && false {",
+        )],
+        by: By::Scenario("cluster::one_thousand_nodes_join_through_one_seed_within_10_s_and_fall_quiet"),
+    },
+    Mutant {
         name: "a-backlog-takes-the-own-record-along",
         checks: &["G6"],
         patches: &[(
