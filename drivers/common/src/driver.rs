@@ -192,7 +192,11 @@ impl Driver {
         if let Some(trouble) = self.recorder.finish(out.iter().skip(before), &self.node, now) {
             self.report_trouble(trouble);
         }
-        self.perform(out, before)
+        let answer = self.perform(out, before);
+        if self.node.phase() == Phase::Ended {
+            self.readers.end();
+        }
+        answer
     }
 
     fn perform(&mut self, out: &mut Outbox, before: usize) -> Option<Result<Answer, Rejected>> {
@@ -362,7 +366,7 @@ impl Driver {
         self.pings.remove(&ping).flatten()
     }
 
-    /// True if the node takes no more events: it was stopped, or a panic left it half-way.
+    /// True if the node takes no more events: it was stopped, it has [ended](Phase::Ended), or a panic left it half-way.
     #[must_use]
     pub const fn is_stopped(&self) -> bool {
         self.readers.have_ended() || self.stepping

@@ -265,7 +265,7 @@ macro_rules! handle_methods {
             self.read($crate::core::Node::phase)
         }
 
-        /// True if the node takes no more commands: it was stopped, or a bug ended it.
+        /// True if the node takes no more commands: it was stopped or removed, another process has its name, or a bug ended it.
         #[must_use]
         pub fn is_stopped(&self) -> bool {
             self.shared.lock().is_stopped()

@@ -51,7 +51,7 @@ pub struct Status {
     /// The number of notices sent so far. It rises with every change of a member, so members that were read at a
     /// lower number may have changed since.
     pub notices_sent: u64,
-    /// True if the node takes no more commands: it was stopped, or a bug ended it.
+    /// True if the node takes no more commands: it was stopped or removed, another process has its name, or a bug ended it.
     pub stopped: bool,
 }
 

@@ -121,6 +121,17 @@ pub(crate) fn a_node_that_does_not_run_refuses_and_no_call_hangs(kinds: [Kind; 3
     assert!(started.elapsed() < SOON);
 }
 
+pub(crate) fn a_member_that_is_removed_has_stopped_and_its_readers_end(kinds: [Kind; 3]) {
+    let [a, mut b, _c] = three(kinds);
+    a.command(Command::RemovePeer(b.id())).expect("a member");
+    wait(&mut b, "it is removed", |notice| matches!(notice, Notice::Removed));
+    until("it has stopped", || b.is_stopped() && b.status().stopped);
+    while b.try_recv().is_some() {}
+    assert_eq!(b.recv(SOON), Err(RecvError::Ended));
+    assert_eq!(b.leave(SOON), Err(Rejected::Stopped));
+    b.stop();
+}
+
 pub(crate) fn a_leave_does_not_wait_for_a_host_name(kinds: [Kind; 3]) {
     for kind in kinds {
         let node = kind.start("a");

@@ -37,6 +37,7 @@ conformance! {
     lifecycle::views_show_the_present_then_each_change_and_then_the_end,
     lifecycle::a_leave_and_a_crash_are_told_apart,
     lifecycle::a_node_that_does_not_run_refuses_and_no_call_hangs,
+    lifecycle::a_member_that_is_removed_has_stopped_and_its_readers_end,
     lifecycle::a_leave_does_not_wait_for_a_host_name,
     lifecycle::a_stopped_node_frees_its_address,
     lifecycle::a_failed_start_names_the_reason,
