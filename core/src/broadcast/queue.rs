@@ -77,6 +77,9 @@ pub(super) const COMPANY_OF_ANSWERS: Duration = Duration::from_millis(2);
 /// The same for messages.
 const COMPANY: Duration = Duration::from_millis(1);
 
+/// The most answers in one message. When a member falls silent in a flood, more are due at once than the length of a message can count.
+const ANSWERS_MAX: usize = 256;
+
 /// The number of transmissions at the end of a queue that are searched for the same message.
 const SEARCHED_MAX: usize = 64;
 
@@ -253,6 +256,14 @@ impl Queue {
         self.steady_tokens = self.steady_tokens.saturating_sub(bytes as i64).max(0);
     }
 
+    /// Takes the tokens for a repetition that is left out, so that the member gains time, and not the sender. What is owed for these holds
+    /// the others up for some 30 ms at most (rule C13).
+    pub(super) fn charge_spared(&mut self, bytes: usize, settings: &BroadcastConfig) {
+        if self.tokens > -i64::from(settings.steady_rate()) / BURST / 4 {
+            self.charge(bytes);
+        }
+    }
+
     /// Takes back the tokens of what has arrived at once, so that the rate follows the receivers (rule C13).
     pub(super) fn on_arrived(&mut self, bytes: usize, settings: &BroadcastConfig, now: Time) {
         if settings.follows_receivers() && now >= self.steady_until {
@@ -323,7 +334,7 @@ impl Queue {
         mut push: impl FnMut(&Message<'_>) -> bool,
     ) {
         let Some(peer) = self.peers.get_mut(to) else { return };
-        let mut count = peer.answers.len();
+        let mut count = peer.answers.len().min(ANSWERS_MAX);
         while count > 0 {
             self.bytes.clear();
             let some = peer.answers.iter().take(count);

@@ -37,7 +37,7 @@ use crate::base::limits::ERRANDS_MAX;
 use crate::base::time::Time;
 use crate::config::{FirstPhase, PersistSeen};
 use crate::context::Signal;
-use crate::wire::{Errand, Payload, Progress, RingArc, Tally};
+use crate::wire::{Errand, PUBLISH_BYTES, Payload, Progress, RingArc, Tally};
 use children::{Child, Children};
 use ring::{Cut, Part, Ring, position};
 use window::Window;
@@ -60,7 +60,7 @@ const TASKS_OF_ONE: u8 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The time for which a forward task is remembered, to answer repeated questions.
 const KEPT: Duration = Duration::from_secs(10);
-/// The time after which the end of a forward task is told again over a lossy link.
+/// The time after which the end of a forward task is told again.
 const AGAIN: Duration = Duration::from_millis(3);
 
 /// Names a forward task of another member: who gave it, and its number.
@@ -102,10 +102,14 @@ struct Task {
     /// Whether the message must be durable here before the task can end.
     awaits_disk: bool,
     ended: bool,
+    /// Whether the giver has asked for its end.
+    asked: bool,
     /// Whether it is the first phase of an own message, which ends here when all that remains is late.
     holds: bool,
     /// The bytes that the message takes of the window until then.
     counted: Option<usize>,
+    /// Where it stands among all bytes that have gone through the window; 0 if it has not.
+    offset: u64,
     tally: Tally,
 }
 
@@ -120,8 +124,10 @@ impl Task {
             prompt: 0,
             awaits_disk: false,
             ended: false,
+            asked: false,
             holds: false,
             counted: None,
+            offset: 0,
             tally,
         }
     }
@@ -198,6 +204,10 @@ impl Relay {
             if !all && !self.window.has_room(len) {
                 return;
             }
+            let ahead_max = u64::from(tools.settings().cache_bytes_max) / 2;
+            if let Some(until) = self.window.waits_until(ahead_max, tools.cx.now).filter(|_| !all) {
+                return tools.arm_by(Timer::Relay, until);
+            }
             self.waiting.pop_front();
             self.window.open(len);
             self.begin_own(id, handle, Some(len), parts, false, tools);
@@ -219,7 +229,8 @@ impl Relay {
         offers: bool,
         tools: &mut Tools<'_, '_>,
     ) {
-        let task = self.tasks.insert(Task { holds: true, counted, ..Task::new(None, id, handle) });
+        let offset = counted.map_or(0, |_| self.window.offset());
+        let task = self.tasks.insert(Task { holds: true, counted, offset, ..Task::new(None, id, handle) });
         if !id.is_broadcast() {
             self.parcels.insert(task, tools.cx.now);
         }
@@ -263,8 +274,9 @@ impl Relay {
         let is_first =
             id.is_broadcast() && tools.log.cache.get(handle).is_some_and(|cached| cached.relays == 0);
         let place = if is_first { None } else { self.given.get(&key) };
-        let known = place.and_then(|place| self.tasks.get(*place));
+        let known = place.and_then(|place| self.tasks.get_mut(*place));
         if let Some(task) = known.filter(|task| task.id == id) {
+            task.asked = true;
             let progress = task.progress();
             return tools.queue.answer(key.0, key.1, progress, tools.cx.now);
         }
@@ -277,7 +289,7 @@ impl Relay {
         let knows_all = tools.peers.is_settled();
         if knows_all && !awaits_disk && self.ring.is_empty(arc, tools.peers, me) {
             // Whoever has nobody to bring it to remembers nothing.
-            return self.tell_end(key, Tally::one(tools.queue.own()), tools);
+            return self.tell_end(key, Tally::one(tools.queue.own()), false, tools);
         }
         cached.relays = cached.relays.saturating_add(1);
         if !knows_all || cached.relays > TASKS_OF_ONE || self.tasks.len() >= ERRANDS_MAX {
@@ -460,6 +472,9 @@ impl Relay {
         }
         tools.log.cache.release(task.handle);
         if let Some(len) = task.counted.take() {
+            if task.open > 0 && task.id.is_broadcast() {
+                self.window.on_late(task.offset, tools.cx.now);
+            }
             self.window.close(len, tools.settings().pending_bytes_max as usize, tools.cx.now);
             self.start_waiting(false, tools);
         }
@@ -471,19 +486,23 @@ impl Relay {
         if let Some(giver) = task.giver {
             task.ended = true;
             task.tally.add(&Tally::one(tools.queue.own()));
-            let tally = task.tally.clone();
+            let (tally, asked) = (task.tally.clone(), task.asked);
             self.ended.push_back((tools.cx.now, place));
-            return self.tell_end(giver, tally, tools);
+            return self.tell_end(giver, tally, asked, tools);
         }
         self.end_phase_if_late(place, tools);
         if let Some(task) = self.tasks.remove(place) {
             self.events.push_back(Event::Ended { id: task.id });
+            if self.window.on_ended(task.offset) {
+                self.start_waiting(false, tools);
+            }
         }
     }
 
-    /// Tells the member that gave a forward task that it is done; twice if much is lost on the way (rule C6).
-    fn tell_end(&mut self, key: Key, tally: Tally, tools: &mut Tools<'_, '_>) {
-        if tools.links.is_lossy(key.0) {
+    /// Tells the member that gave a forward task that it is done. Twice if much is lost on the way, or if it has `asked` already:
+    /// its next question is far off then (rule C10).
+    fn tell_end(&mut self, key: Key, tally: Tally, asked: bool, tools: &mut Tools<'_, '_>) {
+        if asked || tools.links.is_lossy(key.0) {
             let at = tools.cx.now + AGAIN;
             self.again.push_back((at, key, tally.clone()));
             tools.arm_by(Timer::Relay, at);
@@ -530,6 +549,7 @@ impl Relay {
         while let Some(tag) = self.children.pop_due(now) {
             self.on_late(tag, tools);
         }
+        self.start_waiting(false, tools);
         self.forget_ended(now);
         let next = self.children.next();
         let again = self.again.front().map(|(at, _, _)| *at);
@@ -542,9 +562,7 @@ impl Relay {
         let Some(Child { task, to, held, sends, late, .. }) = self.children.get(tag).copied() else {
             return;
         };
-        let (handle, counted) =
-            self.tasks.get(task).map_or((None, false), |task| (Some(task.handle), task.counted.is_some()));
-        if handle.is_some_and(|handle| tools.queue.is_waiting(to, handle)) {
+        if self.tasks.get(task).is_some_and(|task| tools.queue.is_waiting(to, task.handle)) {
             // It was not sent yet.
             let timeout = tools.timeout(to);
             return self.set_due(tag, tools.cx.now + timeout, tools);
@@ -569,17 +587,26 @@ impl Relay {
             let tally = if self.go_round(tag, tools) { Tally::default() } else { Tally::missing(to) };
             return self.close(tag, tally, tools);
         }
-        if !held {
-            tools.links.on_repeat(to);
-            if sends > 1 {
-                tools.queue.slow_down(tools.cx.now + LAGS_FOR);
-            }
-            if counted {
-                let timeout = tools.timeout(to);
-                self.window.on_repeat(to, timeout, tools.cx.now);
-            }
+        if held { self.send_again(tag, None, tools) } else { self.repeat(tag, tools) }
+    }
+
+    /// Repeats a message that was not answered, and slows down (rule C13).
+    fn repeat(&mut self, tag: u32, tools: &mut Tools<'_, '_>) {
+        let Some(Child { task, to, sends, .. }) = self.children.get(tag).copied() else { return };
+        let task = self.tasks.get(task);
+        let is_worth_it = tools.links.on_repeat(to) || sends == 1;
+        if sends > 1 {
+            tools.queue.slow_down(tools.cx.now + LAGS_FOR);
         }
-        self.send_again(tag, None, tools);
+        if task.is_some_and(|task| task.counted.is_some()) {
+            let timeout = tools.timeout(to);
+            self.window.on_repeat(to, timeout, tools.cx.now);
+        }
+        // A long message is only offered.
+        let short = task.and_then(|task| tools.log.cache.get(task.handle)).filter(|it| it.pieces() == 1);
+        let Some(spared) = short.filter(|_| !is_worth_it) else { return self.send_again(tag, None, tools) };
+        tools.queue.charge_spared(PUBLISH_BYTES + spared.item().bytes().len(), tools.settings());
+        self.children.update(tag, |child| await_answer(child, tools.cx.now, tools));
     }
 
     /// Gives a short message for a delegate that has stayed silent to another member, which may reach it (rule B17). Returns whether one has it.
@@ -713,6 +740,11 @@ fn send(
     if task.counted.is_some() {
         window.on_sent(child.to);
     }
+    await_answer(child, start, tools);
+}
+
+/// Counts a try that begins at `start`, and sets the time of the next one.
+fn await_answer(child: &mut Child, start: Time, tools: &mut Tools<'_, '_>) {
     let timeout = tools.timeout(child.to);
     let timeout = match child.sends {
         0..=2 => timeout,

@@ -6,15 +6,18 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
+use super::log::cache::Cache;
+use super::queue::Queue;
 use crate::api::action::{Notice, Reached};
 use crate::api::command::{Broadcast, Command};
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
+use crate::base::time::Time;
 use crate::config::{BroadcastConfig, Config, FirstPhase, History, Order, PersistSeen, Repair};
 use crate::error::{Field, Rejected};
 use crate::lan::{Lan, boot};
 use crate::node::Node;
-use crate::wire::{Kind, describe};
+use crate::wire::{Kind, Progress, Tally, describe};
 
 fn presets() -> [BroadcastConfig; 5] {
     [
@@ -137,6 +140,30 @@ fn a_relayed_message_passes_by_a_member_that_has_crashed() {
     lan.run(400);
     let without = |id: &u64| lan.heard(*id) != ["a"];
     assert_eq!((1..=20).filter(without).collect::<Vec<u64>>(), [4, 9, 16]);
+}
+
+// Rule C10.
+#[test]
+fn the_end_of_a_task_that_took_long_is_known_soon_if_its_first_answer_is_lost() {
+    // The millisecond in which the origin knows that all have it, if it hears nothing in that one.
+    let known_at = |lost_at: Option<u64>| {
+        let mut lan = lan(20, BroadcastConfig::relay());
+        lan.command(1, Command::Broadcast(Broadcast::new("t", "a").report(Duration::from_secs(5))));
+        lan.run(1);
+        let late = (2..=20).find(|id| lan.heard(*id).is_empty()).expect("most get it from a delegate");
+        (2..1_000).find(|now| {
+            lan.deaf = if *now < 70 {
+                vec![late]
+            } else {
+                lost_at.filter(|at| at == now).map_or(vec![], |_| vec![1])
+            };
+            lan.run(1);
+            matches!(lan.reached(1).last(), Some(Reached::All { .. }))
+        })
+    };
+    let first = known_at(None).expect("all get it");
+    let second = known_at(Some(first)).expect("all get it");
+    assert!((first + 1..=first + 6).contains(&second), "after {first} ms without the loss, {second} with it");
 }
 
 #[test]
@@ -612,6 +639,61 @@ fn a_member_that_lags_keeps_the_sender_at_the_steady_rate() {
     };
     let [fixed, follows] = [16 << 20, u32::MAX].map(taken);
     assert!(follows < fixed * 4 / 3, "{fixed} and {follows} messages of 16 KiB");
+}
+
+// Rule C13.
+#[test]
+fn a_flood_waits_a_moment_before_it_pushes_out_what_a_sleeper_lacks() {
+    let mut lan = lan(
+        3,
+        BroadcastConfig { cache_bytes_max: 1 << 19, pending_bytes_max: 1 << 17, ..BroadcastConfig::relay() },
+    );
+    let mut flood = |millis, deaf: &[u64]| {
+        lan.deaf = deaf.to_vec();
+        for _ in 0..millis {
+            if lan.nodes[&1].pending().messages == 0 {
+                lan.command(1, Command::Broadcast(Broadcast::new("", vec![7; 16 << 10])));
+            }
+            lan.run(1);
+        }
+        [2, 3].map(|id| lan.nodes[&id].stats().broadcasts_delivered)
+    };
+    let [ahead, _] = flood(150, &[3]);
+    assert!((12..=18).contains(&ahead), "{ahead} messages, of which the cache holds 31");
+    let [ahead, _] = flood(400, &[3]);
+    assert!(ahead > 40, "{ahead} messages: nobody waits for long");
+}
+
+// Rule C13.
+#[test]
+fn a_member_that_sleeps_in_a_flood_is_spared_most_repetitions() {
+    let mut lan = lan(2, BroadcastConfig::relay());
+    lan.deaf = vec![2];
+    (0..200).for_each(|_| lan.say(1, "a"));
+    lan.run(90);
+    let sent = lan.sent_of(Kind::Publish);
+    assert!((400..700).contains(&sent), "200 messages were sent {sent} times");
+    lan.deaf.clear();
+    lan.run(5_000);
+    assert_eq!(lan.heard(2).len(), 200);
+}
+
+#[test]
+fn more_answers_than_a_message_can_count_are_sent_in_several() {
+    let (mut queue, mut cache) = (Queue::new(NodeId(1), &BroadcastConfig::relay()), Cache::default());
+    (0..4_000)
+        .for_each(|tag| queue.answer(NodeId(2), tag, Progress::Done(Tally::missing(NodeId(3))), Time::ZERO));
+    let mut sent = 0;
+    while queue.has_for(NodeId(2)) {
+        queue.pack(NodeId(2), &mut cache, Time::ZERO, |message| {
+            let mut bytes = Vec::new();
+            message.encode(&mut bytes);
+            let fits = bytes.len() <= 1_200;
+            sent += if fits { bytes.len() - 3 } else { 0 };
+            fits
+        });
+    }
+    assert_eq!(sent, 4_000 * 26, "each is sent once");
 }
 
 #[test]

@@ -122,7 +122,7 @@ pub(crate) const STATE_GAPS_MAX: usize = 16;
 const STATE_BYTES_MAX: usize = 6 * 8 + 4 + 1 + 16 * STATE_GAPS_MAX;
 const _: () = assert!(MESSAGE_BYTES + 5 + STATE_BYTES_MAX <= ROOM_MIN);
 /// The longest Publish without the bytes of its content: tag, length, id, hops, code, number, arc, place and count of a fragment.
-const PUBLISH_BYTES: usize = MESSAGE_BYTES + 24 + 1 + 1 + 4 + 16 + 1 + 1;
+pub(crate) const PUBLISH_BYTES: usize = MESSAGE_BYTES + 24 + 1 + 1 + 4 + 16 + 1 + 1;
 const _: () = assert!(PUBLISH_BYTES + FRAGMENT_BYTES <= ROOM_MIN);
 /// The longest response to a query: tag, length, epoch, seq, code, bytes.
 const RESPONSE_BYTES_MAX: usize = MESSAGE_BYTES + 8 + 8 + 1 + QUERY_BYTES_MAX;

@@ -131,7 +131,7 @@ fn members_that_prefer_their_zone_send_less_across() -> Checked {
 #[ignore = "long"]
 fn a_thousand_members_are_reached_within_40_ms_and_reported_within_80() -> Checked {
     // The goal: at most 0.04 s and 300 B a node for the first message; 0.5 s at 25 % loss. Its sender knows after twice the
-    // time that all have it, and at 5 % loss after 0.25 s for three of four messages, and 0.5 s for all.
+    // time that all have it, and after 0.25 s at 5 % loss.
     let config = with(BroadcastConfig::relay());
     let checks = bruit_sim::checks::Checks::new(&config, millis(20), 0).only(&["CB1", "CB2", "CB7"]);
     let own = config.clone();
@@ -150,19 +150,16 @@ fn a_thousand_members_are_reached_within_40_ms_and_reported_within_80() -> Check
     group.lan.sim.run_for(secs(5))?;
     let bytes = group.costs.report().bytes_per_broadcast / 1_000.0;
     assert!(bytes <= 300.0, "{bytes} bytes a node, after {took:?}");
-    for (loss_ppm, within, late_max) in [(0, 80, 0), (50_000, 250, 5)] {
+    // Each member has been told of each other one.
+    group.lan.notices.clear();
+    for (loss_ppm, within) in [(0, 80), (50_000, 250)] {
         group.lan.sim.set_network(NetworkConfig::uniform(link().with_loss(loss_ppm)))?;
-        let (all, mut late) = (Some(Reached::All { without: Vec::new() }), 0);
         for index in 3..23 {
             let id = group.accepted(index, Broadcast::new("", vec![7; 64]).report(secs(30)))?;
             group.lan.sim.run_for(millis(within))?;
-            if reports(&group, id).pop() != all {
-                late += 1;
-                group.lan.sim.run_for(millis(within))?;
-            }
-            assert_eq!(reports(&group, id).pop(), all, "{loss_ppm} lost of a million");
+            let last = reports(&group, id).pop();
+            assert_eq!(last, Some(Reached::All { without: Vec::new() }), "{loss_ppm} lost of a million");
         }
-        assert!(late <= late_max, "{late} of 20 are late where {loss_ppm} of a million are lost");
     }
     group.lan.sim.set_network(NetworkConfig::uniform(link().with_loss(250_000)))?;
     let id = group.broadcasts_bytes(3, 64)?;

@@ -30,6 +30,32 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::Unit("broadcast::log::tests::own_messages_that_this_process_has_not_sent_show_a_used_epoch"),
     },
     Mutant {
+        name: "a-late-end-is-told-once",
+        checks: &["C10"],
+        patches: &[(RELAY, "            task.asked = true;\n", "")],
+        by: By::Unit(
+            "broadcast::tests::the_end_of_a_task_that_took_long_is_known_soon_if_its_first_answer_is_lost",
+        ),
+    },
+    Mutant {
+        name: "all-answers-are-one-message",
+        checks: &["G6"],
+        patches: &[(QUEUE, ".min(ANSWERS_MAX);", ".min(ANSWERS_MAX << 10);")],
+        by: By::Unit("broadcast::tests::more_answers_than_a_message_can_count_are_sent_in_several"),
+    },
+    Mutant {
+        name: "a-sleeper-gets-every-repetition",
+        checks: &["C13"],
+        patches: &[(RELAY, "|| sends == 1;", "|| sends >= 1;")],
+        by: By::Unit("broadcast::tests::a_member_that_sleeps_in_a_flood_is_spared_most_repetitions"),
+    },
+    Mutant {
+        name: "a-flood-pushes-out-what-a-sleeper-lacks",
+        checks: &["C13"],
+        patches: &[(RELAY, "cache_bytes_max) / 2;", "cache_bytes_max) << 20;")],
+        by: By::Unit("broadcast::tests::a_flood_waits_a_moment_before_it_pushes_out_what_a_sleeper_lacks"),
+    },
+    Mutant {
         name: "the-rate-does-not-follow-the-receivers",
         checks: &["C13"],
         patches: &[(QUEUE, "settings.follows_receivers() && now", "false && now")],
@@ -38,7 +64,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "the-rate-follows-the-fastest-receiver",
         checks: &["C13"],
-        patches: &[(RELAY, "            if sends > 1 {\n", "            if false {\n")],
+        patches: &[(RELAY, "        if sends > 1 {\n", "        if false {\n")],
         by: By::Unit("broadcast::tests::a_member_that_lags_keeps_the_sender_at_the_steady_rate"),
     },
     Mutant {

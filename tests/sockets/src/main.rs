@@ -18,6 +18,9 @@ use process::{Child, Spent};
 
 #[derive(Debug, Parser)]
 #[command(about = "Measures broadcasts over loopback sockets beside a bare loop of `sendto`")]
+#[command(
+    after_help = "\"not received\" is what is missing after half a minute. \"twice\" is what has come again, and was not delivered again."
+)]
 struct Options {
     #[command(subcommand)]
     role: Option<Role>,

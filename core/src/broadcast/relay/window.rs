@@ -1,6 +1,7 @@
 //! How much of its own messages a node has under way: few at first, more while they arrive, and half as many when several
 //! members at a time miss some (the window of TCP: Jacobson, SIGCOMM 1988; rule C13).
 
+use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,8 @@ const SIZE_FIRST: usize = 64 << 10;
 const SIZE_MIN: usize = 16 << 10;
 /// What a message costs beside its bytes: about what a small datagram costs in a receiver's buffer.
 const MESSAGE_COST: usize = 256;
+/// The longest time for which a message that somebody lacks keeps later ones from pushing it out of the cache.
+const AWAITED_FOR: Duration = Duration::from_millis(250);
 /// The number of members of one round trip that are told apart.
 const MEMBERS_MAX: usize = 16;
 
@@ -23,6 +26,10 @@ const MEMBERS_MAX: usize = 16;
 pub(in crate::broadcast) struct Window {
     size: usize,
     used: usize,
+    /// The bytes of all messages so far.
+    offset: u64,
+    /// The messages that have left the window and that late members lack, by their offsets, and until when they are awaited.
+    late: BTreeMap<u64, Time>,
     /// Whether nothing was missed yet, so that the window may double in each round trip.
     starts: bool,
     /// The end of the present round trip, and the members that were sent something in it, or that needed it twice.
@@ -33,8 +40,8 @@ pub(in crate::broadcast) struct Window {
 
 impl Default for Window {
     fn default() -> Self {
-        let (sent, repeated) = (SmallVec::new(), SmallVec::new());
-        Self { size: SIZE_FIRST, used: 0, starts: true, ends: Time::ZERO, sent, repeated }
+        let (sent, repeated, late) = (SmallVec::new(), SmallVec::new(), BTreeMap::new());
+        Self { size: SIZE_FIRST, used: 0, offset: 0, late, starts: true, ends: Time::ZERO, sent, repeated }
     }
 }
 
@@ -57,6 +64,30 @@ impl Window {
 
     pub(in crate::broadcast) const fn open(&mut self, len: usize) {
         self.used += cost(len);
+        self.offset += cost(len) as u64;
+    }
+
+    /// The offset of the last message.
+    pub(in crate::broadcast) const fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// Until when a message is awaited that more than `bytes` have followed.
+    pub(in crate::broadcast) fn waits_until(&mut self, bytes: u64, now: Time) -> Option<Time> {
+        while self.late.first_key_value().is_some_and(|(_, until)| *until <= now) {
+            self.late.pop_first();
+        }
+        let (offset, until) = self.late.first_key_value()?;
+        (self.offset - offset > bytes).then_some(*until)
+    }
+
+    pub(in crate::broadcast) fn on_late(&mut self, offset: u64, now: Time) {
+        self.late.insert(offset, now + AWAITED_FOR);
+    }
+
+    /// Notes that nobody is asked for a message any more. Returns whether it was awaited.
+    pub(in crate::broadcast) fn on_ended(&mut self, offset: u64) -> bool {
+        self.late.remove(&offset).is_some()
     }
 
     /// Notes that a message has arrived, or was given up. The window grows if nothing was missed; `most` is its greatest size.
