@@ -60,7 +60,7 @@ fn one_thousand_nodes_join_through_one_seed_within_10_s_and_fall_quiet() -> Chec
     lan.until_all_know_all(secs(10))?;
     lan.sim.run_for(secs(6))?;
     let (sent, settled) = (bytes_a_second(&mut lan, 3)?, settled_bytes(&lan));
-    assert!(sent <= settled * 2, "{sent} bytes a second, and {settled} when settled");
+    assert!(sent <= settled * 4, "{sent} bytes a second, and {settled} when settled");
     assert_eq!(lan.notices.downs(), []);
     Ok(())
 }

@@ -102,7 +102,7 @@ struct Task {
     /// Whether the message must be durable here before the task can end.
     awaits_disk: bool,
     ended: bool,
-    /// Whether the giver has asked for its end.
+    /// Whether the giver has asked for its end, on which a report may wait. Parcels have none.
     asked: bool,
     /// Whether it is the first phase of an own message, which ends here when all that remains is late.
     holds: bool,
@@ -276,7 +276,7 @@ impl Relay {
         let place = if is_first { None } else { self.given.get(&key) };
         let known = place.and_then(|place| self.tasks.get_mut(*place));
         if let Some(task) = known.filter(|task| task.id == id) {
-            task.asked = true;
+            task.asked = id.is_broadcast();
             let progress = task.progress();
             return tools.queue.answer(key.0, key.1, progress, tools.cx.now);
         }
@@ -562,7 +562,9 @@ impl Relay {
         let Some(Child { task, to, held, sends, late, .. }) = self.children.get(tag).copied() else {
             return;
         };
-        if self.tasks.get(task).is_some_and(|task| tools.queue.is_waiting(to, task.handle)) {
+        let (handle, counted) =
+            self.tasks.get(task).map_or((None, false), |task| (Some(task.handle), task.counted.is_some()));
+        if handle.is_some_and(|handle| tools.queue.is_waiting(to, handle)) {
             // It was not sent yet.
             let timeout = tools.timeout(to);
             return self.set_due(tag, tools.cx.now + timeout, tools);
@@ -587,22 +589,22 @@ impl Relay {
             let tally = if self.go_round(tag, tools) { Tally::default() } else { Tally::missing(to) };
             return self.close(tag, tally, tools);
         }
-        if held { self.send_again(tag, None, tools) } else { self.repeat(tag, tools) }
+        if held { self.send_again(tag, None, tools) } else { self.repeat(tag, counted, tools) }
     }
 
-    /// Repeats a message that was not answered, and slows down (rule C13).
-    fn repeat(&mut self, tag: u32, tools: &mut Tools<'_, '_>) {
+    /// Repeats a message that was not answered, and slows down; the window, too, if the message was `counted` there (rule C13).
+    fn repeat(&mut self, tag: u32, counted: bool, tools: &mut Tools<'_, '_>) {
         let Some(Child { task, to, sends, .. }) = self.children.get(tag).copied() else { return };
-        let task = self.tasks.get(task);
         let is_worth_it = tools.links.on_repeat(to) || sends == 1;
         if sends > 1 {
             tools.queue.slow_down(tools.cx.now + LAGS_FOR);
         }
-        if task.is_some_and(|task| task.counted.is_some()) {
+        if counted {
             let timeout = tools.timeout(to);
             self.window.on_repeat(to, timeout, tools.cx.now);
         }
-        // A long message is only offered.
+        // A long message is only offered, and parcels follow the flow of their own.
+        let task = self.tasks.get(task).filter(|task| task.id.is_broadcast());
         let short = task.and_then(|task| tools.log.cache.get(task.handle)).filter(|it| it.pieces() == 1);
         let Some(spared) = short.filter(|_| !is_worth_it) else { return self.send_again(tag, None, tools) };
         tools.queue.charge_spared(PUBLISH_BYTES + spared.item().bytes().len(), tools.settings());

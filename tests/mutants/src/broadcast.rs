@@ -32,7 +32,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-late-end-is-told-once",
         checks: &["C10"],
-        patches: &[(RELAY, "            task.asked = true;\n", "")],
+        patches: &[(RELAY, "            task.asked = id.is_broadcast();\n", "")],
         by: By::Unit(
             "broadcast::tests::the_end_of_a_task_that_took_long_is_known_soon_if_its_first_answer_is_lost",
         ),
