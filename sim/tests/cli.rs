@@ -52,7 +52,10 @@ fn what_many_members_do_alike_is_three_lines_of_text_and_all_in_json() {
     let starts = |more: &[&str]| {
         let output = bruit_sim(&[&["run", "many", "--nodes", "150", "--no-checks"], more].concat());
         let text = String::from_utf8(output.stdout).expect("it is text");
-        (text.matches("starts").count(), text.contains("and 148 more such lines"))
+        let starts = text
+            .split(|letter: char| !letter.is_alphabetic() && letter != '_')
+            .filter(|word| *word == "starts");
+        (starts.count(), text.contains("and 148 more such lines"))
     };
     assert_eq!((starts(&[]), starts(&["--json"])), ((2, true), (150, false)));
 }
