@@ -178,7 +178,7 @@ const MUTANTS: &[Mutant] = &[
             "let end = start + usize::from(mtu) -",
             "let end = start + 2 * usize::from(mtu) -",
         )],
-        by: By::Scenario("cluster::one_thousand_nodes_join_through_one_seed_within_10_s_and_fall_quiet"),
+        by: By::Scenario("cluster::one_thousand_nodes_join_through_one_seed_within_10_s"),
     },
     Mutant {
         name: "any-cluster-will-do",

@@ -77,7 +77,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "if self.agreed == AGREED {",
             "if self.agreed < AGREED && false {",
         )],
-        by: By::Scenario("cluster::one_thousand_nodes_join_through_one_seed_within_10_s_and_fall_quiet"),
+        by: By::Unit(
+            "membership::table::queue_tests::a_backlog_of_records_is_given_up_when_four_have_shown_the_same_table",
+        ),
     },
     Mutant {
         name: "a-backlog-takes-the-own-record-along",
