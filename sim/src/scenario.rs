@@ -333,7 +333,7 @@ impl Scenario {
         let born: u64 = self.steps.iter().map(|step| u64::from(step.op.births())).sum();
         let nodes = u64::from(self.nodes) + born;
         match named.into_iter().find(|node| u64::from(node.0) >= nodes) {
-            Some(node) => limit(key, node, format_args!("n1 to n{nodes}")),
+            Some(node) => limit(key, node, format_args!("n1 to n{nodes}: the run has no other members")),
             None => Ok(()),
         }
     }

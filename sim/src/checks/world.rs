@@ -88,7 +88,7 @@ pub(crate) struct World {
     unbearable: Noise,
     /// When a removal of each id was last commanded.
     removals: BTreeMap<NodeId, Time>,
-    /// For each process that has moved, those whose datagrams have reached it since then.
+    /// For each process that has moved, those whose datagrams have reached it since either has moved.
     reached: BTreeMap<Index, BTreeSet<Index>>,
 }
 
@@ -153,6 +153,8 @@ impl World {
             }
             Happening::Moved { node, .. } => {
                 self.disturb(node, at);
+                // What it has sent may have been an answer to a source, which it does not keep.
+                self.reached.values_mut().for_each(|by| _ = by.remove(&node));
                 self.reached.insert(node, BTreeSet::new());
             }
             Happening::Delivered { from, to, .. } => {
@@ -430,7 +432,7 @@ impl World {
         })
     }
 
-    /// Whether a process has not moved since a datagram of `from` has last reached it.
+    /// Whether a process has never moved, or a datagram of `from` has reached it since either has.
     pub(crate) fn has_reached(&self, from: Index, to: Index) -> bool {
         self.reached.get(&to).is_none_or(|by| by.contains(&from))
     }

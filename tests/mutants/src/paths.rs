@@ -48,8 +48,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["B18"],
         patches: &[(
             JOIN,
-            "        self.write_join(to, cookie, cx);\n    }\n\n    /// The address that was asked",
-            "        self.write_join(if was_asked { source.from } else { to }, cookie, cx);\n    }\n\n    /// The address that was asked",
+            "        self.write_join(to, cookie, cx);\n    }\n\n    /// Repeats a Join",
+            "        self.write_join(if was_asked { source.from } else { to }, cookie, cx);\n    }\n\n    /// Repeats a Join",
         )],
         by: By::Unit("membership::tests::forged::an_echo_from_a_victim_draws_no_join_to_it"),
     },
@@ -59,6 +59,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(JOIN, "self.fails_through(to) || self.is_named_in_vain(to)", "self.fails_through(to)")],
         by: By::Unit(
             "membership::tests::paths::a_member_whose_named_address_the_seed_does_not_reach_joins_from_its_source",
+        ),
+    },
+    Mutant {
+        name: "a-join-that-was-turned-away-waits-for-the-next-healing",
+        checks: &["B18"],
+        patches: &[(JOIN, "open.filter(|_| is_elsewhere)", "open.filter(|_| is_elsewhere && false)")],
+        by: By::Unit(
+            "membership::tests::paths::two_members_that_have_both_moved_stay_together_once_one_is_given_the_new_address",
         ),
     },
     Mutant {

@@ -298,6 +298,20 @@ impl Membership {
         self.write_join(to, cookie, cx);
     }
 
+    /// Repeats a Join that the sender has turned away, after this node has moved above the accusation. Healing would repeat it too
+    /// late: if neither record says where its member is, the sender holds this node Down again by then (rule B18).
+    pub(in crate::membership) fn join_again(&mut self, source: &Source, cx: &mut Ctx<'_>) {
+        let to = self.contacts.answered_by((source.sender, source.boot)).unwrap_or(source.from);
+        let open = self.contacts.all_and_found().find(|contact| contact.addr == to && contact.echoed);
+        let is_elsewhere =
+            self.members.table.get(source.sender).is_some_and(|entry| !entry.is_at(source.from));
+        if let Some(contact) = open.filter(|_| is_elsewhere)
+            && self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now)
+        {
+            self.write_join(to, contact.cookie, cx);
+        }
+    }
+
     /// The address that was asked for this echo: the source, or that of a contact for which the sender stands
     /// in. The number of the echo goes there and not to the source, so that nobody can make this node send
     /// something to a victim (rule B18).

@@ -260,6 +260,9 @@ impl Membership {
             let same = incarnation.published() == now.published();
             reply.own = Some(if same { Update::Verdict } else { Update::Record });
         }
+        if now > before {
+            self.join_again(source, cx);
+        }
     }
 
     /// Handles news of this node that names no process.

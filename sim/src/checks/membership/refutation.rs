@@ -132,6 +132,14 @@ mod tests {
     }
 
     #[test]
+    fn an_observer_that_moves_as_well_must_reach_the_member_again() {
+        let mut history = Fixture::new(3, "CM6");
+        history.after(Duration::from_secs(1)).slips(1).delivers(0, 1, b"?").slips(0);
+        history.after(Duration::from_secs(1)).tells(0, MemberChange::Suspected, 2, 0);
+        history.after(Duration::from_secs(9)).tells(0, MemberChange::Down, 2, 0).is_silent();
+    }
+
+    #[test]
     fn a_suspicion_that_the_doubt_of_a_third_member_ends_is_found_unless_hearsay_is_believed() {
         let ended = |hearsay, late: bool| {
             let mut config = Config::lan("fixture");

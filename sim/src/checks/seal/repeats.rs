@@ -1,7 +1,7 @@
 //! CF5: what was recorded can be sent again, and says nothing then (rule F5).
 
 use bruit_core::wire::describe;
-use bruit_core::{Incarnation, MemberState, Node, NodeId, Notice, Time};
+use bruit_core::{Event, Incarnation, MemberState, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
 use crate::checks::scene::Scene;
@@ -10,8 +10,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// CF5: judged at each datagram of an encrypted cluster that comes again.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Repeats {
-    /// The process that handles such a datagram, and its view before.
-    before: Option<(Index, View)>,
+    /// The process that handles such a datagram, its node before that, and the sender.
+    before: Option<(Index, Box<Node>, NodeId)>,
 }
 
 /// What a datagram could change.
@@ -22,7 +22,6 @@ struct View {
     members: Vec<(NodeId, MemberState)>,
     /// When the node has heard the sender of the datagram.
     heard: Option<Time>,
-    sender: NodeId,
 }
 
 impl View {
@@ -32,14 +31,13 @@ impl View {
             roots: node.roots(),
             members: node.members().map(|member| (member.id, member.state)).collect(),
             heard: node.last_heard(sender),
-            sender,
         }
     }
 }
 
 impl Repeats {
     fn is_at(&self, node: Index) -> bool {
-        self.before.as_ref().is_some_and(|(at, _)| *at == node)
+        self.before.as_ref().is_some_and(|(at, ..)| *at == node)
     }
 }
 
@@ -52,14 +50,19 @@ impl Check<Scene<'_>> for Repeats {
                 let header = header.filter(|header| header.receiver != NodeId::NOBODY);
                 // What a process has read since its snapshot is new to it when it goes on from there.
                 let header = header.filter(|_| !scene.world.is_copied(scene.world.id(to)));
-                self.before = header.and_then(|header| Some((to, View::of(scene.node(to)?, header.sender))));
+                self.before =
+                    header.and_then(|header| Some((to, scene.node(to)?.clone().into(), header.sender)));
             }
             Happening::Notice { node, notice: Notice::Delivered { .. } } if self.is_at(node) => {
                 return Err(scene.violation(node, "a recorded datagram has brought a broadcast"));
             }
             Happening::Handled { node } if self.is_at(node) => {
-                let Some((_, before)) = self.before.take() else { return Ok(()) };
-                let after = scene.node(node).map(|node| View::of(node, before.sender));
+                let Some((_, mut without, sender)) = self.before.take() else { return Ok(()) };
+                // Any event shows a node whose tick is late what time has done, such as the end of its quorum.
+                let now = scene.node(node).map_or(Time::ZERO, Node::now);
+                without.handle(Event::Datagram { from: without.addr(), bytes: &[] }, now);
+                let before = View::of(&without, sender);
+                let after = scene.node(node).map(|node| View::of(node, sender));
                 scene.judges();
                 if after.as_ref() != Some(&before) {
                     let text = format!("a recorded datagram has changed {before:?} to {after:?}");
@@ -74,8 +77,8 @@ impl Check<Scene<'_>> for Repeats {
 
 #[cfg(test)]
 mod tests {
+    use bruit_core::Command;
     use bruit_core::wire::Nack;
-    use bruit_core::{Command, Event, Time};
 
     use super::*;
     use crate::checks::fixture::{Fixture, config, node};

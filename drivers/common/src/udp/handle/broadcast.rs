@@ -40,7 +40,7 @@ macro_rules! broadcast_methods {
         }
 
         /// The own broadcasts that wait to be sent. Above a limit, further ones are refused as
-        /// [`Rejected::Busy`](crate::Rejected::Busy).
+        /// [`Rejected::Busy`](crate::Rejected::Busy). After `stop` it stays at what was left unsent.
         #[must_use]
         pub fn pending(&self) -> $crate::core::broadcast::Pending {
             self.read($crate::core::Node::pending)
