@@ -40,7 +40,7 @@ use crate::context::Signal;
 use crate::wire::{Errand, PUBLISH_BYTES, Payload, Progress, RingArc, Tally};
 use children::{Child, Children};
 use ring::{Cut, Part, Ring, position};
-use window::Window;
+use window::{AWAITED_FOR, Window};
 
 /// The number of parts of an arc, if the settings name none.
 const FAN_OUT: u8 = 12;
@@ -56,6 +56,8 @@ const TRIES: u8 = 12;
 const LAGS_FOR: Duration = Duration::from_millis(100);
 /// The number of forward tasks with one message that a node does.
 const TASKS_OF_ONE: u8 = 3;
+/// Own messages wait while so many forward tasks and children are remembered. Those that a late member lacks have left the window.
+const OPEN_MAX: usize = 3 * ERRANDS_MAX;
 /// The longest time after which a delegate that has the message is asked again.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The time for which a forward task is remembered, to answer repeated questions.
@@ -201,7 +203,7 @@ impl Relay {
     pub(super) fn start_waiting(&mut self, all: bool, tools: &mut Tools<'_, '_>) {
         while let Some(Waiting { id, handle, parts }) = self.waiting.front().copied() {
             let len = tools.log.cache.get(handle).map_or(0, Cached::len);
-            if !all && !self.window.has_room(len) {
+            if !all && (!self.window.has_room(len) || self.len() >= OPEN_MAX) {
                 return;
             }
             let ahead_max = u64::from(tools.settings().cache_bytes_max) / 2;
@@ -493,9 +495,8 @@ impl Relay {
         self.end_phase_if_late(place, tools);
         if let Some(task) = self.tasks.remove(place) {
             self.events.push_back(Event::Ended { id: task.id });
-            if self.window.on_ended(task.offset) {
-                self.start_waiting(false, tools);
-            }
+            self.window.on_ended(task.offset);
+            self.start_waiting(false, tools);
         }
     }
 
@@ -562,12 +563,12 @@ impl Relay {
         let Some(Child { task, to, held, sends, late, .. }) = self.children.get(tag).copied() else {
             return;
         };
-        let (handle, counted) =
-            self.tasks.get(task).map_or((None, false), |task| (Some(task.handle), task.counted.is_some()));
-        if handle.is_some_and(|handle| tools.queue.is_waiting(to, handle)) {
+        let Some(&Task { handle, counted, offset, .. }) = self.tasks.get(task) else { return };
+        let now = tools.cx.now;
+        if tools.queue.is_waiting(to, handle) {
             // It was not sent yet.
             let timeout = tools.timeout(to);
-            return self.set_due(tag, tools.cx.now + timeout, tools);
+            return self.set_due(tag, now + timeout, tools);
         }
         if !late {
             self.children.update(tag, |child| child.late = true);
@@ -580,7 +581,10 @@ impl Relay {
         if gone || sends >= if held { SPLIT_HELD_AFTER } else { SPLIT_AFTER } {
             self.split_around(tag, tools);
         }
-        if gone || sends >= TRIES || tools.links.is_silent(to) {
+        if !gone && tools.peers.is_heard_since(to, now - AWAITED_FOR) && self.window.prolong(offset, now) {
+            // It has tries left for a repetition, and for the fragments that it wants then (rule C13).
+            self.children.update(tag, |child| child.sends = sends.min(TRIES - 2));
+        } else if gone || sends >= TRIES || tools.links.is_silent(to) {
             if !gone && !tools.links.is_silent(to) {
                 tools.links.silence(to);
                 tools.cx.signals.push(Signal::MemberSilent(to));
@@ -589,7 +593,7 @@ impl Relay {
             let tally = if self.go_round(tag, tools) { Tally::default() } else { Tally::missing(to) };
             return self.close(tag, tally, tools);
         }
-        if held { self.send_again(tag, None, tools) } else { self.repeat(tag, counted, tools) }
+        if held { self.send_again(tag, None, tools) } else { self.repeat(tag, counted.is_some(), tools) }
     }
 
     /// Repeats a message that was not answered, and slows down; the window, too, if the message was `counted` there (rule C13).

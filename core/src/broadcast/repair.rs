@@ -282,6 +282,8 @@ impl Repairs {
             }
             to
         } else {
+            // What the last questions were for has come. While they last, each answer draws the next request at once.
+            wanted.poll = None;
             let before = wanted.asked;
             let source = wanted.sources.pop().filter(|source| Some(*source) != before);
             source.or_else(|| {

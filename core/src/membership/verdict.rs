@@ -264,8 +264,13 @@ impl Membership {
         let newer = rules::is_newer(record, held);
         if let Some(held) = held.filter(|held| rules::are_two_contents(*held, record)) {
             cx.stats.count_misbehavior(Misbehavior::TwoContents);
-            if let Some(to) = entry.reached_at().filter(|_| newer && source.standing == Standing::Validated) {
-                tell_loser(held, to, cx);
+            let is_loser = !newer && id == source.sender;
+            if source.standing == Standing::Validated {
+                let to = if is_loser { Some(source.from) } else { entry.reached_at().filter(|_| newer) };
+                to.into_iter().for_each(|to| tell_other_record(held, to, cx));
+            } else if is_loser && !is_elsewhere {
+                // The record comes again in a Join, which proves the address.
+                reply.challenge = Some(self.challenge(record, source.from, cx));
             }
         }
         if revives && !self.members.may_be_live(id, cx) {
@@ -356,9 +361,9 @@ impl Membership {
     }
 }
 
-/// Sends a member the one of its two records that has lost, as a difference that is not spread. A process that has gone on from a snapshot
-/// knows nothing of it, and must move above both (rule A2c).
-fn tell_loser(record: Record<'_>, to: SocketAddr, cx: &mut Ctx<'_>) {
+/// Sends a member the one of its two records that was held here, as a difference that is not spread. A process that has gone on from a
+/// snapshot knows nothing of it, and must move above both (rule A2c).
+fn tell_other_record(record: Record<'_>, to: SocketAddr, cx: &mut Ctx<'_>) {
     let mut datagram = cx.datagram(to, record.id());
     datagram.push(&Delta { table: MEMBERS }.into());
     datagram.push(&Alive(record).into());

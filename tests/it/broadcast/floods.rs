@@ -4,10 +4,11 @@
 use core::time::Duration;
 
 use bruit_core::{Answer, Broadcast, BroadcastConfig, MessageId, Rejected};
-use bruit_sim::Violation;
+use bruit_sim::checks::Checks;
+use bruit_sim::{Delay, Index, Link, NetworkConfig, Release, Violation};
 
-use super::group::{Group, presets};
-use crate::support::{Checked, millis, secs};
+use super::group::{Group, presets, with};
+use crate::support::{Checked, ROUND_TRIP, millis, secs};
 
 fn small(broadcast: BroadcastConfig) -> BroadcastConfig {
     BroadcastConfig {
@@ -91,6 +92,66 @@ fn a_flood_from_all_is_slowed_down_and_bounded() -> Checked {
         assert_eq!(downs, [], "{name}: no busy member is called Down");
         group.rest()?;
     }
+    Ok(())
+}
+
+/// Members on the links of one switch, under the checks of deliveries and limits.
+fn switched(members: u32, broadcast: BroadcastConfig) -> Result<Group, Violation> {
+    let config = with(broadcast);
+    let checks = Checks::new(&config, ROUND_TRIP, 0).only(&["CB1", "CB2", "CB3", "CB7"]);
+    let mut group = Group::judged(364, members, &config, checks)?;
+    let link = Link::with_delay(Delay::Constant(Duration::from_micros(100)));
+    group.lan.sim.set_network(NetworkConfig::uniform(link))?;
+    Ok(group)
+}
+
+/// Lets n1 broadcast payloads of this length for so many milliseconds, up to a hundred in each. Returns the accepted ones.
+fn flood_of(group: &mut Group, bytes: usize, lasts: u32) -> Result<Vec<MessageId>, Violation> {
+    let mut taken = Vec::new();
+    for _ in 0..lasts {
+        for _ in 0..100 {
+            let Ok(Answer::Sent(id)) = group.submit(0, Broadcast::new("", vec![7; bytes]))? else { break };
+            taken.push(id);
+        }
+        group.lan.sim.run_for(millis(1))?;
+    }
+    Ok(taken)
+}
+
+// Rule C13.
+#[test]
+#[ignore = "long"]
+fn a_member_that_sleeps_through_most_of_a_flood_loses_nothing() -> Checked {
+    for (bytes, sleeps) in [(64, 5), (1_000, 30), (16 << 10, 30), (65_000, 30)] {
+        let mut group = switched(3, BroadcastConfig::relay())?;
+        let mut taken = Vec::new();
+        for _ in 0..sleeps {
+            group.lan.sim.pause(Index(2))?;
+            taken.extend(flood_of(&mut group, bytes, 90)?);
+            group.lan.sim.resume(Index(2), Release::InboxFirst)?;
+            taken.extend(flood_of(&mut group, bytes, 10)?);
+        }
+        group.lan.sim.run_for(secs(10))?;
+        assert!(taken.iter().any(|id| group.lan.node(0).cached(*id).is_none()), "more than the cache holds");
+        let lacking = taken.iter().filter(|id| !group.deliveries.has(2, **id)).count();
+        assert_eq!(lacking, 0, "of {} messages of {bytes} bytes", taken.len());
+        let twice = group.costs.report().redundancy;
+        assert!(twice < 0.5, "{twice} of the messages of {bytes} bytes come again");
+    }
+    Ok(())
+}
+
+// Rule C13.
+#[test]
+#[ignore = "long"]
+fn a_crash_in_a_flood_of_short_messages_leaves_the_others_within_their_limits() -> Checked {
+    let mut group = switched(3, BroadcastConfig::relay())?;
+    let mut taken = flood_of(&mut group, 8, 10)?;
+    group.lan.sim.crash(Index(2))?;
+    taken.extend(flood_of(&mut group, 8, 300)?);
+    group.lan.sim.run_for(secs(5))?;
+    assert!(taken.len() > 20_000, "the flood goes on: {}", taken.len());
+    assert_eq!(taken.iter().filter(|id| !group.deliveries.has(1, **id)).count(), 0);
     Ok(())
 }
 

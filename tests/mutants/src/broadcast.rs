@@ -56,6 +56,30 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::Unit("broadcast::tests::a_flood_waits_a_moment_before_it_pushes_out_what_a_sleeper_lacks"),
     },
     Mutant {
+        name: "a-sleeper-that-is-heard-is-given-up",
+        checks: &["C13"],
+        patches: &[(
+            RELAY,
+            "if !gone && tools.peers.is_heard_since(",
+            "if false && tools.peers.is_heard_since(",
+        )],
+        by: By::Scenario("broadcast::floods::a_member_that_sleeps_through_most_of_a_flood_loses_nothing"),
+    },
+    Mutant {
+        name: "own-forward-tasks-have-no-limit",
+        checks: &["CB7"],
+        patches: &[(RELAY, "3 * ERRANDS_MAX;", "30 * ERRANDS_MAX;")],
+        by: By::Scenario(
+            "broadcast::floods::a_crash_in_a_flood_of_short_messages_leaves_the_others_within_their_limits",
+        ),
+    },
+    Mutant {
+        name: "last-questions-never-end",
+        checks: &["CS11"],
+        patches: &[(REPAIR, "            wanted.poll = None;\n            let before", "            let before")],
+        by: By::Scenario("sweep::plans_that_failed_once"),
+    },
+    Mutant {
         name: "the-rate-does-not-follow-the-receivers",
         checks: &["C13"],
         patches: &[(QUEUE, "settings.follows_receivers() && now", "false && now")],

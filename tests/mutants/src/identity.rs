@@ -436,4 +436,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "membership::tests::hostile::a_header_under_the_own_id_is_answered_only_to_another_process_and_while_it_runs",
         ),
     },
+    Mutant {
+        name: "a-snapshot-whose-record-loses-is-not-told",
+        checks: &["A2c"],
+        patches: &[("core/src/membership/verdict.rs", "let is_loser = !newer &&", "let is_loser = false &&")],
+        by: By::Unit(
+            "membership::tests::processes::a_snapshot_that_publishes_a_number_again_from_another_address_is_reached_there",
+        ),
+    },
 ];

@@ -2,6 +2,7 @@
 //! members at a time miss some (the window of TCP: Jacobson, SIGCOMM 1988; rule C13).
 
 use alloc::collections::BTreeMap;
+use core::ops::Range;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -16,8 +17,9 @@ const SIZE_FIRST: usize = 64 << 10;
 const SIZE_MIN: usize = 16 << 10;
 /// What a message costs beside its bytes: about what a small datagram costs in a receiver's buffer.
 const MESSAGE_COST: usize = 256;
-/// The longest time for which a message that somebody lacks keeps later ones from pushing it out of the cache.
-const AWAITED_FOR: Duration = Duration::from_millis(250);
+/// For how long a message that somebody lacks keeps later ones from pushing it out of the cache, and for how long if that member is heard.
+pub(super) const AWAITED_FOR: Duration = Duration::from_millis(250);
+const AWAITED_MAX: Duration = Duration::from_secs(2);
 /// The number of members of one round trip that are told apart.
 const MEMBERS_MAX: usize = 16;
 
@@ -28,8 +30,8 @@ pub(in crate::broadcast) struct Window {
     used: usize,
     /// The bytes of all messages so far.
     offset: u64,
-    /// The messages that have left the window and that late members lack, by their offsets, and until when they are awaited.
-    late: BTreeMap<u64, Time>,
+    /// The messages that have left the window and that late members lack, by their offsets, and when they are awaited.
+    late: BTreeMap<u64, Range<Time>>,
     /// Whether nothing was missed yet, so that the window may double in each round trip.
     starts: bool,
     /// The end of the present round trip, and the members that were sent something in it, or that needed it twice.
@@ -74,20 +76,28 @@ impl Window {
 
     /// Until when a message is awaited that more than `bytes` have followed.
     pub(in crate::broadcast) fn waits_until(&mut self, bytes: u64, now: Time) -> Option<Time> {
-        while self.late.first_key_value().is_some_and(|(_, until)| *until <= now) {
+        while self.late.first_key_value().is_some_and(|(_, awaited)| awaited.end <= now) {
             self.late.pop_first();
         }
-        let (offset, until) = self.late.first_key_value()?;
-        (self.offset - offset > bytes).then_some(*until)
+        let (offset, awaited) = self.late.first_key_value()?;
+        (self.offset - offset > bytes).then_some(awaited.end)
     }
 
     pub(in crate::broadcast) fn on_late(&mut self, offset: u64, now: Time) {
-        self.late.insert(offset, now + AWAITED_FOR);
+        self.late.insert(offset, now..now + AWAITED_FOR);
     }
 
-    /// Notes that nobody is asked for a message any more. Returns whether it was awaited.
-    pub(in crate::broadcast) fn on_ended(&mut self, offset: u64) -> bool {
-        self.late.remove(&offset).is_some()
+    /// Awaits a message of a flood for longer, because a member that lacks it is heard. Returns whether it does.
+    pub(in crate::broadcast) fn prolong(&mut self, offset: u64, now: Time) -> bool {
+        let is_flood = self.offset - offset > SIZE_FIRST as u64;
+        let Some(awaited) = self.late.get_mut(&offset).filter(|_| is_flood) else { return false };
+        awaited.end = awaited.start + AWAITED_MAX;
+        now < awaited.end
+    }
+
+    /// Notes that nobody is asked for a message any more.
+    pub(in crate::broadcast) fn on_ended(&mut self, offset: u64) {
+        self.late.remove(&offset);
     }
 
     /// Notes that a message has arrived, or was given up. The window grows if nothing was missed; `most` is its greatest size.

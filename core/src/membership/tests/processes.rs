@@ -563,3 +563,22 @@ fn a_snapshot_that_publishes_a_number_again_moves_above_it_whichever_record_wins
         assert_eq!(lan.nodes[&1].member(NodeId(2)).expect("it is known").meta[..], later[..]);
     }
 }
+
+// Rule A2c.
+#[test]
+fn a_snapshot_that_publishes_a_number_again_from_another_address_is_reached_there() {
+    for to in [addr(3), addr(77)] {
+        let (mut net, config) = (Net::new(), Config::lan("test"));
+        [1, 2, 5].into_iter().for_each(|key| net.begin(key, addr(key), vec![addr(1)], &config));
+        net.run(3_000);
+        let snapshot = net.nodes[&5].clone();
+        net.event(5, Event::Command(Command::SetMeta(vec![7])));
+        net.run(500);
+        net.nodes.insert(5, snapshot);
+        net.moved.insert(5, to);
+        net.event(5, Event::Command(Command::SetAddr(to)));
+        net.run(30_000);
+        let held = net.nodes[&1].member(NodeId(5)).map(|member| (member.addr, member.state));
+        assert_eq!(held, Some((to, MemberState::Alive)));
+    }
+}

@@ -8,6 +8,7 @@ use bruit_core::{
     broadcast::{Mark, Order},
 };
 
+use super::limits::EPOCHS_OPEN;
 use crate::base::Index;
 use crate::checks::scene::Scene;
 use crate::kernel::{Check, Happening, Violation};
@@ -89,6 +90,10 @@ impl Holes {
         let unjudged =
             !seen || scene.world.has_twin(id.origin) || scene.world.has_hidden(node, scene.world.id(other));
         if node == other || !asks_all || passed || unjudged || !scene.nodes.caches(other, id) {
+            return false;
+        }
+        let is_later = |mark: &&Mark| mark.origin == id.origin && mark.epoch > id.epoch;
+        if scene.nodes.marks(node).iter().filter(is_later).count() >= EPOCHS_OPEN {
             return false;
         }
         scene.judges();
@@ -279,6 +284,25 @@ mod tests {
             within: Duration::from_secs(1),
         };
         history.after(poll).notices(1, &query).loses(1, 1, (1, 1)).is_silent();
+    }
+
+    #[test]
+    fn two_later_epochs_that_are_known_end_the_earlier_one() {
+        let lost = |epochs: &[u64]| {
+            let mut history = Fixture::new(3, "CB3");
+            let (first, poll) = (message(1, 1, 1), history.bounds().broadcast.poll);
+            history.acquainted().broadcasts(0, 1, b"a").gets(2, first, b"a").holds(2, first);
+            for &epoch in epochs {
+                history.knows(
+                    1,
+                    Mark { origin: NodeId(1), epoch, contiguous: 0, highest: 1, gaps: vec![(1, 1)] },
+                );
+            }
+            history.after(poll).loses(1, 1, (1, 1));
+            history
+        };
+        lost(&[2]).fires("holds number 1");
+        lost(&[2, 3]).is_silent();
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::checks::scene::Scene;
 use crate::kernel::{Check, Happening, Violation};
 
 /// The number of epochs of one origin that are open (rule C1).
-const EPOCHS_OPEN: usize = 2;
+pub(super) const EPOCHS_OPEN: usize = 2;
 
 /// CB7: judges the usage of a node after each event.
 #[derive(Clone, Copy, Debug, Default)]
