@@ -132,7 +132,10 @@ impl Lives {
             for observer in scene.world.indices().filter(|other| *other != index && is_member(*other)) {
                 let connected = scene.world.is_connected(observer, index);
                 let Some(held) = self.held_ended.get(&(observer, id)).filter(|_| connected) else { continue };
-                if now <= *held {
+                // A snapshot may publish the very record that it has published before. Nobody can tell the two apart (rule A2c).
+                let agrees = scene.node(observer).is_some_and(|other| other.roots()[0] == node.roots()[0]);
+                let repeats = now == *held && scene.world.is_copied(id) && agrees;
+                if now <= *held && !repeats {
                     let text = format!(
                         "after a restart it is at {now}, and {observer} held a former life at {held}"
                     );
