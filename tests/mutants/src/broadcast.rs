@@ -76,7 +76,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "last-questions-never-end",
         checks: &["CS11"],
-        patches: &[(REPAIR, "            wanted.poll = None;\n            let before", "            let before")],
+        patches: &[(
+            REPAIR,
+            "            wanted.poll = None;\n            let before",
+            "            let before",
+        )],
         by: By::Scenario("sweep::plans_that_failed_once"),
     },
     Mutant {

@@ -104,11 +104,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "the-record-that-loses-is-told-to-nobody",
         checks: &["A2c"],
-        patches: &[(
-            "core/src/membership/verdict.rs",
-            "|_| newer && source.standing",
-            "|_| false && source.standing",
-        )],
+        patches: &[("core/src/membership/verdict.rs", "filter(|_| newer)", "filter(|_| false)")],
         by: By::Unit(
             "membership::tests::processes::a_snapshot_that_publishes_a_number_again_moves_above_it_whichever_record_wins",
         ),

@@ -477,8 +477,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["B10"],
         patches: &[(
             JOIN,
-            "&& self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now)",
-            "&& (self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now) || true)",
+            "&& self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now)\n    }",
+            "&& (self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now) || true)\n    }",
         )],
         by: By::Unit(
             "membership::tests::hostile::a_member_introduces_itself_to_another_one_once_in_an_interval",
