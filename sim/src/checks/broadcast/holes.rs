@@ -182,7 +182,7 @@ mod tests {
     use std::borrow::Cow;
 
     use bruit_core::Notice;
-    use bruit_core::broadcast::Order;
+    use bruit_core::broadcast::{Mark, Order};
 
     use crate::checks::fixture::{Fixture, config, mark, message};
 
@@ -293,10 +293,7 @@ mod tests {
             let (first, poll) = (message(1, 1, 1), history.bounds().broadcast.poll);
             history.acquainted().broadcasts(0, 1, b"a").gets(2, first, b"a").holds(2, first);
             for &epoch in epochs {
-                history.knows(
-                    1,
-                    Mark { origin: NodeId(1), epoch, contiguous: 0, highest: 1, gaps: vec![(1, 1)] },
-                );
+                history.knows(1, Mark { epoch, ..mark(1, (0, 1), &[(1, 1)]) });
             }
             history.after(poll).loses(1, 1, (1, 1));
             history
