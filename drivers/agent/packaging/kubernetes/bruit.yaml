@@ -45,7 +45,7 @@ spec:
       containers:
         - name: bruit
           # A tag other than `latest` is not pulled where the node has the image, as with kind and minikube.
-          image: bruit:0.1.1
+          image: bruit:0.1.2
           command: ["bruit", "agent"]
           env:
             - { name: BRUIT_CLUSTER, value: shop }
