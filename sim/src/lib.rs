@@ -1,8 +1,9 @@
-//! A seeded simulator for bruit clusters and for applications built on them, in one process.
+//! Deterministic simulation testing for bruit clusters and for applications built on bruit.
 //!
-//! A [`Sim`] holds processes, one clock, one event queue and a [`network`] with faults. The same seed and the same calls give
-//! the same [trace hash](Sim::trace_hash) on every machine. A bare [`Node`](bruit_core::Node) is a [`Process`], and so is an
-//! application that holds one:
+//! A [`Sim`] runs a whole cluster in one process, with a virtual clock, an event queue and a [`network`] that
+//! injects faults. The same seed and the same calls produce the same [trace hash](Sim::trace_hash) on every
+//! platform. The simulator runs any [`Process`]: a bare [`Node`](bruit_core::Node), or an application that
+//! contains one.
 //!
 //! ```
 //! use std::time::Duration;
@@ -25,41 +26,42 @@
 //! # Ok::<(), bruit_sim::Violation>(())
 //! ```
 //!
-//! To test an application, implement [`App`] and call [`check`]: it runs clusters of the application under faults that seeds
-//! decide, and shrinks what fails.
+//! To test an application, implement [`App`] and call [`check`]. It runs clusters of the application under
+//! faults generated from seeds, and shrinks a failing run.
 //!
-//! A [`Check`] observes everything that happens and may object. [`checks`] has those of this crate: of membership, of the
-//! broadcast, and of the simulator itself. [`faults`] draws fault plans from seeds and runs them, [`scenario`] runs what
-//! people describe in files, and [`bytes`] has the bodies of the fuzz targets.
+//! A [`Check`] observes every trace event and reports invariant violations. [`checks`] contains the built-in
+//! checks, which cover membership, broadcast, the key-value store, quorum, leader election, locks, encryption
+//! and the simulator itself. [`faults`] generates fault plans from seeds and runs them, [`scenario`] runs
+//! scenario files, and [`bytes`] implements the fuzz targets.
 //!
-//! # As a dependency
+//! # Cargo features
 //!
-//! The default feature `cli` is for the command `bruit-sim` alone. To simulate your own application, switch it off:
+//! Only the `bruit-sim` command needs the default feature `cli`. Disable it to test your own application:
 //!
 //! ```toml
 //! [dev-dependencies]
 //! bruit-sim = { path = "../bruit/sim", default-features = false }
 //! ```
 //!
-//! The feature `toml` adds [`scenario::Scenario`] files and the built-in scenarios.
+//! The `toml` feature adds [`scenario::Scenario`] files and the built-in scenarios.
 //!
 //! # Modules
 //!
-//! Each module may use those above it in this list:
+//! A module may depend only on the modules above it in this table.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `base` | indices of processes, randomness, hashes, durations as text |
-//! | [`network`] | addresses, links, cuts, filters, forged datagrams |
-//! | `process` | [`Process`] and its host: clock, disk, inbox; [`Io`], the access of a process to the world |
-//! | `kernel` | [`Sim`], [`Cluster`], happenings, operations, the trait [`Check`] |
-//! | [`checks`] | all checks, their bounds, costs and timelines |
+//! | `base` | process indices, random numbers, hashes, duration parsing and formatting |
+//! | [`network`] | addresses, links, partitions, filters, forged datagrams |
+//! | `process` | [`Process`] and its host (clock, disk, inbox); [`Io`], the I/O interface of a process |
+//! | `kernel` | [`Sim`], [`Cluster`], trace events, operations, the [`Check`] trait |
+//! | [`checks`] | the built-in checks, with their bounds, costs and timelines |
 //! | [`faults`] | fault plans and trials |
-//! | [`scenario`], [`bytes`] | runs that people or fuzzers describe |
-//! | [`shrink`], [`explain`] | what a failure needs, and why it happens |
-//! | [`report`] | pictures and pages of runs |
-//! | [`playground`] | runs that people click together in a browser |
-//! | [`testing`] | [`check`], which tests an application: the trait [`App`] and the [`Context`] that it reaches |
+//! | [`scenario`], [`bytes`] | runs described by scenario files or fuzzer input |
+//! | [`shrink`], [`explain`] | minimising and explaining a failing run |
+//! | [`report`] | images and HTML reports of runs |
+//! | [`playground`] | interactive runs in a browser |
+//! | [`testing`] | application testing: [`check`], the [`App`] trait and its [`Context`] |
 
 mod base;
 pub mod bytes;

@@ -29,7 +29,8 @@ pub(crate) use values::{seed, version};
 /// The exit code of `bruit lock` if it does not run the command, as that of `env` and `timeout`.
 pub(crate) const LOCK_REFUSED: u8 = 125;
 
-/// Membership and broadcast for a group of processes. `bruit agent` runs a member; the other commands ask it.
+/// Gossip-based cluster membership, broadcast, queries, key-value store, leader election and locks.
+/// `bruit agent` runs a member; most other commands send a request to it.
 ///
 /// Exit codes: 0 done, 1 refused, 2 no agent reachable, 3 wrong usage.
 #[derive(Debug, Parser)]

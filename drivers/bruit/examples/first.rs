@@ -1,4 +1,4 @@
-//! A member that chats with the others: `cargo run -p bruit --example first -- [NAME [ADDR [SEED]...]]`.
+//! A chat between cluster members: `cargo run -p bruit --example first -- [NAME [ADDR [SEED]...]]`.
 
 use core::{error::Error, time::Duration};
 use std::{env, io, thread};
@@ -20,7 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     });
-    bruit.join(args)?; // the first member has nobody to join
+    bruit.join(args)?; // with no seed addresses, this starts a new cluster
     for line in io::stdin().lines() {
         if let Err(rejected) = bruit.broadcast("chat", format!("{name}: {}", line?)) {
             eprintln!("not sent: {rejected}");

@@ -1,27 +1,27 @@
-//! The parts that every driver of [`bruit_core`] shares, whatever it sends datagrams with.
+//! Transport-independent building blocks for drivers of the sans-IO [`bruit_core`].
 //!
-//! A driver owns a [`Driver`]: the node, and everything that must happen around each of its events except sending.
-//! These are the parts:
+//! A driver owns a [`Driver`], which wraps the node and does all the work around each event except sending
+//! datagrams.
 //!
-//! | Part | Purpose |
+//! | Component | Purpose |
 //! |---|---|
-//! | [`Clock`] | measures time, also while the machine is suspended (rule E8) |
-//! | [`StateDir`] | keeps the epoch and the durable slots, one file each, for one process at a time |
-//! | [`Notices`] | tells the application what happened; a slow reader never blocks the node |
-//! | [`log`] | tells `tracing` what happened |
-//! | [`Readers`] | copies the notices to several readers |
-//! | [`Runtime`] | time, randomness, names and sockets of another world, such as a simulation |
+//! | [`Clock`] | measures elapsed time, including time while the host is suspended (rule E8) |
+//! | [`StateDir`] | persists the epoch and the durable slots, one file each, under an exclusive lock |
+//! | [`Notices`] | queues notices for the application; a slow reader never blocks the node |
+//! | [`log`] | logs notices through `tracing` |
+//! | [`Readers`] | fans notices out to several readers |
+//! | [`Runtime`] | replaces time, randomness, DNS and sockets, for example in a simulation |
 //! | [`Messages`] | the delivered broadcasts of one topic |
 //! | [`Responses`] | the responses to one query |
-//! | [`View`] | all members at one moment, for readers that need no history |
-//! | [`Follower`], [`KvFollower`] | the present values of the store, or of the cluster's keys, and then each change |
-//! | [`KeyFile`] | the keys of an encrypted group |
-//! | [`Sources`] | looks up host names and reads a peers file, again and again while the node runs |
-//! | [`Journal`] | records every event and a running hash of the actions; [`replay`](journal::replay) checks it |
-//! | `overlay` (feature `overlay`) | replaces single settings of a preset by those that people write |
-//! | `udp` (feature `udp`) | sockets, multicast and the handle's methods: a UDP driver except its way to wait |
+//! | [`View`] | a snapshot of all members, for readers that need no history |
+//! | [`Follower`], [`KvFollower`] | a snapshot of the member maps or the KV store, then each change |
+//! | [`KeyFile`] | the file that contains the encryption keys |
+//! | [`Sources`] | periodically resolves host names and reloads the peers file |
+//! | [`Journal`] | records events and a hash of the actions, for [`replay`](journal::replay) |
+//! | `overlay` (feature `overlay`) | overrides individual settings of a preset from text |
+//! | `udp` (feature `udp`) | sockets, multicast and the handle's methods: a UDP driver minus its event loop |
 //!
-//! Nothing here decides anything about the protocol. Without the feature `udp`, nothing here opens a socket.
+//! This crate contains no protocol logic. Without the `udp` feature it opens no sockets.
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 

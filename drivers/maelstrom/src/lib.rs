@@ -1,18 +1,18 @@
-//! A node for [Maelstrom](https://github.com/jepsen-io/maelstrom), and a compatible bench that needs neither Maelstrom
-//! nor real time.
+//! A bruit node for [Maelstrom](https://github.com/jepsen-io/maelstrom), and a compatible deterministic test
+//! bench that runs in virtual time without Maelstrom.
 //!
-//! [`Host`] is a node with Maelstrom's interface: it takes lines of JSON and returns lines of JSON, around the
-//! [`Node`](bruit_core::Node) that other drivers run too. It does no I/O itself. [`stdio`] runs it on pipes, and
-//! [`mod@bench`] runs many hosts in virtual time, with Maelstrom's clients, network, partitions and checker.
+//! [`Host`] wraps the sans-IO [`Node`](bruit_core::Node) in Maelstrom's protocol: it consumes and produces
+//! JSON lines, and does no I/O itself. [`stdio`] runs one host on standard input and output. [`mod@bench`]
+//! runs many hosts in virtual time, and simulates Maelstrom's clients, network, partitions and checker.
 //!
 //! ```text
-//! message.rs              parsing and writing of lines
-//! directory.rs            names to addresses and back
-//! host.rs member.rs       the protocol; the node once `init` has named it
+//! message.rs              parsing and serialising JSON lines
+//! directory.rs            mapping between node names and addresses
+//! host.rs member.rs       Maelstrom's protocol; the node that `init` creates
 //! shared.rs               sets and counters on the key-value store
 //! settings.rs workload.rs output.rs   the host's input and output
 //! stdio.rs                the loop on stdin and stdout
-//! preset.rs overrides.rs  settings for slow links on which each message counts; overrides of single settings
+//! preset.rs overrides.rs  presets for slow links and few messages; overrides of individual settings
 //! bench.rs bench/         the bench
 //! ```
 #![forbid(unsafe_code)]

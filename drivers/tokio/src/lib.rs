@@ -1,4 +1,9 @@
-//! [bruit](core) over UDP on a [tokio] runtime: one task, and a handle like that of `bruit-udp`.
+//! The [tokio] UDP driver for [bruit](core), a gossip library for cluster membership and coordination.
+//!
+//! It runs a member on one task, and its API mirrors the blocking `bruit-udp`.
+//!
+//! The [`Bruit`] handle provides SWIM membership with Lifeguard, reliable broadcast, queries, a replicated
+//! key-value store, leader election and distributed locks.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -20,9 +25,9 @@
 //! # }
 //! ```
 //!
-//! The first member of a cluster has nobody to join, and calls [`Bruit::start`] instead.
+//! The first member of a cluster has no seeds to join, and calls [`Bruit::start`] instead.
 //!
-//! Members on one network need no address of each other if they share a multicast group:
+//! Members on the same network can discover each other through a multicast group, without seed addresses:
 //!
 //! ```no_run
 //! use bruit_tokio::{Bruit, Config};
@@ -37,24 +42,28 @@
 //! # }
 //! ```
 //!
-//! [`Bruit::broadcast`] sends a message to all members, each of which receives it as a [`Notice::Delivered`],
-//! or from [`Bruit::messages`].
+//! [`Bruit::broadcast`] sends a message to all members. Each member receives it as a [`Notice::Delivered`],
+//! or through [`Bruit::messages`].
 //!
-//! A command is answered in the call that gives it: the calling thread steps the node under a mutex and sends
-//! the datagrams that come out. [`Bruit::read`] gives access to everything else that the node knows, and
-//! [`Bruit::watch`] tells when to look again. Only methods that wait for other members are asynchronous.
-//! [`Bruit::leave`] leaves the cluster in good order; dropping the last handle is like a crash to the others.
+//! Commands run synchronously: the calling thread locks the node, applies the command and sends the resulting
+//! datagrams. [`Bruit::read`] gives read access to the rest of the node's state. [`Bruit::watch`] signals
+//! when to read it again. Only methods that have to wait, such as [`Bruit::joined`], are async.
 //!
-//! It runs on either kind of runtime, with I/O and time enabled. No worker of the runtime waits for a
-//! resolver or for a disk to flush: names are looked up on a thread of their own, and the state directory is
-//! written on another. Only a journal, if there is one, is appended to in place, without a flush. A paused
-//! test clock does not affect the node, whose clock is the operating system's.
+//! [`Bruit::leave`] leaves the cluster gracefully. If the last handle is dropped without it, the other
+//! members detect a crash.
 //!
-//! A [`Runtime`] replaces the socket, the clock, the resolver and the source of randomness, so that a simulation
-//! such as turmoil can run an application without a change: see [`use_runtime`].
+//! The driver contains no protocol logic. It adds DNS resolution and a peers file (both refreshed while the
+//! node runs), a state directory, a journal and counters of operating system errors.
 //!
-//! The driver decides nothing about the protocol. It adds host names and a peers file, both read again while
-//! the node runs; a state directory; a journal; and counters of what the operating system refused.
+//! # Runtime requirements
+//!
+//! The driver works on current-thread and multi-thread runtimes, with I/O and time enabled. Runtime workers
+//! never block on DNS or fsync: one dedicated thread resolves host names, and another writes the state
+//! directory. Only the optional journal is appended to inline, without fsync. The node uses the operating
+//! system's clock, so pausing Tokio's test clock does not affect it.
+//!
+//! A [`Runtime`] replaces the socket, the clock, the resolver and the source of randomness, so that a
+//! simulator such as turmoil can run an application unchanged. See [`use_runtime`].
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 

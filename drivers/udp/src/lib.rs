@@ -1,4 +1,9 @@
-//! [bruit](core) over UDP, for programs without an async runtime: one socket, one thread, one handle.
+//! The blocking UDP driver for [bruit](core), a gossip library for cluster membership and coordination.
+//!
+//! It runs a member on a background thread and needs no async runtime.
+//!
+//! The [`Bruit`] handle provides SWIM membership with Lifeguard, reliable broadcast, queries, a replicated
+//! key-value store, leader election and distributed locks.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -10,14 +15,14 @@
 //! bruit.join(["web-2.internal:7000", "web-3.internal:7000"])?;
 //! thread::spawn(move || notices.for_each(|notice| println!("{notice:?}")));
 //!
-//! io::stdin().lines().next(); // until somebody presses Enter
+//! io::stdin().lines().next(); // wait for Enter
 //! bruit.leave(Duration::from_secs(5))?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The first member of a cluster has nobody to join, and calls [`Bruit::start`] instead.
+//! The first member of a cluster has no seeds to join, and calls [`Bruit::start`] instead.
 //!
-//! Members on one network need no address of each other if they share a multicast group:
+//! Members on the same network can discover each other through a multicast group, without seed addresses:
 //!
 //! ```no_run
 //! use bruit_udp::{Bruit, Config};
@@ -29,15 +34,17 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! [`Bruit::broadcast`] sends a message to all members, each of which receives it as a [`Notice::Delivered`],
-//! or from [`Bruit::messages`].
+//! [`Bruit::broadcast`] sends a message to all members. Each member receives it as a [`Notice::Delivered`],
+//! or through [`Bruit::messages`].
 //!
-//! A command is answered in the call that gives it: the calling thread steps the node under a mutex and sends
-//! the datagrams that come out. [`Bruit::read`] gives access to everything else that the node knows.
-//! [`Bruit::leave`] leaves the cluster in good order; dropping the last handle is like a crash to the others.
+//! Commands run synchronously: the calling thread locks the node, applies the command and sends the resulting
+//! datagrams. [`Bruit::read`] gives read access to the rest of the node's state.
 //!
-//! The driver decides nothing about the protocol. It adds host names and a peers file, both read again while
-//! the node runs; a state directory; a journal; and counters of what the operating system refused.
+//! [`Bruit::leave`] leaves the cluster gracefully. If the last handle is dropped without it, the other
+//! members detect a crash.
+//!
+//! The driver contains no protocol logic. It adds DNS resolution and a peers file (both refreshed while the
+//! node runs), a state directory, a journal and counters of operating system errors.
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 
