@@ -27,3 +27,4 @@ mod store;
 mod support;
 mod sweep;
 mod testing;
+mod vocabulary;
