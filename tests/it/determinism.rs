@@ -1,17 +1,19 @@
-//! Equal seeds give equal traces: twice in one process, on every machine (the golden hashes), with and without checks, and
-//! from a fork.
+//! Equal seeds give equal traces: twice in one process, on every machine (the golden hashes), with and
+//! without checks, and from a fork.
 
 use core::ops::Range;
 use core::time::Duration;
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
 
 use bruit_core::broadcast::{Order, PersistSeen};
 use bruit_core::{BroadcastConfig, Config, Node, Time};
+use bruit_sim::faults::Plans;
+use bruit_sim::faults::trial::{self, Verdict};
 use bruit_sim::{Cut, Index, Memory, NetworkConfig, Random, Release, Sim, Violation};
 
 use crate::support::{Checked, Notices, indices, link, millis, secs};
-
-const GOLDEN: &str = include_str!("golden.txt");
-const GOLDEN_BROADCAST: &str = include_str!("golden-broadcast.txt");
 
 fn sim(seed: u64) -> Result<Sim<Node>, Violation> {
     sim_with(seed, Config::lan("golden"))
@@ -127,30 +129,54 @@ fn hash_of_broadcasts(seed: u64) -> Result<u64, Violation> {
 #[test]
 #[ignore = "long"]
 fn golden_hashes() -> Checked {
-    golden("golden.txt", GOLDEN, 600..624, hash)
+    golden("golden.txt", 600..624, hash)
 }
 
 #[test]
 #[ignore = "long"]
 fn golden_hashes_of_broadcasts() -> Checked {
-    golden("golden-broadcast.txt", GOLDEN_BROADCAST, 700..740, hash_of_broadcasts)
+    golden("golden-broadcast.txt", 700..740, hash_of_broadcasts)
 }
 
-/// A change here invalidates every recorded trace. BRUIT_GOLDEN=write writes the new hashes to the file.
-fn golden(
-    file: &str,
-    expected: &str,
-    seeds: Range<u64>,
-    hash: impl Fn(u64) -> Result<u64, Violation>,
-) -> Checked {
-    let lines: Vec<String> =
-        seeds.map(|seed| Ok(format!("{seed} {:016x}", hash(seed)?))).collect::<Result<_, Violation>>()?;
-    let now = lines.join("\n") + "\n";
-    if std::env::var_os("BRUIT_GOLDEN").is_some_and(|word| word == "write") {
-        let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("it").join(file);
-        std::fs::write(path, &now).expect("the file can be written");
-        return Ok(());
+/// Runs the first seeds of every kind of plan with all checks, and pins their traces.
+#[test]
+#[ignore = "long"]
+fn golden_hashes_of_fault_plans() {
+    use Plans::{Basic, Elections, Lives, Locks, Roads, Store, Wide};
+
+    let (mut hashes, mut exercised) = (String::new(), BTreeSet::new());
+    for plans in [Basic, Wide, Elections, Lives, Roads, Store, Locks] {
+        for seed in 0..4 {
+            let outcome = trial::run(&plans.draw(seed), Vec::new());
+            if let Verdict::Violated(violation) = outcome.verdict {
+                panic!("check violated in `bruit-sim replay {seed} --plans {plans}`: {violation}");
+            }
+            exercised.extend(outcome.judged.iter().filter(|(_, times)| *times > 0).map(|(check, _)| *check));
+            hashes += &format!("{plans} {seed} {:016x}\n", outcome.trace.value());
+        }
     }
-    assert!(now == expected, "the hashes of {file} differ:\n{now}");
+    for (check, feature) in [("CK5", "the KV store"), ("CE1", "the election"), ("CE4", "locks")] {
+        assert!(exercised.contains(check), "no pinned plan exercises {feature} ({check}); pin more seeds");
+    }
+    compare_or_write("golden-plans.txt", &hashes);
+}
+
+fn golden(file: &str, seeds: Range<u64>, hash: impl Fn(u64) -> Result<u64, Violation>) -> Checked {
+    let lines = seeds.map(|seed| Ok(format!("{seed} {:016x}\n", hash(seed)?)));
+    compare_or_write(file, &lines.collect::<Result<String, Violation>>()?);
     Ok(())
+}
+
+/// Compares the hashes with those pinned in `file`. With `BRUIT_GOLDEN=write`, rewrites the file instead.
+fn compare_or_write(file: &str, hashes: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("it").join(file);
+    if std::env::var_os("BRUIT_GOLDEN").is_some_and(|mode| mode == "write") {
+        fs::write(path, hashes).expect("the file can be written");
+        return;
+    }
+    let pinned = fs::read_to_string(path).expect("the file is part of the repository");
+    assert!(
+        hashes.lines().eq(pinned.lines()),
+        "trace hashes differ from {file}:\n{hashes}If the behaviour changed on purpose, rerun with BRUIT_GOLDEN=write."
+    );
 }
