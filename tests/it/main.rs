@@ -20,6 +20,7 @@ mod own_app;
 mod partitions;
 mod quorum;
 mod regressions;
+mod released;
 mod rotation;
 mod sealed;
 mod settings;

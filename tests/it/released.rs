@@ -1,0 +1,45 @@
+//! Names every released item that is now hidden or renamed, so that removing one breaks this build.
+//!
+//! `cargo semver-checks` ignores `#[doc(hidden)]` items. When you hide or rename a released item, add its
+//! released path here, with its signature if it is a function. Never remove or update a line.
+
+#![expect(unused_imports, reason = "an import proves that the path exists")]
+
+use bruit_core::Node;
+use bruit_core::kv::{Cursor, Keys};
+use bruit_driver::{
+    DeserializeOwned, Follower, Follows, KvFollower, KvUpdate, Serialize, StoreUpdate, ValueError,
+    broadcast_methods, kv_methods, leader_methods, store_methods,
+};
+use bruit_sim::Process;
+use bruit_sim::report::svg::{self, Axis, Scale};
+
+#[test]
+fn hidden_items_of_the_core_still_exist() {
+    let _: fn(Node) -> Node = Node::without_lives;
+    let _: fn(Node) -> Node = Node::without_kv;
+    let _: fn(Node) -> Node = Node::without_recent_keys;
+    let _: fn(Node, usize) -> Node = Node::remembering;
+    let _: fn(&Node) -> bool = Node::doubts_nobody;
+    let _: fn(Keys<'static>) -> bool = Keys::is_kept;
+}
+
+#[test]
+fn hidden_items_of_the_drivers_still_exist() {
+    let _: fn(&u8) -> Result<Vec<u8>, ValueError> = bruit_driver::to_json;
+    let _: fn(&[u8]) -> Result<u8, ValueError> = bruit_driver::from_json;
+    let _: fn(String) -> Follower = Follows::from_prefix;
+    let _: fn(&mut Follower, &Node) -> Option<StoreUpdate> = Follows::next_of;
+    let _: fn(&mut KvFollower, &Node) -> Option<KvUpdate> = Follows::next_of;
+    let _: fn(&Node) -> Cursor = <Follower as Follows>::cursor_of;
+}
+
+#[test]
+fn hidden_items_of_the_simulator_still_exist() {
+    let _: fn(&Node) -> Option<Node> = Process::copy_of_node;
+    let _: fn(&str) -> String = svg::escaped;
+    let _: fn(u32, u32, u32) -> String = svg::opening;
+    let _: fn(Axis, f64) -> f64 = Axis::place;
+    let _: fn(Axis) -> Vec<(f64, String)> = Axis::ticks;
+    let _ = [Scale::Linear, Scale::Logarithmic].map(|scale| Axis { label: "", from: 1.0, to: 2.0, scale });
+}
