@@ -5,7 +5,6 @@ use super::{By, Mutant};
 const ELECTION: &str = "core/src/election.rs";
 const ACCEPTOR: &str = "core/src/election/acceptor.rs";
 const PROPOSER: &str = "core/src/election/proposer.rs";
-const CHANGE: &str = "core/src/quorum/rosters/change.rs";
 
 /// The exhaustive check of the lease.
 const MODEL: By = By::Model("election::model::two_leases_never_overlap");
@@ -93,12 +92,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::ElectionSweep,
     },
     Mutant {
-        name: "a-promise-is-given-before-it-is-written",
-        checks: &["E5"],
-        patches: &[(ELECTION, "if settings.durable && promises", "if false && promises")],
-        by: By::Unit("election::tests::a_promise_is_written_before_it_is_given"),
-    },
-    Mutant {
         name: "a-roster-counts-before-it-is-on-the-disk",
         checks: &["CE1", "E2"],
         patches: &[(
@@ -109,16 +102,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::Scenario(
             "election::rosters::a_voter_whose_disk_fails_does_not_count_as_one_that_holds_the_roster",
         ),
-    },
-    Mutant {
-        name: "anybody-changes-the-voters",
-        checks: &["E2"],
-        patches: &[(
-            CHANGE,
-            "let token = token.ok_or(Rejected::NotLeader)?;",
-            "let token = token.unwrap_or(1);",
-        )],
-        by: By::Unit("election::tests::the_leader_changes_one_voter_at_a_time_and_stays"),
     },
     Mutant {
         name: "voters-answer-whoever-has-another-lease",

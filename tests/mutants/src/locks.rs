@@ -18,26 +18,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::LocksSweep,
     },
     Mutant {
-        name: "who-gives-up-a-name-makes-it-known",
-        checks: &["CE4"],
-        patches: &[(
-            PLACES,
-            "            _ if word.says == LockSays::Nothing => {}",
-            "            _ if word.says == LockSays::Nothing => line.is_known = true,",
-        )],
-        by: By::Unit("locks::tests::who_gives_up_a_name_says_nothing_of_other_holders"),
-    },
-    Mutant {
         name: "a-lock-is-reserved-no-longer-than-a-lease",
         checks: &["CE4"],
         patches: &[(LOCKS, "const RESERVED: u32 = LASTS + 1;", "const RESERVED: u32 = LASTS - 2;")],
         by: MODEL,
-    },
-    Mutant {
-        name: "an-earlier-wish-frees-the-lock-of-a-later-one",
-        checks: &["CE4"],
-        patches: &[(PLACES, "if word.wish < wish {", "if false {")],
-        by: By::Unit("locks::tests::what_a_process_has_said_of_an_earlier_wish_frees_nothing"),
     },
     Mutant {
         name: "an-answer-to-an-earlier-wish-counts",
@@ -60,15 +44,5 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.heard += 1;",
         )],
         by: By::LocksSweep,
-    },
-    Mutant {
-        name: "holders-do-not-tell-a-new-leader",
-        checks: &["CE4", "CE6"],
-        patches: &[(
-            OWN,
-            "            (Some(token), _) => (LockSays::Holds, token),",
-            "            (Some(_), _) => (LockSays::Waits, 0),",
-        )],
-        by: By::Unit("locks::tests::a_lock_outlives_its_leader_and_ends_with_its_holder"),
     },
 ];

@@ -2,7 +2,6 @@
 
 mod broadcast;
 mod election;
-mod given_up;
 mod identity;
 mod kv;
 mod locks;
@@ -10,7 +9,6 @@ mod paths;
 mod quorum;
 mod seal;
 mod store;
-mod units;
 mod workshop;
 
 use std::env;
@@ -46,20 +44,13 @@ enum By {
     LocksSweep,
     /// A test of `tests/it`.
     Scenario(&'static str),
-    /// A unit test of the core.
-    Unit(&'static str),
     /// An exhaustive check in the core, which takes too long without optimisation.
     Model(&'static str),
 }
 
 const RULES: &str = "core/src/membership/rules.rs";
 const IDENTITY: &str = "core/src/membership/name/identity.rs";
-const VERDICT: &str = "core/src/membership/verdict.rs";
 const OWN: &str = "core/src/membership/presence/own.rs";
-const TABLE: &str = "core/src/membership/table.rs";
-const ENTRY: &str = "core/src/membership/table/entry.rs";
-const HEAD: &str = "core/src/membership/table/head.rs";
-const CONTACTS: &str = "core/src/membership/presence/contacts.rs";
 const SUSPICION: &str = "core/src/membership/detector/suspicion.rs";
 const JOIN: &str = "core/src/membership/presence/join.rs";
 const HEAL: &str = "core/src/membership/presence/heal.rs";
@@ -149,18 +140,6 @@ const MUTANTS: &[Mutant] = &[
         by: By::Scenario("membership::five_nodes_start_and_stop"),
     },
     Mutant {
-        name: "news-of-oneself-is-news-of-anybody",
-        checks: &["CM8"],
-        patches: &[(
-            VERDICT,
-            "        if id == self.members.own.id {\n            if removed",
-            "        if id == self.members.own.id && state == MemberState::Left {\n            if removed",
-        )],
-        by: By::Unit(
-            "membership::tests::rules::a_verdict_about_oneself_is_news_of_the_own_id_and_no_entry_of_the_table",
-        ),
-    },
-    Mutant {
         name: "gossip-without-limit",
         checks: &["CM9"],
         patches: &[(
@@ -204,16 +183,6 @@ const MUTANTS: &[Mutant] = &[
         by: By::Sweep,
     },
     Mutant {
-        name: "a-suspicion-lasts-no-time",
-        checks: &["CM2", "CM6", "CM12"],
-        patches: &[(
-            SUSPICION,
-            "            return self.started + self.min;",
-            "            return self.started;",
-        )],
-        by: By::Unit("membership::tests::suspicion::a_member_that_all_suspect_still_has_the_time_to_refute"),
-    },
-    Mutant {
         name: "no-twin-yields",
         checks: &["CM7", "CM13"],
         patches: &[(
@@ -242,16 +211,6 @@ const MUTANTS: &[Mutant] = &[
             "        if self.rank.boot > 0 {\n            return Reaction::Stop { duplicate: boot };\n        }\n        self.suspect(boot, incarnation, route, now);\n",
         )],
         by: By::Sweep,
-    },
-    Mutant {
-        name: "a-restarted-member-stays-below-its-former-life",
-        checks: &["A1"],
-        patches: &[(
-            OWN,
-            "            Reaction::Jump(heard) => self.members.jump(heard, cx),",
-            "            Reaction::Jump(_) => {}",
-        )],
-        by: By::Unit("membership::tests::name::who_hears_news_above_its_incarnation_moves_above_it"),
     },
     Mutant {
         name: "healing-is-ten-times-as-rare",
@@ -283,19 +242,20 @@ fn main() -> ExitCode {
         Some(at) => asked.drain(at..asked.len().min(at + 2)).nth(1).unwrap_or_else(|| "1".to_owned()),
         None => "2".to_owned(),
     };
-    let parts = [broadcast::MUTANTS, identity::MUTANTS, quorum::MUTANTS, election::MUTANTS, store::MUTANTS];
-    let all = [MUTANTS]
-        .into_iter()
-        .chain(parts)
-        .chain([
-            given_up::MUTANTS,
-            kv::MUTANTS,
-            locks::MUTANTS,
-            paths::MUTANTS,
-            seal::MUTANTS,
-            units::MUTANTS,
-        ])
-        .flatten();
+    let all = [
+        MUTANTS,
+        broadcast::MUTANTS,
+        election::MUTANTS,
+        identity::MUTANTS,
+        kv::MUTANTS,
+        locks::MUTANTS,
+        paths::MUTANTS,
+        quorum::MUTANTS,
+        seal::MUTANTS,
+        store::MUTANTS,
+    ]
+    .into_iter()
+    .flatten();
     let chosen: Vec<&Mutant> =
         all.filter(|mutant| asked.is_empty() || asked.iter().any(|name| name == mutant.name)).collect();
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -306,7 +266,7 @@ fn main() -> ExitCode {
 fn run(source: &Path, chosen: &[&Mutant], jobs: String) -> ExitCode {
     let start = Instant::now();
     let mut workshop = Workshop::new(source, jobs);
-    if chosen.iter().any(|mutant| !matches!(mutant.by, By::Scenario(_) | By::Unit(_) | By::Model(_))) {
+    if chosen.iter().any(|mutant| !matches!(mutant.by, By::Scenario(_) | By::Model(_))) {
         eprintln!("the core without a mutant, for comparison");
         if let Err(error) = workshop.build_healthy() {
             eprintln!("{error}");

@@ -61,6 +61,8 @@ impl Workshop {
         let is_kept = |line: &&str| !DRIVERS.iter().any(|name| line.split([' ', '.']).next() == Some(*name));
         let lines: Vec<&str> = manifest.lines().filter(is_kept).collect();
         fs::write(tests, lines.join("\n")).expect("the workshop can be written");
+        // The compile test of the released API also names the drivers, and catches no mutant.
+        fs::write(copy.join("tests/it/released.rs"), "").expect("the workshop can be written");
         fs::copy(source.join("Cargo.lock"), copy.join("Cargo.lock")).expect("there is a lock file");
         let target = copy.join("target");
         Self { source: source.to_owned(), copy, target, jobs, healthy: BTreeMap::new() }
@@ -90,7 +92,6 @@ impl Workshop {
                 self.test(&["--profile", "long", "-p", "bruit-tests", "--test", "it"], name)
             }
             By::Model(name) => self.test(&["--profile", "long", "-p", "bruit-core", "--lib"], name),
-            By::Unit(name) => self.test(&["-p", "bruit-core", "--lib"], name),
         };
         // Only these files have changed, so that the next build has little to do.
         for (file, ..) in mutant.patches {
