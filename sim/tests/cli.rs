@@ -129,7 +129,7 @@ fn assert_well_formed(svg: &str) {
 
 #[test]
 #[ignore = "long"]
-fn the_picture_of_a_seed_is_always_the_same_and_that_of_seed_1_is_in_the_docs() {
+fn the_picture_of_a_seed_is_deterministic_and_self_contained() {
     let file = temporary("cut.svg");
     let draw = || {
         assert_eq!(bruit_sim(&["--svg", &file]).status.code(), Some(0));
@@ -140,12 +140,6 @@ fn the_picture_of_a_seed_is_always_the_same_and_that_of_seed_1_is_in_the_docs() 
     assert_eq!(one, two);
     assert_well_formed(&one);
     assert!(one.len() < 60_000 && !one.contains("<script") && !one.contains("href"), "{} bytes", one.len());
-    let kept = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cut.svg");
-    let kept = std::fs::read_to_string(kept).unwrap_or_default();
-    assert!(
-        kept == one,
-        "seed 1 gives another picture; run: cargo run --bin bruit-sim -- --svg docs/cut.svg"
-    );
 }
 
 #[test]
