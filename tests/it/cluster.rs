@@ -8,7 +8,7 @@ use bruit_sim::{Index, NetworkConfig};
 use crate::support::{Checked, Lan, all_hold, lan, link, millis, secs};
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn one_crash_among_128_is_known_within_8_s() -> Checked {
     let mut took = Vec::new();
     for seed in 200..205 {
@@ -26,7 +26,7 @@ fn one_crash_among_128_is_known_within_8_s() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn one_crash_among_128_at_25_percent_loss_has_no_straggler_after_20_s() -> Checked {
     for seed in 205..208 {
         let mut lan = Lan::of(seed, 128)?;
@@ -40,7 +40,7 @@ fn one_crash_among_128_at_25_percent_loss_has_no_straggler_after_20_s() -> Check
 
 // Rule B19.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn an_hour_of_128_nodes_at_5_percent_loss_has_no_false_down() -> Checked {
     let mut lan = Lan::of(208, 128)?;
     lan.sim.set_network(NetworkConfig::uniform(link().with_loss(50_000)))?;
@@ -51,7 +51,7 @@ fn an_hour_of_128_nodes_at_5_percent_loss_has_no_false_down() -> Checked {
 
 // Rule B9.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn one_thousand_nodes_join_through_one_seed_within_10_s() -> Checked {
     let checks = bruit_sim::checks::Checks::new(&lan(), millis(20), 0).only(&["CM2", "CM9", "CM11"]);
     let config = lan();
@@ -77,7 +77,7 @@ fn a_thousand_settled_nodes_send_what_the_estimate_says() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn ten_of_a_hundred_crash_at_once() -> Checked {
     let mut lan = Lan::of(211, 100)?;
     for index in 40..50 {
@@ -93,7 +93,7 @@ fn ten_of_a_hundred_crash_at_once() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn churn_of_one_a_second() -> Checked {
     // Rule B11 in small: for three minutes members with new ids join and crash.
     let mut lan = Lan::of(212, 16)?;

@@ -56,7 +56,7 @@ fn ping(node: &Node, to: u64) -> Vec<u8> {
 
 // Rule B4.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn in_sync_an_exchange_costs_32_bytes_each_way_at_any_size() {
     for members in [10, 10_000] {
         let mut bench = tables(members);
@@ -77,7 +77,7 @@ fn in_sync_an_exchange_costs_32_bytes_each_way_at_any_size() {
 
 // Rule B9.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn one_changed_record_among_10_000_is_found_in_4_round_trips_and_2_kb() {
     let mut bench = tables(10_000);
     let changed = record(4_711, 1);

@@ -350,7 +350,7 @@ fn with_clocks_that_drift_further_two_lead_and_the_later_one_has_the_greater_tok
 
 // Rule F5.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn recorded_votes_make_no_second_leader() -> Checked {
     let (mut lan, leader) = Lan::leased(48, 5, &config(ElectionMode::Lease))?;
     lan.sim.set_key_file(None, &[0], false)?;

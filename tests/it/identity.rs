@@ -84,7 +84,7 @@ fn a_newcomer_gives_up(seed: u64, clock: WallClock, loss_ppm: u32) -> Checked {
 
 // Rule A2a.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn an_id_in_use_stays_with_its_process() -> Checked {
     let hour = secs(3_600);
     for clock in [WallClock::Right, WallClock::Ahead(hour), WallClock::Behind(hour), WallClock::Year1970] {
@@ -162,7 +162,7 @@ fn one_goes_on(mut lan: Lan, first: Index, second: Index, what: &str) -> Checked
 
 // Rule A2c.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn of_two_copies_exactly_one_goes_on() -> Checked {
     for seed in 530..540 {
         // The original runs on; the copy is told its address.
@@ -232,7 +232,7 @@ fn halves_that_each_gave_out_one_id_keep_one_process() -> Checked {
 
 // Rule A2c.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_snapshot_of_a_dead_process_goes_on() -> Checked {
     for seed in 550..560 {
         for elsewhere in [false, true] {

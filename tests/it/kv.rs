@@ -79,7 +79,7 @@ fn all_of_256_members_know_a_changed_key_within_40_ms() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_newcomer_has_ten_thousand_keys_of_the_cluster_within_a_second() -> Checked {
     let mut lan = Lan::of(602, 16)?;
     for (writer, writes) in (0..).zip(keys(10_000)) {
@@ -169,7 +169,7 @@ fn a_write_survives_its_writer_while_others_drop_off() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_rolling_restart_without_disks_loses_no_key() -> Checked {
     let mut lan = Lan::of(604, 16)?;
     for (writer, writes) in (0..).zip(keys(2_000)) {

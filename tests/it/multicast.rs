@@ -20,7 +20,7 @@ fn count(capture: &Capture, kind: Kind) -> usize {
 
 // Rule B15.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn five_that_start_together_know_each_other_within_2_s() -> Checked {
     for seed in 900..920 {
         let mut lan = Lan::new(seed, &lan())?;
@@ -48,7 +48,7 @@ fn a_late_one_joins_also_where_a_quarter_is_lost() -> Checked {
 
 // Rule B15.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn the_sides_of_a_cut_that_have_forgotten_each_other_merge() -> Checked {
     // Rule B8.
     for (seed, left, members) in [(930, 1, 2), (931, 2, 4), (932, 3, 20)] {
@@ -75,7 +75,7 @@ fn large(seed: u64) -> Result<Lan, Violation> {
 
 // Rule B15.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn however_many_members_there_are_a_few_answer_a_newcomer() -> Checked {
     for (seed, members) in (940..948).map(|seed| (seed, 200)).chain([(942, 1_000)]) {
         let mut lan = large(seed)?;
@@ -98,7 +98,7 @@ fn however_many_members_there_are_a_few_answer_a_newcomer() -> Checked {
 
 // Rule B15.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_network_that_starts_as_a_whole_finds_itself() -> Checked {
     let mut lan = large(950)?;
     let capture = Capture::default();

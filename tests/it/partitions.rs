@@ -11,7 +11,7 @@ fn halves(lan: &mut Lan, left: u32) -> Result<CutId, Violation> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_cut_of_25_hours_heals_through_a_seed() -> Checked {
     // Rule B8: after 24 hours the two sides have forgotten each other, and only the seed is still contacted.
     let mut lan = Lan::of(100, 4)?;
@@ -26,7 +26,7 @@ fn a_cut_of_25_hours_heals_through_a_seed() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn after_a_cut_of_10_minutes_no_down_about_ones_own_side() -> Checked {
     // Rule B1.
     for seed in 101..105 {
@@ -49,7 +49,7 @@ fn after_a_cut_of_10_minutes_no_down_about_ones_own_side() -> Checked {
 
 // Rule B1.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_cut_of_10_minutes_in_halves_merges_within_30_s() -> Checked {
     // 100 | 100 here; `bruit-sim bench` measures 500 | 500.
     let mut lan = Lan::of(105, 200)?;

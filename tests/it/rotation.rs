@@ -27,7 +27,7 @@ fn all_have(lan: &Lan) -> Option<usize> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_rotation_reaches_300_members_within_20_s() -> Checked {
     let config = lan();
     // The checks of membership compare all pairs of members at each event.
@@ -120,7 +120,7 @@ fn cut_for(lan: &mut Lan, seconds: u64) -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_hundred_members_become_encrypted_with_a_cut_in_the_middle() -> Checked {
     let mut lan = a_hundred(45, true)?;
     for (keys, unsealed) in [(&[0], true), (&[0], false)] {
@@ -141,7 +141,7 @@ fn a_hundred_members_become_encrypted_with_a_cut_in_the_middle() -> Checked {
 
 // Rule F4.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_hundred_members_get_a_new_key_with_a_cut_in_the_middle() -> Checked {
     let mut lan = a_hundred(46, false)?;
     lan.sim.run_for(secs(600))?;
@@ -158,7 +158,7 @@ fn a_hundred_members_get_a_new_key_with_a_cut_in_the_middle() -> Checked {
 
 // Rule F5.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_recorded_hour_does_nothing_to_a_restarted_member() -> Checked {
     let mut lan = sealed(47, 5)?;
     lan.sim.record();

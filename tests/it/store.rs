@@ -31,7 +31,7 @@ impl Lan {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_thousand_members_read_a_write_within_40_ms() -> Checked {
     let config = lan();
     let own = config.clone();
@@ -57,7 +57,7 @@ fn keys(from: usize, count: usize) -> Vec<Vec<Write>> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_newcomer_has_ten_thousand_keys_within_a_second() -> Checked {
     let mut lan = Lan::of(502, 16)?;
     for owner in 0..16 {
@@ -79,7 +79,7 @@ fn a_newcomer_has_ten_thousand_keys_within_a_second() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_busy_owner_does_not_delay_the_first_keys_of_others() -> Checked {
     let mut lan = Lan::of(503, 8)?;
     for writes in keys(0, 12_000) {
@@ -103,7 +103,7 @@ fn a_busy_owner_does_not_delay_the_first_keys_of_others() -> Checked {
 /// it so.
 // Rule D3.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn members_that_write_more_than_they_can_send_catch_up() -> Checked {
     let mut config = lan();
     config.broadcast.rate_bytes_max = 1 << 16;
@@ -131,7 +131,7 @@ fn members_that_write_more_than_they_can_send_catch_up() -> Checked {
 /// it still lacks when the network is whole again, it asks for as soon as it is told.
 // Rule D3.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn writes_that_a_cut_has_made_late_are_read_soon_after_it() -> Checked {
     const MEMBERS: u32 = 25;
     for seed in 510..514 {
@@ -205,7 +205,7 @@ fn an_owner_that_restarts_with_its_disk_has_its_map_again() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_full_map_arrives_while_its_owner_overwrites_it() -> Checked {
     let mut config = lan();
     config.store.quota_bytes = 2 << 20;

@@ -4,7 +4,7 @@
 use bruit_sim::faults::trial::{self, Verdict};
 use bruit_sim::faults::{Kind, Plan, Plans};
 
-/// The seeds whose basic plans run on every change. The command `bruit-sim sweep` runs wide plans and other seeds.
+/// The seeds whose basic plans the deep run checks. The command `bruit-sim sweep` runs wide plans and other seeds.
 const SEEDS: core::ops::Range<u64> = 0..150;
 
 /// Seeds whose basic plans failed once, and the reason of each. Basic plans never change. A failure of a wide plan is kept as
@@ -36,7 +36,7 @@ fn seeds_that_failed_once() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn plans_drawn_from_seeds() {
     let (mut failures, mut idle, mut kinds) = (Vec::new(), Vec::new(), std::collections::BTreeSet::new());
     for seed in SEEDS {
@@ -59,7 +59,7 @@ fn plans_drawn_from_seeds() {
 /// Wide plans of these seeds, and those of lives, roads, the store and locks together have every kind of fault,
 /// and each kind has an effect. (Their checks are judged by the command `bruit-sim sweep`.)
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn every_kind_of_fault_of_wide_plans_has_an_effect() {
     let mut missing: std::collections::BTreeSet<Kind> = Kind::all().collect();
     let plans = [Plans::Wide, Plans::Lives, Plans::Roads, Plans::Store, Plans::Locks];

@@ -37,7 +37,7 @@ fn votes() -> Test<Voter> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_bug_is_shrunk_to_the_fault_that_shows_it() {
     let failure = votes().try_run().expect_err("a voter that crashes forgets the votes");
     let text = failure.to_string();
@@ -190,7 +190,7 @@ impl App for Hasty {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn the_lost_datagram_that_a_failure_needs_is_named() {
     let ask = |_: &mut Hasty, cx: &mut Context<'_>| {
         let me = cx.id();
@@ -304,7 +304,7 @@ impl App for Worker {
 
 // Rule E17.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn voters_that_all_machines_name_alike_get_one_roster_and_give_out_a_lock() {
     for voters in [3, 2] {
         let test = check(|| Worker { is_careless: false, works: false }).voters(voters);
@@ -322,7 +322,7 @@ fn voters_that_all_machines_name_alike_get_one_roster_and_give_out_a_lock() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn the_story_of_work_without_a_lock_tells_who_has_got_it() {
     let test = check(|| Worker { is_careless: true, works: false }).voters(3).seeds(0..400);
     let test = test.config(Config::local("careless")).shrink_for(secs(5));

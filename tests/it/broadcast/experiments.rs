@@ -35,7 +35,7 @@ fn stream(group: &mut Group, a_second: u64, lasts: Duration) -> Result<Vec<Messa
 
 // Rule C1.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn nothing_is_lost_at_thousands_of_messages_a_second() -> Checked {
     for (name, broadcast) in presets() {
         for (a_second, slowest, loss) in [(4_000, 10, 0), (1_000, 100, 0), (4_000, 10, 50_000)] {
@@ -203,7 +203,7 @@ fn a_disk_that_never_answers_is_told_of() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn what_a_node_keeps_does_not_grow_with_the_messages_that_it_has_seen() -> Checked {
     for (name, broadcast) in presets() {
         let small = BroadcastConfig { cache_bytes_max: 256 << 10, pending_bytes_max: 128 << 10, ..broadcast };

@@ -46,7 +46,7 @@ fn flood(group: &mut Group, by: &[u32], lasts: Duration) -> Result<(Vec<MessageI
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_flood_from_one_costs_only_itself() -> Checked {
     presets().into_iter().try_for_each(one_floods)
 }
@@ -74,7 +74,7 @@ fn one_floods((name, broadcast): (&str, BroadcastConfig)) -> Checked {
 
 // Rule C13.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_flood_from_all_is_slowed_down_and_bounded() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = Group::of(361, 8, small(broadcast))?;
@@ -120,7 +120,7 @@ fn flood_of(group: &mut Group, bytes: usize, lasts: u32) -> Result<Vec<MessageId
 
 // Rule C13.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_member_that_sleeps_through_most_of_a_flood_loses_nothing() -> Checked {
     for (bytes, sleeps) in [(64, 5), (1_000, 30), (16 << 10, 30), (65_000, 30)] {
         let mut group = switched(3, BroadcastConfig::relay())?;
@@ -143,7 +143,7 @@ fn a_member_that_sleeps_through_most_of_a_flood_loses_nothing() -> Checked {
 
 // Rule C13.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_crash_in_a_flood_of_short_messages_leaves_the_others_within_their_limits() -> Checked {
     let mut group = switched(3, BroadcastConfig::relay())?;
     let mut taken = flood_of(&mut group, 8, 10)?;
@@ -170,7 +170,7 @@ fn a_burst_of_small_ones_shares_datagrams() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn after_a_storm_there_is_silence() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = Group::of(363, 8, broadcast)?;

@@ -61,7 +61,7 @@ fn only_the_missing_pieces_are_asked_for_again() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn every_length_arrives_whole_under_loss() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = Group::of(351, 6, broadcast)?;

@@ -153,27 +153,27 @@ fn all_get_exactly(group: Group, sent: &[(u32, &str)], name: &str) -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn ten_nodes_one_message_at_a_random_node() -> Checked {
     all().try_for_each(|(name, broadcast)| all_get_exactly(ten(broadcast)?, &[(7, "a")], name))
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn ten_nodes_three_messages_at_one_node() -> Checked {
     let sent = [(4, "a"), (4, "b"), (4, "c")];
     all().try_for_each(|(name, broadcast)| all_get_exactly(ten(broadcast)?, &sent, name))
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn ten_nodes_one_message_at_each_of_three() -> Checked {
     let sent = [(2, "a"), (4, "b"), (6, "c")];
     all().try_for_each(|(name, broadcast)| all_get_exactly(ten(broadcast)?, &sent, name))
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn seven_nodes_and_two_newcomers_end_with_one_history() {
     use bruit_sim::BroadcastPreset::{Bimodal, Collected, Pull, PushAck, Relay};
     let (_, text) = SCENARIOS.iter().find(|(name, _)| *name == "broadcast-merge").expect("it is built in");
@@ -212,7 +212,7 @@ fn comes_late(name: &str, broadcast: &BroadcastConfig, history: History, expecte
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_late_comer_gets_what_is_cached_or_nothing_as_it_likes() -> Checked {
     for (name, broadcast) in presets() {
         comes_late(name, &broadcast, History::Cached, 20)?;

@@ -69,7 +69,7 @@ fn troubled(trouble: Trouble) -> NetworkConfig {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn troubled_members_do_not_slow_the_others() -> Checked {
     for (name, broadcast) in presets() {
         let baseline = deliveries(broadcast.clone(), Trouble::None)?;

@@ -8,7 +8,7 @@ use super::group::{Group, presets};
 use crate::support::{Checked, link, millis, secs};
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn the_last_message_of_a_silent_origin_is_found_after_a_cut() -> Checked {
     // Rule C3: no message follows that would show the gap, and no member announces it any more.
     for (name, broadcast) in presets() {
@@ -28,7 +28,7 @@ fn the_last_message_of_a_silent_origin_is_found_after_a_cut() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn the_last_message_of_an_origin_that_was_cut_off_reaches_all_in_groups_of_any_size() -> Checked {
     // Rules B9 and C3: only the origin has the newer mark. In these groups some sixteenth of the line holds more than
     // eight members, all but one of them equal on both sides.
@@ -90,7 +90,7 @@ fn a_last_message_that_no_member_holds_is_reported_as_lost() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_cache_smaller_than_what_is_in_flight_loses_the_oldest_and_says_so() -> Checked {
     for (name, broadcast) in presets() {
         let small = BroadcastConfig {

@@ -31,7 +31,7 @@ fn constant(members: u32) -> Result<Group, Violation> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_lossless_push_reaches_all_once_and_a_majority_acknowledges_it() -> Checked {
     for members in [3, 10, 50] {
         let mut group = constant(members)?;

@@ -20,7 +20,7 @@ fn talk(group: &mut Group, origins: &[u32], count: usize) -> Result<Vec<MessageI
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn hardly_any_payload_is_sent_twice() -> Checked {
     let mut group = Group::of(390, 50, BroadcastConfig::relay())?;
     group.costs.clear();
@@ -34,7 +34,7 @@ fn hardly_any_payload_is_sent_twice() -> Checked {
 
 // Rule C10.
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn members_that_crash_cost_a_moment_and_no_message() -> Checked {
     let mut group = Group::of(391, 30, BroadcastConfig::relay())?;
     for index in 20..25 {
@@ -111,7 +111,7 @@ fn across(seed: u64, prefer_zone: bool) -> Result<(u64, f64), Violation> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn members_that_prefer_their_zone_send_less_across() -> Checked {
     for seed in 392..395 {
         let ((without, _), (with, redundancy)) = (across(seed, false)?, across(seed, true)?);
@@ -128,7 +128,7 @@ fn members_that_prefer_their_zone_send_less_across() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_thousand_members_are_reached_within_40_ms_and_reported_within_80() -> Checked {
     // The goal: at most 0.04 s and 300 B a node for the first message; 0.5 s at 25 % loss. Its sender knows after twice the
     // time that all have it, and after 0.25 s at 5 % loss.

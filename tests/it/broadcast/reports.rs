@@ -17,7 +17,7 @@ pub(super) fn reports(group: &Group, id: MessageId) -> Vec<Reached> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_majority_and_then_all() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = Group::of(380, 9, broadcast)?;
@@ -35,7 +35,7 @@ fn a_majority_and_then_all() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_report_names_the_missing_members_when_its_time_is_over() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = Group::of(381, 5, broadcast)?;

@@ -38,7 +38,7 @@ fn deliveries_after_restart(
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn with_a_durable_seen_set_nothing_is_delivered_again() -> Checked {
     for (name, broadcast) in presets() {
         for persist_seen in [PersistSeen::BeforeDelivery, PersistSeen::Every(millis(500))] {
@@ -64,7 +64,7 @@ fn without_a_seen_set_a_later_boot_is_given_messages_again() -> Checked {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn a_crash_between_the_disk_and_the_application_delivers_at_most_once() -> Checked {
     let durable = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
     for number in 0..20 {
@@ -83,7 +83,7 @@ fn a_crash_between_the_disk_and_the_application_delivers_at_most_once() -> Check
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "deep"]
 fn an_origin_with_an_epoch_that_was_used_goes_on_under_the_next() -> Checked {
     // Rule A1: the clock was set back, so the origin boots in its first epoch, whose numbers are in every seen set.
     for (name, broadcast) in presets() {
