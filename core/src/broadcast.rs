@@ -35,6 +35,8 @@ mod submit;
 mod unattributed;
 
 #[cfg(test)]
+mod store_tests;
+#[cfg(test)]
 mod tests;
 
 use alloc::collections::VecDeque;

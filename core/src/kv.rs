@@ -92,6 +92,8 @@ enum Timer {
     Complete,
     /// The table must be written to disk.
     Persist,
+    /// The table has been quiet for long enough to be written whole.
+    Compact,
     /// More is remembered than members of earlier versions can.
     Elders,
     /// The application must know that deletes are forgotten early.
@@ -317,6 +319,7 @@ impl Kv {
                 Timer::HandOver => self.end_hand_over(false, cx),
                 Timer::Complete => self.on_complete_due(cx),
                 Timer::Persist => self.persist(cx),
+                Timer::Compact => self.compact(cx),
                 Timer::Elders => self.on_elders_due(peers, cx),
                 Timer::Forgetful => self.tell_forgetful(cx),
             }
@@ -391,7 +394,7 @@ impl Kv {
         }
         let is_answer = self.is_asking() && peers.compares_recent(from);
         if is_answer && is_new && id.owner == from {
-            self.ask_again(from, peers, cx);
+            self.ask_again(from, entries.purpose, peers, cx);
         }
         if let KvPurpose::Repair { has_more } = entries.purpose {
             if is_new {

@@ -40,6 +40,17 @@ pub enum Readiness {
 }
 
 impl Node {
+    /// Returns for how long this member has been unable to replicate its writes to the KV store or to its
+    /// member map, although it has live peers. Returns `None` if it can, and for the first ten seconds.
+    ///
+    /// Such writes are lost if this member fails, so report the condition to an operator. It does not affect
+    /// [`readiness`](Self::readiness).
+    #[must_use]
+    pub fn replication_stall(&self, now: Time) -> Option<Duration> {
+        let stall = self.machines.siblings.get().broadcast.replication_stall(now)?;
+        self.live_members().any(|member| member.id != self.id()).then_some(stall)
+    }
+
     /// Whether this member is ready at a time by its clock.
     ///
     /// ```

@@ -520,9 +520,9 @@ impl Log {
         self.write_ahead(cx);
     }
 
-    /// Drops payloads until the cache holds no more than `most` bytes. What waits, and own messages in their first phase, stay.
+    /// Evicts broadcasts until they take at most `most` bytes. Undelivered messages stay, and so do this
+    /// node's messages during their first phase.
     pub(super) fn shrink(&mut self, most: usize) {
-        while self.cache.bytes() > most && self.parcels.drop_oldest(&mut self.cache) {}
         while self.cache.bytes() > most {
             let (largest, others) = self.largest;
             let bytes = self.origins.get(largest).map_or(0, |known| known.bytes);

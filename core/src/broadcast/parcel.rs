@@ -6,7 +6,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Broadcast;
-use super::log::cache::{Fresh, Handle};
+use super::log::cache::Fresh;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
@@ -74,7 +74,10 @@ impl Broadcast {
     pub(crate) fn send_parcel(&mut self, parcel: &Parcel, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Parcel { id, to, ref bytes } = *parcel;
         let share = cx.config.broadcast.served_rate();
-        if to.is_some_and(|to| !self.links.may_serve(to, bytes.len(), share, cx.now)) {
+        // Repairs pin at most half of the budget, so that the rest is free for new writes and for relaying.
+        let is_full =
+            self.log.cache.parcel_bytes_pending() >= cx.config.broadcast.cache_bytes_max as usize / 2;
+        if to.is_some_and(|to| is_full || !self.links.may_serve(to, bytes.len(), share, cx.now)) {
             cx.stats.requests_ignored += 1;
             return;
         }
@@ -82,12 +85,23 @@ impl Broadcast {
         let fresh = Fresh { id: payload, item: &item, age: Duration::ZERO, hops: 0, hidden: true };
         let (machines, tools) = &mut self.parts(peers, cx);
         let handle = tools.log.parcels.keep(id, &fresh, &mut tools.log.cache, tools.cx.now);
+        tools.log.cache.begin(handle);
         match to {
             Some(to) => machines.relay.give(payload, handle, &[to], false, tools),
             None => machines.relay.submit(payload, handle, None, tools),
         }
+        tools.log.cache.release(handle);
         self.settle(peers, cx);
-        self.log.shrink(cx.config.broadcast.cache_bytes_max as usize);
+    }
+
+    /// Brings store payloads back within their budget. The store must have read those that have arrived.
+    pub(crate) fn evict_parcels(&mut self, cx: &Ctx<'_>) {
+        self.log.parcels.evict(cx.config.broadcast.cache_bytes_max as usize, &mut self.log.cache, cx.now);
+    }
+
+    /// For how long this node's writes to the store have reached no other member, if that is a stall.
+    pub(crate) fn replication_stall(&self, now: Time) -> Option<Duration> {
+        self.relay.replication_stall(now)
     }
 
     /// How the members keep up with the parcels of this node.
@@ -102,11 +116,7 @@ impl Broadcast {
 
     /// Removes the oldest parcel that has arrived, and shows it: the member that sent it to this node, its id and its bytes.
     pub(crate) fn next_arrived(&mut self) -> Option<(NodeId, StoreWrite, &[u8])> {
-        let is_kept = |handle: Handle| self.log.cache.get(handle).is_some();
-        // A full cache may have dropped some in the same call.
-        let place = self.arrived.iter().position(|(_, handle)| is_kept(*handle));
-        let (from, handle) =
-            self.arrived.drain(..place.map_or(self.arrived.len(), |place| place + 1)).next_back()?;
+        let (from, handle) = self.arrived.pop_front()?;
         let cached = self.log.cache.get(handle)?;
         let Payload::StoreWrite(id) = cached.id else { return None };
         Some((from, id, cached.item().payload()))

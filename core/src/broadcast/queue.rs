@@ -39,6 +39,8 @@ struct PeerQueue {
     /// The times at which answers and messages were sent last.
     answered: Time,
     published: Time,
+    /// Until this time its datagrams are not batched.
+    unbatched_until: Time,
     answers: Vec<(u32, Progress)>,
     transmissions: VecDeque<Transmission>,
 }
@@ -61,6 +63,9 @@ pub(super) struct Queue {
     steady_until: Time,
     /// The member that is served first when not all can be served.
     turn: NodeId,
+    /// The addresses to which the last flush sent datagrams that a driver may batch, and its time.
+    #[serde(skip)]
+    batchable: (Vec<SocketAddr>, Time),
     /// A buffer that is reused while answers are written.
     #[serde(skip)]
     bytes: Vec<u8>,
@@ -68,6 +73,9 @@ pub(super) struct Queue {
 
 /// The bucket holds at most the bytes of one second divided by this number.
 const BURST: i64 = 8;
+
+/// For how long a member that has missed data gets no batches.
+const UNBATCHED_FOR: Duration = Duration::from_secs(10);
 
 /// The time to wait for tokens when there are none.
 const REFILL: Duration = Duration::from_millis(5);
@@ -100,6 +108,7 @@ impl Queue {
             reckoned: Time::ZERO,
             steady_until: Time::ZERO,
             turn: NodeId::NOBODY,
+            batchable: (Vec::new(), Time::ZERO),
             bytes: Vec::new(),
         }
     }
@@ -278,6 +287,16 @@ impl Queue {
         self.steady_until = self.steady_until.max(until);
     }
 
+    /// Stops batching datagrams to a member for a while. Some network paths lose every batch without an error.
+    pub(super) fn suspend_batching(&mut self, to: NodeId, now: Time) {
+        self.peers.of(to).unbatched_until = now + UNBATCHED_FOR;
+    }
+
+    /// The addresses whose datagrams of the call at `now` may be batched.
+    pub(super) fn batch_receivers(&self, now: Time) -> &[SocketAddr] {
+        if self.batchable.1 == now { &self.batchable.0 } else { &[] }
+    }
+
     /// Sends what is due, as far as the tokens go.
     pub(super) fn flush(
         &mut self,
@@ -295,11 +314,16 @@ impl Queue {
         let first = receivers.partition_point(|to| *to < self.turn);
         receivers.rotate_left(first);
         let mut turn = None;
+        self.batchable.0.clear();
+        self.batchable.1 = cx.now;
         for to in receivers {
             let Some(addr) = address(to) else {
                 self.forget(to, cache);
                 continue;
             };
+            if self.peers.get(to).is_some_and(|peer| peer.unbatched_until <= cx.now) {
+                self.batchable.0.push(addr);
+            }
             while self.may_send(to) {
                 let now = cx.now;
                 let mut datagram = cx.datagram(addr, to);

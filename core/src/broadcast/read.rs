@@ -1,12 +1,14 @@
 //! Read access to the broadcast, and the check of its invariants.
 
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
 use super::Broadcast;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::REASSEMBLIES_MAX;
+use crate::base::time::Time;
 use crate::config::Config;
 
 /// The own broadcasts whose first phase has not ended.
@@ -52,7 +54,7 @@ pub struct Mark {
 pub struct Usage {
     /// The number of payloads kept.
     pub cached: usize,
-    /// The bytes that count against the cache; at most `broadcast.cache_bytes_max`.
+    /// The bytes of cached broadcasts; at most `broadcast.cache_bytes_max`.
     pub cached_bytes: usize,
     /// The number of messages that are held back for the order of their origin, or for the disk.
     pub held_back: usize,
@@ -79,6 +81,10 @@ impl Broadcast {
         let items = visible.map(|cached| (cached.id.into(), cached.item()));
         let items = items.filter(|(_, item)| !self.questions.is_one(item));
         items.map(|(id, item)| (id, item.topic(), item.payload()))
+    }
+
+    pub(crate) fn batch_receivers(&self, now: Time) -> &[SocketAddr] {
+        self.queue.batch_receivers(now)
     }
 
     pub(crate) const fn pending(&self) -> Pending {
@@ -120,5 +126,6 @@ impl Broadcast {
         assert!(waits.bytes <= pending || waits.messages == 1, "what waits is bounded");
         let most = config.broadcast.cache_bytes_max as usize;
         assert!(self.log.cache.bytes() <= most, "the cache is bounded");
+        assert!(self.log.cache.parcel_bytes() <= 2 * most, "store payloads are bounded");
     }
 }

@@ -13,11 +13,12 @@
 //! told to the failure detector and gets no parts until it is heard (rules C9 to C13).
 //!
 //! Files: [`ring`] (positions and splits), [`children`] (the parts that were given away), [`links`] (round trips and losses),
-//! [`window`] (how much is under way).
+//! [`window`] (how much is in flight), [`stall`] (whether the store replicates).
 
 mod children;
 pub(super) mod links;
 pub(super) mod ring;
+mod stall;
 mod window;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -40,6 +41,7 @@ use crate::context::Signal;
 use crate::wire::{Errand, PUBLISH_BYTES, Payload, Progress, RingArc, Tally};
 use children::{Child, Children};
 use ring::{Cut, Part, Ring, position};
+use stall::{Outcome, STALL_AFTER, Stall};
 use window::{AWAITED_FOR, Window};
 
 /// The number of parts of an arc, if the settings name none.
@@ -89,6 +91,7 @@ pub(super) struct Relay {
     parcels: BTreeMap<u32, Time>,
     /// How long that phase of the last one took.
     took: Duration,
+    stall: Stall,
 }
 
 /// One forward task: to bring a message to an arc.
@@ -134,6 +137,17 @@ impl Task {
         }
     }
 
+    /// What the end of a task of this node says about the replication of the store.
+    const fn outcome(&self) -> Option<Outcome> {
+        // Only new writes pass through the window.
+        match (self.id.is_broadcast(), self.offset > 0, self.tally.count) {
+            (false, true, 0) => Some(Outcome::WriteFailed),
+            (false, false, 0) => Some(Outcome::RepairFailed),
+            (false, false, _) => Some(Outcome::Repaired),
+            (false, true, _) | (true, ..) => None,
+        }
+    }
+
     fn progress(&self) -> Progress {
         match *self {
             Self { ended: true, ref tally, .. } => Progress::Done(tally.clone()),
@@ -150,6 +164,7 @@ struct Waiting {
     handle: Handle,
     /// The number of parts into which the ring is split for it.
     parts: u8,
+    since: Time,
 }
 
 /// The progress of an own message.
@@ -186,7 +201,8 @@ impl Relay {
         tools: &mut Tools<'_, '_>,
     ) {
         tools.log.cache.hold(handle);
-        self.waiting.push_back(Waiting { id, handle, parts: parts.unwrap_or_else(|| fanout(tools)) });
+        let parts = parts.unwrap_or_else(|| fanout(tools));
+        self.waiting.push_back(Waiting { id, handle, parts, since: tools.cx.now });
         self.start_waiting(false, tools);
     }
 
@@ -199,9 +215,16 @@ impl Relay {
         }
     }
 
+    /// For how long this node's store payloads have failed, or have waited to be sent, if that is a stall.
+    pub(super) fn replication_stall(&self, now: Time) -> Option<Duration> {
+        let waiting = self.waiting.iter().filter(|waiting| !waiting.id.is_broadcast()).map(|it| it.since);
+        let stuck = waiting.chain(self.parcels.values().copied()).filter(|at| now.since(*at) >= STALL_AFTER);
+        stuck.chain(self.stall.since(now)).min().map(|since| now.since(since))
+    }
+
     /// Starts the own messages for which there is room, or `all`.
     pub(super) fn start_waiting(&mut self, all: bool, tools: &mut Tools<'_, '_>) {
-        while let Some(Waiting { id, handle, parts }) = self.waiting.front().copied() {
+        while let Some(Waiting { id, handle, parts, .. }) = self.waiting.front().copied() {
             let len = tools.log.cache.get(handle).map_or(0, Cached::len);
             if !all && (!self.window.has_room(len) || self.len() >= OPEN_MAX) {
                 return;
@@ -494,6 +517,7 @@ impl Relay {
         }
         self.end_phase_if_late(place, tools);
         if let Some(task) = self.tasks.remove(place) {
+            task.outcome().into_iter().for_each(|outcome| self.stall.record(outcome, tools.cx.now));
             self.events.push_back(Event::Ended { id: task.id });
             self.window.on_ended(task.offset);
             self.start_waiting(false, tools);
@@ -602,6 +626,7 @@ impl Relay {
         let is_worth_it = tools.links.on_repeat(to) || sends == 1;
         if sends > 1 {
             tools.queue.slow_down(tools.cx.now + LAGS_FOR);
+            tools.queue.suspend_batching(to, tools.cx.now);
         }
         if counted {
             let timeout = tools.timeout(to);

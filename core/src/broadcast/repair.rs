@@ -539,6 +539,7 @@ pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut Tools<
     let age = Duration::from_millis(request.age.into());
     let (mut refuses, mut left, mut long) = (false, SERVED_AT_ONCE, 0);
     let mut unknown = Vec::new();
+    tools.queue.suspend_batching(from, now);
     'runs: for run in request.runs.iter() {
         let Some(known) = tools.log.get(run.origin, run.epoch) else {
             // The epoch exists, and this node knows nothing of it.

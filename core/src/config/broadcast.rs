@@ -115,7 +115,8 @@ pub struct BroadcastConfig {
     /// message may survive in few caches only. Lower it to be told sooner, and at the risk that it is wrong.
     pub lost_peers: u8,
     /// How many bytes of payloads are kept to serve others, 256 KiB to 1 GiB. When it is full, the origin that
-    /// holds most gives up its oldest payload (rule C5).
+    /// holds most gives up its oldest payload (rule C5). Store updates in transit have a separate budget of the
+    /// same size.
     ///
     /// Default 4 MiB (a guess). This is how much can be made up after a partition, so set it to the rate of
     /// broadcasts times the longest partition that should cost nothing. Each member needs the memory.

@@ -29,9 +29,8 @@ pub struct StoreConfig {
     /// The own map is written to the slot [`Slot::Map`](crate::Slot) at this time after a change, and the keys of the cluster to
     /// [`Slot::Kv`](crate::Slot), so that they are there again after a restart. Zero writes nothing.
     ///
-    /// Default 1 second (a guess). Each write has the whole map; the state directory of the drivers keeps at most 16 MiB, so that a map
-    /// above the default quota is not written there. What was written later than the last write to disk is lost if the
-    /// process fails.
+    /// Default 1 second (a guess). Each write contains the whole member map. Changes since the last write to disk are
+    /// lost if the process fails before they have replicated.
     pub persist_after: Duration,
     /// For how long it is remembered that a key of the cluster was deleted, or that its value has ended. One second to 400 days. It
     /// counts where the key is deleted, and only while members run.

@@ -18,13 +18,14 @@ use serde::{Deserialize, Serialize};
 
 use super::compare::{Handed, fingerprint_of};
 use super::{Kv, Timer};
+use crate::base::deadlines::Deadlines;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::reconcile::{Exchange, KV_RECENT, Partner};
-use crate::wire::{Compare, Reconcile, WAYS};
+use crate::wire::{Compare, KvPurpose, Reconcile, WAYS};
 
 /// The number of probe intervals in which a member has compared its table with others.
 const PERIODS: u32 = 10;
@@ -132,11 +133,18 @@ impl Kv {
     }
 
     /// Asks the member that has sent something new again, once all that it sends has come: what is still on its way would come twice.
-    pub(super) fn ask_again(&mut self, from: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) {
+    pub(super) fn ask_again(&mut self, from: NodeId, purpose: KvPurpose, peers: Peers<'_>, cx: &Ctx<'_>) {
         if peers.compares_recent(from) {
             self.question.next = peers.receiver(from).map(|addr| Partner { id: from, addr });
             self.question.pause = cx.config.membership.reconcile_interval;
-            self.deadlines.arm(Timer::Ask, cx.now + cx.config.membership.reconcile_interval / 4, cx.now);
+            // A series of repairs ends, but new writes may not, so they must not postpone the request.
+            let arm = if purpose == KvPurpose::Fresh { Deadlines::arm_by } else { Deadlines::arm };
+            arm(
+                &mut self.deadlines,
+                Timer::Ask,
+                cx.now + cx.config.membership.reconcile_interval / 4,
+                cx.now,
+            );
         }
     }
 

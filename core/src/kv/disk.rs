@@ -19,15 +19,10 @@ use crate::context::Ctx;
 use crate::error::ConfigError;
 use crate::wire::{KvChanges, KvEntries, KvItem, KvPurpose, KvWriter};
 
-/// The most bytes of a slot that the drivers keep.
-const SLOT_BYTES: usize = 16 * 1_024 * 1_024;
 /// The most bytes of [`Slot::KvLatest`]. A table that is not longer is always written whole.
 const LATEST_BYTES: usize = 64 * 1_024;
-/// The bytes of [`Slot::KvRecent`] from which on the whole table is written instead, and those that are written in a second if all
-/// members write many long values.
-const RECENT_BYTES: usize = 1_024 * 1_024;
-/// So many seconds of such writes may come at once, so that an import is on the disk at once, too.
-const BURST: Duration = Duration::from_secs(64);
+/// [`Slot::KvRecent`] is compacted into the table once nothing has changed for this long.
+const QUIET: Duration = Duration::from_secs(5);
 /// The most bytes of a deleted key, with some numbers.
 const DELETED_BYTES: usize = 300;
 
@@ -37,8 +32,8 @@ pub(super) struct Disk {
     /// The number of the latest write of the whole table, and its time.
     serial: u64,
     written: Time,
-    /// The time by which the long [`Slot::KvRecent`]s so far are paid for, at a MiB a second.
-    paid_by: Time,
+    /// The bytes written to [`Slot::KvRecent`] since then.
+    recent_bytes: usize,
     /// Whether the table has changed since the last write of any slot.
     has_changed: bool,
     /// Whether the entries of the disk wait until it is known to which life this member belongs: they may be of another cluster (rule
@@ -96,6 +91,7 @@ impl Kv {
                 }
             }
             if slot == Slot::KvRecent {
+                self.disk.recent_bytes = if changes.belong_to(hash) { bytes.len() } else { 0 };
                 self.disk.unsaved.iter_mut().for_each(Unsaved::restored_recent);
             }
         }
@@ -129,6 +125,11 @@ impl Kv {
         }
         let pause = if self.disk.unsaved.is_some() { Duration::ZERO } else { self.pause() };
         let soon = settings.persist_after + pause;
+        if self.disk.recent_bytes > 0 {
+            // Changes postpone this timer on purpose: `write_changes` compacts a table that keeps changing.
+            let due = (cx.now + QUIET).max(self.disk.written + self.pause());
+            self.deadlines.arm(Timer::Compact, due, cx.now);
+        }
         if self.disk.has_changed {
             self.deadlines.arm_by(Timer::Persist, cx.now + soon, cx.now);
         } else if self.table.remembered_len() > 0 {
@@ -145,6 +146,15 @@ impl Kv {
     pub(super) fn persist(&mut self, cx: &mut Ctx<'_>) {
         if cx.config.store.persist_after > Duration::ZERO {
             self.write_changes(cx);
+        }
+        self.arm_persist(cx);
+    }
+
+    /// Writes the whole table if [`Slot::KvRecent`] has changes, which older releases cannot read.
+    pub(super) fn compact(&mut self, cx: &mut Ctx<'_>) {
+        let is_writing = self.disk.unsaved.as_ref().is_some_and(Unsaved::awaits_table);
+        if self.disk.recent_bytes > 0 && !is_writing {
+            self.write_table(cx);
         }
         self.arm_persist(cx);
     }
@@ -168,13 +178,14 @@ impl Kv {
         self.table.bytes() + DELETED_BYTES * self.table.remembered_len() <= LATEST_BYTES
     }
 
-    /// Writes the smallest slot that has room for what the larger ones lack.
+    /// Writes the smallest slot that can hold the changes. [`Slot::KvRecent`] is rewritten until those writes
+    /// would cost more than the table, and then the table is written instead (rule D14).
     fn write_changes(&mut self, cx: &mut Ctx<'_>) {
         let remembers = self.table.remembered_len() > 0;
         if !self.disk.has_changed && !remembers {
             return;
         }
-        let (is_short, pause) = (self.is_short(), self.pause());
+        let is_short = self.is_short();
         let age = cx.now.since(self.disk.written);
         let Some(unsaved) = &mut self.disk.unsaved else { return self.write_table(cx) };
         let is_old = remembers && age >= cx.config.store.kv_grace / 8;
@@ -185,38 +196,32 @@ impl Kv {
         if !self.disk.has_changed {
             return;
         }
+        let recent_max = if may_write_table {
+            self.table.bytes().saturating_sub(self.disk.recent_bytes)
+        } else {
+            usize::MAX
+        };
         let mut cut = |since, max| unsaved.cut(since, &self.table, max, cx.now);
         let (slot, (serial, bytes)) = if let Some(latest) = cut(Since::Recent, LATEST_BYTES) {
             (Slot::KvLatest, latest)
-        } else if let Some(recent) = cut(Since::Table, RECENT_BYTES) {
+        } else if let Some(recent) = cut(Since::Table, recent_max) {
+            self.disk.recent_bytes += recent.1.len();
             (Slot::KvRecent, recent)
-        } else if may_write_table && age >= pause {
-            return self.write_table(cx);
-        } else if self.disk.paid_by > cx.now + BURST {
-            // `arm_persist` tries again.
-            return;
-        } else if let Some(long) = cut(Since::Table, SLOT_BYTES) {
-            let seconds = u32::try_from(long.1.len() / RECENT_BYTES).unwrap_or(u32::MAX);
-            self.disk.paid_by = self.disk.paid_by.max(cx.now) + Duration::from_secs(1) * seconds;
-            (Slot::KvRecent, long)
         } else {
-            return;
+            return self.write_table(cx);
         };
         self.disk.has_changed = false;
         cx.out.store(slot, serial, &bytes);
     }
 
-    /// Writes values first, and then what was deleted last, as far as a slot has room.
+    /// Writes all values and all tombstones.
     fn write_table(&mut self, cx: &mut Ctx<'_>) {
         let mut writer = KvWriter::new(KvPurpose::Fresh);
         let values = self.table.range("").filter(|(_, entry)| entry.is_value());
         for (key, entry) in values.chain(self.table.remembered()) {
-            // A name and some numbers take less than half a kilobyte.
-            if writer.len() + entry.bytes(key) + 512 > SLOT_BYTES {
-                break;
-            }
             writer.push(&entry.item(key, cx.now));
         }
+        self.disk.recent_bytes = 0;
         let bytes = writer.finish();
         (self.disk.serial, self.disk.written, self.disk.has_changed) = (self.disk.serial + 1, cx.now, false);
         if let Some(unsaved) = &mut self.disk.unsaved {

@@ -1,6 +1,6 @@
 //! The parcels: fresh writes for all members, and what an exchange has found missing for one (rule D9).
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
@@ -23,8 +23,22 @@ const SERVED_BYTES: usize = 256 * 1_024;
 /// The keys that were written here and not sent yet. Of several writes of one key only the last one travels.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Fresh {
-    pub(super) keys: BTreeSet<Key>,
+    keys: BTreeSet<Key>,
+    /// The same keys in the order of their first unsent write, so that a busy key cannot starve the others.
+    order: VecDeque<Key>,
     pace: Pace,
+}
+
+impl Fresh {
+    pub(super) fn push(&mut self, key: Key) {
+        if self.keys.insert(key.clone()) {
+            self.order.push_back(key);
+        }
+    }
+
+    fn pop(&mut self) -> Option<Key> {
+        self.order.pop_front().inspect(|key| _ = self.keys.remove(key))
+    }
 }
 
 impl Kv {
@@ -46,6 +60,7 @@ impl Kv {
         }
         if peers.receivers().next().is_none() {
             // Whoever joins later finds that its table differs.
+            self.fresh.order.clear();
             return self.fresh.keys.clear();
         }
         if self.fresh.pace.allows(flow, cx.now) {
@@ -60,11 +75,11 @@ impl Kv {
     /// Removes as many fresh writes as fit into a parcel.
     fn cut_fresh(&mut self, now: Time) -> KvWriter {
         let mut writer = KvWriter::new(KvPurpose::Fresh);
-        while let Some(key) = self.fresh.keys.pop_first() {
+        while let Some(key) = self.fresh.pop() {
             if let Some(entry) = self.table.get(key.as_str()) {
                 writer.push(&entry.item(&key, now));
             }
-            let next = self.fresh.keys.first().and_then(|key| Some((key, self.table.get(key.as_str())?)));
+            let next = self.fresh.order.front().and_then(|key| Some((key, self.table.get(key.as_str())?)));
             if next.is_some_and(|(key, entry)| writer.len() + entry.bytes(key) > FRESH_BYTES) {
                 break;
             }

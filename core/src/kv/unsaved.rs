@@ -1,7 +1,7 @@
 //! What the larger slots on the disk lack, so that a small change writes little (rule D14).
 //!
 //! ```text
-//! a change ─► kv-latest, 64 KiB ─► kv-recent, 1 MiB ─► kv, the whole table
+//! a change ─► kv-latest, 64 KiB ─► kv-recent ─► kv, the whole table
 //! ```
 //!
 //! A slot has all that has changed since the next larger one was written, and that one is written instead once the slot is full. No slot

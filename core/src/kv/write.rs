@@ -90,7 +90,7 @@ impl Kv {
             self.table.set(&key, entry);
             self.changes.push(key.clone());
             self.on_changed(&key, KvPurpose::Fresh, cx);
-            self.fresh.keys.insert(key);
+            self.fresh.push(key);
         }
         self.has_written = true;
         self.arm_entries(cx);

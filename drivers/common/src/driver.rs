@@ -37,6 +37,8 @@ use voters::NamedVoters;
 
 /// The most datagrams for a new port that wait for [`Driver::take_sends_anew`].
 const SENDS_ANEW_MAX: usize = 64;
+/// The maximum number of addresses that wait for [`Driver::take_batch_receivers`]. Others get no batches.
+const BATCH_RECEIVERS_MAX: usize = 256;
 
 /// A datagram that must leave from another port than all others: see [`Node::sends_anew`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +68,8 @@ pub struct Driver {
     start: Start,
     departed: Option<bool>,
     sends_anew: Vec<SendAnew>,
+    /// The addresses that [`Node::batch_receivers`] has listed since the datagrams were last sent.
+    batch_receivers: Vec<SocketAddr>,
     pings: BTreeMap<PingId, Option<PingEnd>>,
     notices_sent: u64,
     notices_missed: u64,
@@ -101,6 +105,7 @@ impl Driver {
             start: Start::default(),
             departed: None,
             sends_anew: Vec::new(),
+            batch_receivers: Vec::new(),
             pings: BTreeMap::new(),
             notices_sent: 0,
             notices_missed: 0,
@@ -189,6 +194,8 @@ impl Driver {
         let room = SENDS_ANEW_MAX.saturating_sub(self.sends_anew.len());
         let anew = self.node.sends_anew().take(room);
         self.sends_anew.extend(anew.map(|(to, bytes, again)| SendAnew { to, bytes: bytes.to_vec(), again }));
+        let room = BATCH_RECEIVERS_MAX.saturating_sub(self.batch_receivers.len());
+        self.batch_receivers.extend(self.node.batch_receivers().take(room));
         if let Some(trouble) = self.recorder.finish(out.iter().skip(before), &self.node, now) {
             self.report_trouble(trouble);
         }
@@ -255,6 +262,11 @@ impl Driver {
     /// for them after each change of the node; if nobody does, they count as lost.
     pub fn take_sends_anew(&mut self) -> Vec<SendAnew> {
         std::mem::take(&mut self.sends_anew)
+    }
+
+    /// Takes the addresses whose datagrams since the last call may be sent in batches.
+    pub(crate) fn take_batch_receivers(&mut self) -> Vec<SocketAddr> {
+        std::mem::take(&mut self.batch_receivers)
     }
 
     /// Tells the application that something around the node does not work.

@@ -27,7 +27,8 @@ pub(crate) use file::{Takes, must_fit};
 pub(crate) use kept::Kept;
 pub(crate) use owner::Restored;
 
-/// The longest content of a slot, in bytes.
+/// The maximum size of a slot in bytes. It does not apply to the member map and the KV store, which
+/// `store.quota_bytes` limits.
 pub const SLOT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The nanoseconds by which the calendar must be ahead of a stored epoch that cannot be replaced. An epoch
 /// begins up to a millisecond ahead of the calendar.
@@ -229,14 +230,15 @@ impl StateDir {
     /// The operating system refused. The old content is then still there.
     pub fn write(&self, slot: Slot, content: &[u8]) -> Result<(), StateError> {
         let number = known(slot).ok_or(StateError::UnknownSlot(slot))?;
-        if content.len() > SLOT_BYTES_MAX {
+        let is_store = matches!(slot, Slot::Map | Slot::Kv | Slot::KvRecent | Slot::KvLatest);
+        if !is_store && content.len() > SLOT_BYTES_MAX {
             return Err(StateError::Oversized { slot, len: content.len() });
         }
         let path = self.path.join(slot.file_name());
         let bytes = file::encode(self.owner, number, content);
         let write = |beside: &Path| {
             // Keys and values leave room for the other slots, which hold promises.
-            if matches!(slot, Slot::Map | Slot::Kv | Slot::KvRecent | Slot::KvLatest) {
+            if is_store {
                 must_fit(beside, bytes.len() as u64, Takes::Spare)?;
             }
             file::write_flushed(beside, &bytes)

@@ -21,6 +21,7 @@ pub struct Builder {
     setup: Setup,
     keys: Option<Keys>,
     voters: Option<Vec<String>>,
+    gso: Option<bool>,
     runtime: Option<Arc<dyn Runtime>>,
 }
 
@@ -48,8 +49,9 @@ impl Bruit {
 }
 
 impl Builder {
-    bruit_driver::builder_methods!(keys, voters, runtime);
+    bruit_driver::builder_methods!(keys, voters, gso, runtime);
     bruit_driver::voters_method!();
+    bruit_driver::gso_method!();
 
     /// Runs the node in this runtime, such as a simulation, instead of on this machine.
     /// [`use_runtime`](crate::use_runtime) does so for all nodes of a thread.
@@ -99,7 +101,7 @@ impl Builder {
     }
 
     async fn start_at(self, place: Place) -> Result<(Bruit, Notices), StartError> {
-        let Self { setup, keys, voters, runtime } = self;
+        let Self { setup, keys, voters, gso, runtime } = self;
         if let Some(runtime) = runtime.or_else(runtime::of_thread) {
             let (opened, socket) = runtime::open(setup, place, runtime).await?;
             return run(opened.with_keys(keys)?.with_voters(voters), Receivers::Runtime(socket));
@@ -109,7 +111,7 @@ impl Builder {
                 Place::Addr(addr) => setup.open(&addr),
                 Place::Port(port) => setup.open_on_port(port),
             };
-            Ok(opened?.with_keys(keys)?.with_voters(voters))
+            Ok(opened?.with_keys(keys)?.with_voters(voters).with_gso(gso))
         })
         .await?;
         let sockets: io::Result<_> =

@@ -23,6 +23,7 @@ pub struct Builder {
     setup: Setup,
     keys: Option<Keys>,
     voters: Option<Vec<String>>,
+    gso: Option<bool>,
 }
 
 impl Bruit {
@@ -46,8 +47,9 @@ impl Bruit {
 }
 
 impl Builder {
-    bruit_driver::builder_methods!(keys, voters);
+    bruit_driver::builder_methods!(keys, voters, gso);
     bruit_driver::voters_method!();
+    bruit_driver::gso_method!();
 
     /// Binds `addr` (`host:port`; port 0 for any) and starts the thread. The node is silent until it
     /// [joins](Bruit::join).
@@ -60,7 +62,12 @@ impl Builder {
         reason = "callers pass an address or a text, without a reference"
     )]
     pub fn start(self, addr: impl ToString) -> Result<(Bruit, Notices), StartError> {
-        run(self.setup.open(&addr.to_string())?.with_keys(self.keys)?.with_voters(self.voters))
+        run(self
+            .setup
+            .open(&addr.to_string())?
+            .with_keys(self.keys)?
+            .with_voters(self.voters)
+            .with_gso(self.gso))
     }
 
     /// Binds any free port on every address of this machine, and starts the thread.
@@ -78,7 +85,7 @@ impl Builder {
     /// # Errors
     /// See [`start`](Self::start).
     pub fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
-        run(self.setup.open_on_port(port)?.with_keys(self.keys)?.with_voters(self.voters))
+        run(self.setup.open_on_port(port)?.with_keys(self.keys)?.with_voters(self.voters).with_gso(self.gso))
     }
 }
 

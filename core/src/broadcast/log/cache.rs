@@ -140,7 +140,11 @@ pub(crate) struct Cache {
     slab: Slab<Cached>,
     /// The number of the payload that was added last.
     number: u32,
+    /// The bytes of broadcasts and of store payloads. Each kind has its own budget.
     bytes: usize,
+    parcel_bytes: usize,
+    /// The bytes of this node's store payloads that are not sent yet, or not acknowledged.
+    parcel_bytes_pending: usize,
     pinned: usize,
     pinned_bytes: usize,
     /// Own messages whose first phase has not ended.
@@ -163,9 +167,23 @@ impl Cache {
         self.slab.len()
     }
 
-    /// The bytes that count against the limit.
+    /// The bytes of broadcasts.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The bytes of store payloads.
+    pub(crate) const fn parcel_bytes(&self) -> usize {
+        self.parcel_bytes
+    }
+
+    /// The bytes of this node's store payloads that may not be evicted yet.
+    pub(crate) const fn parcel_bytes_pending(&self) -> usize {
+        self.parcel_bytes_pending
+    }
+
+    const fn bytes_of(&mut self, id: Payload) -> &mut usize {
+        if id.is_broadcast() { &mut self.bytes } else { &mut self.parcel_bytes }
     }
 
     /// The number and the bytes of own messages whose first phase has not ended.
@@ -186,7 +204,7 @@ impl Cache {
     /// Adds a message that waits to be delivered.
     pub(crate) fn insert(&mut self, fresh: &Fresh<'_>, now: Time) -> Handle {
         self.number = self.number.wrapping_add(1);
-        self.bytes += fresh.cost();
+        *self.bytes_of(fresh.id) += fresh.cost();
         self.pinned += 1;
         self.pinned_bytes += fresh.cost();
         let place = self.slab.insert(Cached::new(fresh, self.number, now));
@@ -200,18 +218,22 @@ impl Cache {
         }
         self.unlink(handle.place);
         let Some(cached) = self.slab.remove(handle.place) else { return };
-        self.bytes -= cached.cost();
+        *self.bytes_of(cached.id) -= cached.cost();
         if cached.stage == Stage::Pinned {
             self.unpin(cached.cost());
         }
         if cached.holds > 0 {
-            self.end_pending(cached.len());
+            self.end_pending(cached.id, cached.len());
         }
     }
 
-    const fn end_pending(&mut self, len: usize) {
-        self.pending.messages -= 1;
-        self.pending.bytes -= len;
+    const fn end_pending(&mut self, id: Payload, len: usize) {
+        if id.is_broadcast() {
+            self.pending.messages -= 1;
+            self.pending.bytes -= len;
+        } else {
+            self.parcel_bytes_pending -= len;
+        }
     }
 
     const fn unpin(&mut self, cost: usize) {
@@ -274,8 +296,12 @@ impl Cache {
         let Some(cached) = self.get_mut(handle) else { return };
         (cached.begins, cached.holds) = (true, 1);
         let len = cached.len();
-        self.pending.messages += 1;
-        self.pending.bytes += len;
+        if cached.id.is_broadcast() {
+            self.pending.messages += 1;
+            self.pending.bytes += len;
+        } else {
+            self.parcel_bytes_pending += len;
+        }
     }
 
     /// Counts a transmission of the first phase that waits, or what brings the phase about.
@@ -291,8 +317,8 @@ impl Cache {
         cached.holds -= 1;
         cached.begins = cached.holds > 0;
         if !cached.begins {
-            let len = cached.len();
-            self.end_pending(len);
+            let (id, len) = (cached.id, cached.len());
+            self.end_pending(id, len);
         }
     }
 
@@ -319,7 +345,8 @@ impl Cache {
     pub(super) fn check(&self) {
         let all = || self.all();
         assert_eq!(all().count(), self.len(), "each place is vacant or not");
-        assert_eq!(all().map(Cached::cost).sum::<usize>(), self.bytes, "the bytes of the cache are counted");
+        let bytes = self.bytes + self.parcel_bytes;
+        assert_eq!(all().map(Cached::cost).sum::<usize>(), bytes, "the bytes of the cache are counted");
         let pinned: Vec<usize> = all().filter(|cached| !cached.is_delivered()).map(Cached::cost).collect();
         assert_eq!((pinned.len(), pinned.iter().sum()), (self.pinned, self.pinned_bytes), "and what waits");
         assert_eq!(
@@ -328,7 +355,8 @@ impl Cache {
             "what was delivered has its place in the order"
         );
         let held = all().filter(|cached| cached.begins);
-        assert_eq!(held.map(Cached::len).sum::<usize>(), self.pending.bytes, "pending bytes are counted");
+        let pending = self.pending.bytes + self.parcel_bytes_pending;
+        assert_eq!(held.map(Cached::len).sum::<usize>(), pending, "pending bytes are counted");
     }
 }
 

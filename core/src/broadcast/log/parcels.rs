@@ -29,7 +29,7 @@ impl Parcels {
         self.places.len()
     }
 
-    /// Keeps a parcel. Those that are too old are dropped.
+    /// Adds a store payload to the cache.
     pub(in crate::broadcast) fn keep(
         &mut self,
         id: StoreWrite,
@@ -37,9 +37,6 @@ impl Parcels {
         cache: &mut Cache,
         now: Time,
     ) -> Handle {
-        while self.oldest_first.front().is_some_and(|(since, _)| now.since(*since) >= KEPT) {
-            self.drop_oldest(cache);
-        }
         // It counts as a message that was delivered, and that the application does not see.
         let handle = cache.insert(&Fresh { hidden: true, ..*parcel }, now);
         cache.deliver(handle);
@@ -48,12 +45,21 @@ impl Parcels {
         handle
     }
 
-    /// Drops the oldest parcel. Returns false if there is none.
-    pub(super) fn drop_oldest(&mut self, cache: &mut Cache) -> bool {
-        let Some((_, id)) = self.oldest_first.pop_front() else { return false };
-        if let Some(handle) = self.places.remove(&id) {
-            cache.remove(handle);
+    /// Evicts the store payloads that are too old, and then the oldest until they take at most `bytes_max`.
+    /// This node's payloads stay until they are sent and acknowledged, or their receivers are late (rule C5).
+    pub(in crate::broadcast) fn evict(&mut self, bytes_max: usize, cache: &mut Cache, now: Time) {
+        let mut index = 0;
+        while let Some(&(since, id)) = self.oldest_first.get(index)
+            && (now.since(since) >= KEPT || cache.parcel_bytes() > bytes_max)
+        {
+            if self.find(id).is_some_and(|handle| !cache.is_spare(handle)) {
+                index += 1;
+                continue;
+            }
+            self.oldest_first.remove(index);
+            if let Some(handle) = self.places.remove(&id) {
+                cache.remove(handle);
+            }
         }
-        true
     }
 }

@@ -6,7 +6,7 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use super::{LATEST_BYTES, RECENT_BYTES};
+use super::LATEST_BYTES;
 use crate::api::action::Action;
 use crate::api::boot::Boot;
 use crate::api::command::{Command, Write};
@@ -223,7 +223,7 @@ fn a_small_change_beside_many_keys_writes_little_within_a_second() {
         machine.run(SECOND);
         assert!(machine.saved.1 >= before, "the disk is late in second {second}");
     }
-    assert!(machine.written <= seconds * RECENT_BYTES, "{} bytes in {seconds} s", machine.written);
+    assert!(machine.written <= seconds << 20, "{} bytes in {seconds} s", machine.written);
     assert_eq!(values(&machine.restored()), machine.saved.0);
 }
 
@@ -311,4 +311,51 @@ fn changes_of_another_table_are_left_out() {
     assert_eq!(former.get(&Slot::Kv), Some(&table));
     machine.disk.insert(Slot::Kv, table[..5].to_vec());
     assert_eq!(values(&machine.restored()), Values::new());
+}
+
+#[test]
+fn a_table_above_16_mib_is_stored_whole_with_its_tombstones() {
+    let mut config = config();
+    config.store.quota_bytes = 64 << 20;
+    let mut machine = Machine::new(config);
+    machine.write(Vec::from([Write::put("deleted", "x")]));
+    machine.write(Vec::from([Write::delete("deleted")]));
+    for key in 0..340 {
+        machine.write(Vec::from([Write::put(format!("long/{key}"), std::vec![7; 60_000])]));
+    }
+    machine.run(SECOND);
+    assert_eq!(machine.restored().kv().usage(), machine.node.kv().usage());
+}
+
+// Rule D14.
+#[test]
+fn the_disk_keeps_up_with_steady_writes_after_an_import() {
+    let mut machine = large();
+    machine.start();
+    for key in 0..250 {
+        machine.write(Vec::from([Write::put(format!("long/{key}"), std::vec![8; 60_000])]));
+    }
+    for second in 0..20 {
+        let before = machine.now;
+        machine.write(Vec::from([Write::put(format!("hot/{}", second % 4), std::vec![second; 60_000])]));
+        machine.write(Vec::from([Write::put("hot", std::vec![second; 40_000])]));
+        machine.run(SECOND);
+        assert!(machine.saved.1 > before, "the disk is late in second {second}");
+    }
+    assert!(machine.written < 40_000_000, "{} bytes for 17 MB of changes", machine.written);
+}
+
+// Rule D14.
+#[test]
+fn a_quiet_member_compacts_its_recent_changes_into_the_table() {
+    let mut machine = large();
+    for key in 0..10 {
+        machine.write(Vec::from([Write::put(format!("new/{key}"), std::vec![8; 60_000])]));
+    }
+    machine.run(20 * SECOND);
+    machine.disk.retain(|slot, _| *slot == Slot::Kv);
+    assert_eq!(values(&machine.restored()).len(), 260);
+    machine.written = 0;
+    machine.run(600 * SECOND);
+    assert_eq!(machine.written, 0, "it compacts once");
 }

@@ -76,6 +76,9 @@ pub(crate) struct AgentArgs {
     /// The directory for a journal of every event, for replay.
     #[arg(long, value_name = "DIR")]
     pub(crate) journal: Option<PathBuf>,
+    /// Send each datagram separately, without UDP segmentation offload (GSO).
+    #[arg(long)]
+    pub(crate) no_gso: bool,
     #[command(flatten)]
     pub(crate) hooks: HookArgs,
     /// Print only lines that are as urgent as this: `warn` for what an operator must look at, `error` for what ends the agent.

@@ -143,7 +143,8 @@ fn start(
 ) -> Result<(Bruit, Notices), Failure> {
     let mut builder = Builder::new(&identity.name, config)
         .zone(shortened(&args.zone, ZONE_BYTES_MAX))
-        .meta(args.meta.as_bytes());
+        .meta(args.meta.as_bytes())
+        .gso(!args.no_gso);
     if let Some(id) = args.id {
         builder = builder.id(NodeId(id));
     }

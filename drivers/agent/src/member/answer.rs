@@ -268,6 +268,8 @@ impl Answerer {
     /// What an operator should look at: what the member sees, and the troubles of the last minutes.
     fn concerns(&self) -> Vec<ConcernView> {
         let mut concerns = self.bruit.read(concerns::of);
+        let now = self.bruit.clock().now();
+        concerns.extend(self.bruit.read(|node| concerns::replication(node, now)));
         concerns.extend(self.bruit.read(|node| concerns::voters(node, &self.voters)));
         concerns.extend(self.recent.troubles());
         concerns

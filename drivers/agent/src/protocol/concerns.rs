@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bruit_udp::ElectionMode;
 use bruit_udp::core::election::Leadership;
 use bruit_udp::core::quorum::FirstRoster;
-use bruit_udp::core::{Member, Node, NodeId, Phase};
+use bruit_udp::core::{Member, Node, NodeId, Phase, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{millis, span};
@@ -35,6 +35,16 @@ pub(crate) fn of(node: &Node) -> Vec<ConcernView> {
     let nobody = nobody_stands(node).map(|text| ConcernView::new("leader", text));
     let clock = latest.and_then(|id| clock_ahead(node, id)).map(|text| ConcernView::new("clock", text));
     nobody.into_iter().chain(clock).collect()
+}
+
+/// The warning that this member's confirmed writes exist nowhere else.
+pub(crate) fn replication(node: &Node, now: Time) -> Option<ConcernView> {
+    let stall = span(millis(node.replication_stall(now)?));
+    let text = format!(
+        "replication stalled: writes have reached no other member for {stall}, and are lost if this member \
+         fails; check the network for loss of large datagrams (`mtu`), and `broadcast.rate_bytes_max`"
+    );
+    Some(ConcernView::new("replication", text))
 }
 
 /// What keeps the voters of `--voters` from being those of the cluster.

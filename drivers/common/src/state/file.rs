@@ -40,15 +40,20 @@ pub(crate) enum Takes {
     SpareTwice,
 }
 
+/// The length of the content modulo 2³². A KV store with the largest quota can exceed 4 GiB.
+fn length_field(content: &[u8]) -> [u8; 4] {
+    let [low @ .., _, _, _, _] = (content.len() as u64).to_le_bytes();
+    low
+}
+
 /// The bytes of the file of the slot with this number.
 pub(super) fn encode(owner: NodeId, number: u16, content: &[u8]) -> Vec<u8> {
-    let len = u32::try_from(content.len()).expect("a slot is shorter than SLOT_BYTES_MAX: checked by write");
     let mut bytes = Vec::with_capacity(HEADER_BYTES + content.len() + CRC_BYTES);
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&FORMAT.to_le_bytes());
     bytes.extend_from_slice(&number.to_le_bytes());
     bytes.extend_from_slice(&owner.0.to_le_bytes());
-    bytes.extend_from_slice(&len.to_le_bytes());
+    bytes.extend_from_slice(&length_field(content));
     bytes.extend_from_slice(content);
     bytes.extend_from_slice(&CRC.checksum(&bytes).to_le_bytes());
     bytes
@@ -71,7 +76,7 @@ pub(super) fn decode(number: u16, bytes: &[u8]) -> Result<(NodeId, &[u8]), &'sta
     if u16::from_le_bytes([n0, n1]) != number {
         return Err("another slot");
     }
-    if u32::from_le_bytes([l0, l1, l2, l3]) as usize != content.len() {
+    if [l0, l1, l2, l3] != length_field(content) {
         return Err("another length");
     }
     Ok((NodeId(u64::from_le_bytes(owner)), content))

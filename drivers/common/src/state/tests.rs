@@ -400,3 +400,13 @@ fn a_full_disk_that_keeps_a_member_from_another_cluster_is_told_with_the_way_out
     assert!(error.starts_with("cannot write life.of-1.slot: "), "{error}");
     assert!(error.ends_with("cluster shop: make room on the disk, or start with --cluster shop"), "{error}");
 }
+
+#[test]
+fn only_the_slots_of_the_store_may_exceed_the_size_limit() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let state = StateDir::open(dir.path(), NodeId::from_name("a")).expect("opens");
+    let content = vec![7; SLOT_BYTES_MAX + 1];
+    assert!(matches!(state.write(Slot::Roster, &content), Err(StateError::Oversized { .. })));
+    state.write(Slot::Kv, &content).expect("written");
+    assert!(state.restore().expect("readable") == [(Slot::Kv, content)]);
+}

@@ -7,9 +7,11 @@ use std::net::SocketAddr;
 #[cfg(target_os = "linux")]
 pub use linux::{accept, receive};
 #[cfg(target_os = "linux")]
-pub(super) use linux::{is_refused, send};
+pub(super) use linux::{is_supported, send};
 #[cfg(not(target_os = "linux"))]
 pub use other::{accept, receive};
+#[cfg(not(target_os = "linux"))]
+pub(super) use other::{is_supported, send};
 
 /// What one call has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +84,9 @@ mod linux {
     use std::net::{SocketAddr, SocketAddrV6, UdpSocket};
     use std::os::fd::{AsFd, AsRawFd as _};
 
-    use nix::errno::Errno;
     use nix::sys::socket::{
-        ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt, sockopt,
+        ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, getsockopt, recvmsg, sendmsg,
+        setsockopt, sockopt,
     };
 
     use super::{Received, Run};
@@ -137,11 +139,10 @@ mod linux {
         v4.or_else(|| from.as_sockaddr_in6().map(v6))
     }
 
-    /// Whether an error of [`send`] says that such runs cannot be sent: their datagrams would have to be cut on the way, or the device
-    /// does not compute checksums.
-    pub(in crate::udp) fn is_refused(error: &io::Error) -> bool {
-        let refusals = [Errno::EINVAL, Errno::EMSGSIZE, Errno::EIO, Errno::EOPNOTSUPP, Errno::ENOPROTOOPT];
-        refusals.iter().any(|refusal| error.raw_os_error() == Some(*refusal as i32))
+    /// Returns whether the kernel supports GSO. Linux before 4.18 ignores the control message without an error
+    /// and sends a batch as one datagram, but it rejects the socket option.
+    pub(in crate::udp) fn is_supported(socket: &UdpSocket) -> bool {
+        getsockopt(socket, sockopt::UdpGsoSegment).is_ok()
     }
 
     /// Sends a run in one call. If that fails, nothing was sent.
@@ -157,9 +158,17 @@ mod linux {
 #[cfg(not(target_os = "linux"))]
 mod other {
     use std::io;
-    use std::net::SocketAddr;
+    use std::net::{SocketAddr, UdpSocket};
 
-    use super::Received;
+    use super::{Received, Run};
+
+    pub(in crate::udp) const fn is_supported(_: &UdpSocket) -> bool {
+        false
+    }
+
+    pub(in crate::udp) fn send(_: &UdpSocket, _: SocketAddr, _: &Run<'_>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Lets a socket receive runs, where there are any.
     pub const fn accept<S>(_: &S) {}

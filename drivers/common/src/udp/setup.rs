@@ -148,6 +148,15 @@ impl Opened {
         self
     }
 
+    /// Disables UDP generic segmentation offload if `gso` is `Some(false)`.
+    #[must_use]
+    pub const fn with_gso(mut self, gso: Option<bool>) -> Self {
+        if matches!(gso, Some(false)) {
+            self.socket.disable_gso();
+        }
+        self
+    }
+
     /// Takes the sockets that the driver's loop must read: the node's own socket, and a second one if the multicast
     /// group needs it. They are in non-blocking mode.
     #[must_use]
@@ -226,6 +235,23 @@ macro_rules! voters_method {
         pub fn voters(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
             self.setup.settings.config.election.mode = $crate::core::ElectionMode::Lease;
             self.voters = Some(names.into_iter().map(Into::into).collect());
+            self
+        }
+    };
+}
+
+/// Defines the method of a driver's builder that disables GSO. The builder has a field `gso`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! gso_method {
+    () => {
+        /// Sets whether the node may send datagrams in batches, with UDP generic segmentation offload (GSO).
+        ///
+        /// By default it does so on Linux 4.18 and later, and falls back to single datagrams for ten seconds
+        /// whenever a member misses a retransmission. Disable GSO to avoid those retransmissions if a network
+        /// device or a tunnel is known to drop batches.
+        pub const fn gso(mut self, enabled: bool) -> Self {
+            self.gso = Some(enabled);
             self
         }
     };

@@ -215,10 +215,11 @@ impl<W: WakeUp> Shared<W> {
     }
 
     fn end_step(&self, mut driver: MutexGuard<'_, Driver>, out: &mut Outbox) {
-        let (anew, events) = (driver.take_sends_anew(), driver.take_log());
+        let (anew, events, batched) =
+            (driver.take_sends_anew(), driver.take_log(), driver.take_batch_receivers());
         drop(driver);
         events.tell();
-        self.send_all(out);
+        self.send_all(out, &batched);
         self.send_anew(&anew);
     }
 
@@ -229,11 +230,7 @@ impl<W: WakeUp> Shared<W> {
         let mut driver = self.lock();
         let result = change(&mut driver, &mut out);
         let must_wake = driver.must_wake_loop();
-        let (anew, events) = (driver.take_sends_anew(), driver.take_log());
-        drop(driver);
-        events.tell();
-        self.send_all(&mut out);
-        self.send_anew(&anew);
+        self.end_step(driver, &mut out);
         if must_wake {
             self.wake_up.wake_loop();
         }
@@ -276,7 +273,8 @@ impl<W: WakeUp> Shared<W> {
         answer.expect("the core answers a command in its call, and a stopped driver does so for it")
     }
 
-    fn send_all(&self, out: &mut Outbox) {
+    /// Sends the datagrams of `out`, in batches where the receiver is one of `batched`.
+    fn send_all(&self, out: &mut Outbox, batched: &[SocketAddr]) {
         let datagram =
             |action| if let Action::Send { to, bytes } = action { Some((to, bytes)) } else { None };
         let mut sends = out.iter().filter_map(datagram).peekable();
@@ -285,7 +283,7 @@ impl<W: WakeUp> Shared<W> {
             while let Some((_, bytes)) = sends.next_if(|(to, bytes)| run.takes(*to, bytes)) {
                 run.push(bytes);
             }
-            let is_sent = self.socket.send_run(&run);
+            let is_sent = batched.contains(&to) && self.socket.send_run(&run);
             for bytes in run.parts() {
                 if !is_sent && let Err(error) = self.socket.send(to, bytes) {
                     self.send_errors.fetch_add(1, Ordering::Relaxed);

@@ -5,7 +5,6 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, Type};
@@ -44,8 +43,8 @@ pub(crate) struct NodeSocket {
     link: u32,
     /// Whether a host that has addresses of both families is reached over IPv4 only.
     prefers_v4: bool,
-    /// Runs of datagrams of this length or a greater one are not sent in one call: a route or a device refuses them.
-    refused_run: AtomicUsize,
+    /// Whether the kernel supports GSO and the application has not disabled it.
+    uses_gso: bool,
 }
 
 impl NodeSocket {
@@ -65,28 +64,20 @@ impl NodeSocket {
         };
         let socket: UdpSocket = socket.into();
         let local = plain(socket.local_addr()?);
-        Ok(Self {
-            socket: Way::System(socket),
-            local,
-            family,
-            link: 0,
-            prefers_v4: false,
-            refused_run: AtomicUsize::new(usize::MAX),
-        })
+        let uses_gso = runs::is_supported(&socket);
+        Ok(Self { socket: Way::System(socket), local, family, link: 0, prefers_v4: false, uses_gso })
+    }
+
+    /// Sends each datagram with its own system call from now on.
+    pub(crate) const fn disable_gso(&mut self) {
+        self.uses_gso = false;
     }
 
     /// A socket of a runtime.
     pub(crate) fn of_runtime(socket: Arc<dyn Socket>) -> io::Result<Self> {
         let local = plain(socket.local_addr()?);
         let family = if local.is_ipv4() { Family::V4 } else { Family::V6 };
-        Ok(Self {
-            socket: Way::Runtime(socket),
-            local,
-            family,
-            link: 0,
-            prefers_v4: false,
-            refused_run: AtomicUsize::new(usize::MAX),
-        })
+        Ok(Self { socket: Way::Runtime(socket), local, family, link: 0, prefers_v4: false, uses_gso: false })
     }
 
     /// The socket of the operating system.
@@ -213,25 +204,11 @@ impl NodeSocket {
         }
     }
 
-    /// Sends several datagrams in one call. Returns whether that was possible; otherwise nothing was sent.
-    #[cfg(target_os = "linux")]
+    /// Sends several datagrams in one call. Returns `false`, having sent nothing, if GSO is off or the route
+    /// refuses the batch.
     pub(crate) fn send_run(&self, run: &Run<'_>) -> bool {
         let Way::System(socket) = &self.socket else { return false };
-        if run.is_one() || run.each() >= self.refused_run.load(Ordering::Relaxed) {
-            return false;
-        }
-        let sent = runs::send(socket, self.receiver_of(run.to), run);
-        if sent.as_ref().is_err_and(runs::is_refused) {
-            self.refused_run.fetch_min(run.each(), Ordering::Relaxed);
-        }
-        sent.is_ok()
-    }
-
-    /// Only Linux sends several datagrams in one call.
-    #[cfg(not(target_os = "linux"))]
-    #[expect(clippy::unused_self, reason = "it is used on Linux")]
-    pub(crate) const fn send_run(&self, _: &Run<'_>) -> bool {
-        false
+        self.uses_gso && !run.is_one() && runs::send(socket, self.receiver_of(run.to), run).is_ok()
     }
 
     pub(crate) fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
