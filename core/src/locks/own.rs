@@ -16,7 +16,7 @@ pub(super) struct Own {
     wish: Time,
     /// `None` once it has given the name up, until the leader has confirmed that.
     pub(super) state: Option<LockState>,
-    /// Until when it holds the name, or goes on telling the leader that it has given it up.
+    /// Until when it holds the name, has time to stop its work, or repeats its unlock.
     pub(super) until: Time,
     /// When the latest question was sent that was answered.
     pub(super) answered: Time,
@@ -48,6 +48,15 @@ impl Own {
         (self.state, self.until) = (None, until);
     }
 
+    /// Stops holding the lock without releasing it, so that the work has until this time to stop.
+    pub(super) const fn stop(&mut self, token: u64, until: Time) {
+        (self.state, self.until) = (Some(LockState::Lost { token }), until);
+    }
+
+    pub(super) const fn is_stopping(&self) -> bool {
+        matches!(self.state, Some(LockState::Lost { .. }))
+    }
+
     /// The token under which the process holds the name at this time.
     pub(super) fn token(&self, now: Time) -> Option<u64> {
         match self.state {
@@ -72,6 +81,7 @@ impl Own {
         if self.wish.as_nanos() != word.wish {
             return Heard::Nothing;
         }
+        let is_first = self.answered == Time::ZERO;
         self.answered = self.answered.max(sent);
         let (until, token) = (sent + lasts, word.number);
         let state = match (self.state, word.says) {
@@ -92,6 +102,8 @@ impl Own {
             (None, LockSays::Nothing) => return Heard::Over,
             _ => return Heard::Nothing,
         };
-        if self.state.replace(state) == Some(state) { Heard::Nothing } else { Heard::News(state) }
+        // A leader that names no holder is still waiting for the locks of its predecessor. Report that once.
+        let is_news = is_first && state == LockState::Waiting { holder: None };
+        if self.state.replace(state) != Some(state) || is_news { Heard::News(state) } else { Heard::Nothing }
     }
 }

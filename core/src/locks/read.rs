@@ -29,7 +29,7 @@ impl<'a> View<'a> {
     /// What this node has to do with a name; `None` if that is nothing.
     #[must_use]
     pub fn state(self, name: &str) -> Option<LockState> {
-        self.locks.own.get(name)?.state
+        self.locks.own.get(name).filter(|own| !own.is_stopping())?.state
     }
 
     /// Whether the present leader has answered for a name. One of an earlier version does not.
@@ -40,6 +40,10 @@ impl<'a> View<'a> {
 
     /// The names that this node holds or waits for.
     pub fn own(self) -> impl Iterator<Item = (&'a str, LockState)> {
-        self.locks.own.iter().filter_map(|(name, own)| Some((name.as_str(), own.state?)))
+        self.locks
+            .own
+            .iter()
+            .filter(|(_, own)| !own.is_stopping())
+            .filter_map(|(name, own)| Some((name.as_str(), own.state?)))
     }
 }

@@ -6,13 +6,13 @@ pub(crate) mod command;
 pub(crate) mod duration;
 pub(crate) mod failure;
 #[cfg(unix)]
-pub(crate) mod group;
-#[cfg(unix)]
 pub(crate) mod interface;
 pub(crate) mod label;
 pub(crate) mod output;
 #[cfg(unix)]
 pub(crate) mod paths;
+#[cfg(unix)]
+pub(crate) mod process;
 pub(crate) mod roster;
 #[cfg(unix)]
 pub(crate) mod seats;

@@ -51,6 +51,10 @@ use member::agent;
 use unsupported::{agent, client};
 
 fn main() -> ExitCode {
+    #[cfg(target_os = "linux")]
+    if let Some(result) = ask::lock::run_internal() {
+        return finish(result);
+    }
     match config::read(std::env::args_os().collect(), &|name| std::env::var_os(name)) {
         // An agent whose lines cannot be written has done its work all the same.
         Ok((cli, given)) if matches!(cli.does, Does::Agent(_)) => finish(run(cli, &given)),
@@ -112,7 +116,7 @@ fn finish(result: Result<(), Failure>) -> ExitCode {
         Err(failure) => {
             let text = failure.to_string();
             if !text.is_empty() {
-                eprintln!("bruit: {}", label::without_keys(&text));
+                output::warn(&label::without_keys(&text));
             }
             ExitCode::from(failure.code())
         }

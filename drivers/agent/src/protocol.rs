@@ -40,7 +40,7 @@ use crate::protocol::health::HealthView;
 use crate::protocol::info::InfoView;
 use crate::protocol::keyring::KeyView;
 use crate::protocol::line::LineView;
-use crate::protocol::locks::{LockView, LockedView};
+use crate::protocol::locks::{LockRequest, LockView, LockedView};
 use crate::protocol::maps::{KvView, SnapshotView, ValueView, WriteView};
 use crate::protocol::messages::{LevelView, LostView, MessageView};
 use crate::protocol::probation::ListedView;
@@ -50,6 +50,13 @@ use crate::protocol::reload::ReloadView;
 use crate::protocol::rotation::RotatedView;
 use crate::protocol::strangers::StrangerView;
 use crate::protocol::top::TopView;
+
+/// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each character.
+pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024;
+
+/// The refusal of a request that exceeds [`REQUEST_BYTES_MAX`].
+pub(crate) const REQUEST_TOO_LARGE: &str =
+    "request too large: the control socket accepts at most 1 MiB per request";
 
 /// A change of the roster waits for so long until the last one has settled.
 pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(60);
@@ -179,15 +186,13 @@ pub(crate) enum Request {
         priority: Option<u32>,
     },
     Resign {},
-    /// Answered by any number of `LockWaits`, and then by `LockBusy`, or by `Locked` and every `LockHolds`. The lock is held until the caller goes,
-    /// or until `LockLost`.
-    Lock {
-        name: String,
-        wait_ms: Option<u64>,
-        /// Whether to give up if another member holds the lock.
-        #[serde(rename = "try")]
-        attempt: bool,
-    },
+    /// Answered by any number of `LockWaits`, and then by `LockBusy`, or by `Locked` and every `LockHolds`. The
+    /// lock is held until `ReleaseLock` or `LockLost`.
+    Lock(LockRequest),
+    /// Accepts the grant that `Locked` has offered on this connection.
+    AcceptLock {},
+    /// Declares that the job has ended, and releases the lock of this connection. Answered by `Done`.
+    ReleaseLock {},
     /// The group of processes that must end with the lock of a caller; none if it has ended.
     GuardLock {
         user: u64,
@@ -331,9 +336,12 @@ pub(crate) enum Reply {
         text: String,
     },
     Locked(LockedView),
-    /// The lock is held for so long unless this comes again.
+    /// The lock is held for `left_ms`, unless this comes again. `deadline_ms` is the same moment, counted from
+    /// `AcceptLock` on a clock that counts suspend, so it is also valid for a client that reads it late.
     LockHolds {
         left_ms: u64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        deadline_ms: Option<u64>,
     },
     LockLost {
         text: String,

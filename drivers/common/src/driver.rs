@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use bruit_core::locks::LockState;
 use bruit_core::{Action, Answer, Command, Event, Node, Notice, Outbox, Phase, PingId, Rejected, Slot, Time};
 
 use crate::clock::Clock;
@@ -163,6 +164,7 @@ impl Driver {
         }
         if matches!(event, Event::Tick) {
             self.look_at_voters(out);
+            self.end_stopped_locks(out);
         }
         match event {
             Event::Command(command) => return Some(self.command(command, out)),
@@ -240,6 +242,7 @@ impl Driver {
         match &notice {
             Notice::Departed { acknowledged, .. } => self.departed = Some(*acknowledged),
             Notice::Member { .. } => self.view_version += 1,
+            Notice::Lock { name, state: LockState::Lost { .. } } => self.on_lock_lost(name),
             Notice::Pong { ping, round_trip, .. } => self.end_ping(*ping, Some(*round_trip)),
             Notice::PingFailed { ping, .. } => self.end_ping(*ping, None),
             Notice::LeftAside { life, .. } => {
@@ -339,7 +342,9 @@ impl Driver {
     /// The time of the next tick; `None` while nothing is due, and after the stop.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
-        let dues = [self.node.next_wake(), self.start.due(), self.voters_due()].into_iter().flatten();
+        let dues = [self.node.next_wake(), self.start.due(), self.voters_due(), self.locks_due()]
+            .into_iter()
+            .flatten();
         dues.min().filter(|_| !self.is_stopped())
     }
 

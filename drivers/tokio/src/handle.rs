@@ -60,6 +60,10 @@ impl Bruit {
     /// Leaves the cluster and stops: tells the others, and waits at most `within` for their acknowledgements.
     /// Returns true if enough members acknowledged it.
     ///
+    /// Each held [`Lock`](crate::Lock) is lost first, and is released when it is dropped or after one lease.
+    /// If three quarters of `within` pass before that, the member leaves anyway, and the leader keeps the lock
+    /// for one more lease (a leader of release 0.1.1 frees it immediately). Drop locks before you leave.
+    ///
     /// The leave begins with the first poll and goes on if the wait is cancelled; the node then stops with
     /// its last handle.
     ///

@@ -41,23 +41,31 @@ impl Lock {
         self.inner.state()
     }
 
-    /// Waits until the lock is held, for at most `within`. Returns its token, or `None` if that did not happen in time or the node has stopped.
+    /// Waits at most `within` until the lock is held, and returns its fencing token. Returns `None` after the
+    /// timeout, or if the node has stopped.
+    ///
+    /// If the lock was lost, this requests it again, and thereby **declares that the former work has stopped**.
     pub async fn wait(&self, within: Duration) -> Option<u64> {
-        tokio::time::timeout(within, self.until(|token| token.is_some())).await.ok().flatten()
+        let held = self.until(|| self.inner.request_again().then(|| self.inner.token()).flatten());
+        tokio::time::timeout(within, held).await.ok().flatten()
     }
 
-    /// Waits until the lock is not held any more. Another member may have it one lease (`election.lease`) later: end the work until then.
+    /// Waits until the lock is not held. Stop the work within one lease (`election.lease`) from then.
+    ///
+    /// Other members and other handles of this name get the lock only after that time, or once this handle
+    /// is dropped or [waited for](Self::wait) again. The same holds when this member leaves.
     pub async fn lost(&self) {
-        self.until(|token| token.is_none()).await;
+        self.until(|| self.inner.token().is_none().then_some(())).await;
     }
 
-    /// Waits for a token, or for its end, and returns what there is then.
-    async fn until(&self, done: impl Fn(Option<u64>) -> bool) -> Option<u64> {
+    /// Waits until `check` returns a value. Returns `None` if the node stops first.
+    async fn until<T>(&self, check: impl Fn() -> Option<T>) -> Option<T> {
         let mut status = self.inner.shared().wake_up().subscribe();
         loop {
-            let token = self.inner.token();
-            if done(token) || status.borrow_and_update().stopped {
-                return token;
+            let is_stopped = status.borrow_and_update().stopped;
+            let value = check();
+            if value.is_some() || is_stopped {
+                return value;
             }
             let _ = tokio::time::timeout(LOOK_EVERY, status.changed()).await;
         }

@@ -1,7 +1,7 @@
 //! Named locks, for threads.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bruit_core::Rejected;
 use bruit_core::locks::LockState;
@@ -58,13 +58,31 @@ impl Lock {
         self.inner.state()
     }
 
-    /// Waits until the lock is held, for at most `within`. Returns its token, or `None` if that did not happen in time or the node has stopped.
+    /// Waits at most `within` until the lock is held, and returns its fencing token. Returns `None` after the
+    /// timeout, or if the node has stopped.
+    ///
+    /// If the lock was lost, this requests it again, and thereby **declares that the former work has stopped**.
     pub fn wait(&self, within: Duration) -> Option<u64> {
-        let driver = wait(self.inner.shared(), within, |driver| self.inner.token_in(driver).is_some());
-        self.inner.token_in(&driver)
+        let started = Instant::now();
+        loop {
+            let is_requested = self.inner.request_again();
+            let left = within.saturating_sub(started.elapsed());
+            let has_changed = |driver: &Driver| {
+                self.inner.token_in(driver).is_some() || is_requested && self.inner.needs_request(driver)
+            };
+            let pause = if is_requested { left } else { left.min(LOOK_EVERY) };
+            let driver = wait(self.inner.shared(), pause, has_changed);
+            let token = self.inner.token_in(&driver);
+            if token.is_some() || driver.is_stopped() || started.elapsed() >= within {
+                return token;
+            }
+        }
     }
 
-    /// Waits until the lock is not held any more. Another member may have it one lease (`election.lease`) later: end the work until then.
+    /// Waits until the lock is not held. Stop the work within one lease (`election.lease`) from then.
+    ///
+    /// Other members and other handles of this name get the lock only after that time, or once this handle
+    /// is dropped or [waited for](Self::wait) again. The same holds when this member leaves.
     pub fn lost(&self) {
         let is_lost = |driver: &Driver| self.inner.token_in(driver).is_none();
         while !is_lost(&wait(self.inner.shared(), LOOK_EVERY, is_lost)) {}

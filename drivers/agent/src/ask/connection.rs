@@ -10,7 +10,7 @@ use crate::base::duration::{millis, span};
 use crate::base::failure::Failure;
 use crate::base::paths;
 use crate::base::paths::unless_gone;
-use crate::protocol::{Reply, Request, Response};
+use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request, Response};
 
 /// The time to wait for an answer, in addition to the time that the request itself may take.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -51,6 +51,19 @@ fn only_one(sockets: &[PathBuf], several: &str) -> Result<Option<UnixStream>, Fa
     Ok(live.pop())
 }
 
+/// Sends a request. If the agent has already closed the connection, the caller reads its reason next.
+pub(crate) fn send(mut stream: &UnixStream, request: &Request) -> Result<(), Failure> {
+    let mut line = serde_json::to_string(request).map_err(Failure::refused)?;
+    line.push('\n');
+    if line.len() > REQUEST_BYTES_MAX {
+        return Err(Failure::Refused(format!("{REQUEST_TOO_LARGE}, and this one has {} bytes", line.len())));
+    }
+    match stream.write_all(line.as_bytes()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(lost(&error, None)),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
 /// A connected agent that was sent a request.
 #[derive(Debug)]
 pub(crate) struct Agent<'a> {
@@ -61,16 +74,8 @@ pub(crate) struct Agent<'a> {
 impl<'a> Agent<'a> {
     /// Sends a request.
     pub(crate) fn ask(stream: &'a UnixStream, request: &Request) -> Result<Self, Failure> {
-        let mut line = serde_json::to_string(request).map_err(Failure::refused)?;
-        line.push('\n');
-        let mut writer = stream;
-        writer.write_all(line.as_bytes()).map_err(|error| lost(&error, None))?;
+        send(stream, request)?;
         Ok(Self { stream, reader: BufReader::new(stream) })
-    }
-
-    /// Reads the further replies to a request that another one has sent.
-    pub(crate) fn listen(stream: &'a UnixStream) -> Self {
-        Self { stream, reader: BufReader::new(stream) }
     }
 
     /// Waits for the next reply for at most `within`, or without limit.
@@ -79,7 +84,7 @@ impl<'a> Agent<'a> {
         let mut line = String::new();
         self.reader.read_line(&mut line).map_err(|error| lost(&error, within))?;
         if line.is_empty() {
-            let text = "the agent closed the connection: it has ended, or answers too many commands already";
+            let text = "the agent closed the connection without a response; it may have stopped";
             return Err(Failure::NoAgent(text.to_owned()));
         }
         match serde_json::from_str(&line) {

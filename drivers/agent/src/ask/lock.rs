@@ -1,53 +1,86 @@
-//! The command `bruit lock`: it runs a command while this member holds a lock.
+//! `bruit lock`: runs a command while this member holds a lock.
 //!
-//! The command is a group of processes of its own, so that all that it has started ends with the lock. On a terminal that group has the
-//! foreground, as a job of a shell has.
+//! On Linux the job stays in the caller's process group, and nothing touches the terminal:
+//!
+//! | process | group | task |
+//! |---|---|---|
+//! | `wrapper` | the caller's | waits for the grant, forwards signals, and exits as the job did |
+//! | `supervisor` | its own session | starts the job, ends all its descendants, and releases the lock |
+//! | `job` | the caller's | the command |
+//! | `witness` | the caller's | tells the wrapper whether a signal went to the whole group |
+//!
+//! Systems without a subreaper run the job in a process `group` of its own instead. `session` is the
+//! connection to the agent, and `timer` the clock of its deadlines.
 
-use std::io::stdin;
+#[cfg(target_os = "linux")]
+mod descendants;
+mod group;
+#[cfg(target_os = "linux")]
+mod internal;
+#[cfg(target_os = "linux")]
+mod job;
+mod session;
+#[cfg(target_os = "linux")]
+mod supervisor;
+mod timer;
+#[cfg(target_os = "linux")]
+mod witness;
+#[cfg(target_os = "linux")]
+mod wrapper;
+
+use std::ffi::{OsStr, OsString};
+use std::io::Read as _;
+use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::PathBuf;
+use std::process::ExitStatus;
+use std::{env, io};
 
-use nix::sys::signal::{SigSet, Signal as TerminalSignal};
-use rustix::process::{Pid, Signal, WaitOptions, getpgrp, getpid, kill_process, kill_process_group, waitpid};
-use rustix::termios::{tcgetpgrp, tcsetpgrp};
+use rustix::process::{Resource, Rlimit, setrlimit};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
 
-use crate::ask::connection::{ANSWER_WITHIN, Agent, connect};
-use crate::ask::query::earlier;
+use crate::base::duration::millis;
 use crate::base::failure::Failure;
-use crate::base::output::print;
-use crate::base::{duration, group};
+use crate::base::label::harmless;
+use crate::base::output::{end_output, print};
+use crate::base::process::is_ignored;
 use crate::cli::{LOCK_REFUSED, LockArgs};
-use crate::protocol::locks::LockedView;
-use crate::protocol::{Reply, Request};
+use crate::protocol::locks::LockRequest;
+#[cfg(target_os = "linux")]
+pub(crate) use internal::run_internal;
+use session::Session;
+use timer::Timer;
 
-/// The exit codes of `timeout` and `env`, for what is not that of the command.
+/// The exit codes that are not the command's own. They follow `timeout` and `env`.
 const BUSY: u8 = 124;
 const NOT_RUNNABLE: u8 = 126;
 const NOT_FOUND: u8 = 127;
 const LOST: u8 = 143;
-/// After a signal a process ends with this and its number.
-const BY_SIGNAL: i32 = 128;
 
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// What a command has left behind, or runs when this process is told to end, has so long to end before it is killed.
-const ENDS_WITHIN: Duration = Duration::from_secs(2);
+/// The tokens of all locks under which a job runs, separated by spaces.
+const ENCLOSING_TOKENS: &str = "BRUIT_LOCK_TOKENS";
 
-/// What ends the work before its own end.
-enum End {
-    /// The lock is lost, or the agent has ended.
-    Lost(String),
-    Signal(i32),
+/// A command, and the variables that it gets in addition to the caller's.
+#[derive(Debug, Serialize, Deserialize)]
+struct Job {
+    command: Vec<OsString>,
+    variables: Vec<(String, OsString)>,
 }
 
-/// Waits for a lock, and runs the command. The failure has the exit code.
+/// How a job ended. None of its processes is left.
+#[derive(Debug, Serialize, Deserialize)]
+enum Outcome {
+    /// It ended under the lock, with this wait status.
+    Exited(i32),
+    /// It was stopped for this reason.
+    Lost(String),
+    NotStarted(String),
+}
+
+/// Waits for a lock and runs the command. The failure carries the exit code.
 pub(crate) fn lock(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     run(args, control, json).map_err(|failure| {
         if let Failure::Exit(..) = failure {
@@ -59,161 +92,97 @@ pub(crate) fn lock(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Res
 }
 
 fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    let LockArgs { name, wait, attempt, command } = args;
-    let stream = connect(control.clone())?;
-    let wait_ms = wait.map(duration::millis);
-    let mut agent = Agent::ask(&stream, &Request::Lock { name: name.clone(), wait_ms, attempt: *attempt })?;
-    let held = loop {
-        let reply = agent.reply(None).map_err(|failure| earlier(failure, "locks"))?;
-        if let Reply::LockWaits { text } = reply {
-            eprintln!("bruit: {text}");
-        } else if let Reply::LockBusy { text } = reply {
-            return Err(Failure::Exit(BUSY, text));
-        } else if let Reply::Locked(held) = reply {
-            break held;
-        }
+    #[cfg(target_os = "linux")]
+    let inherited = internal::Inherited::list();
+    let enclosing = env::var(ENCLOSING_TOKENS).unwrap_or_default();
+    let request = LockRequest {
+        name: args.name.clone(),
+        wait_ms: args.wait.map(millis),
+        attempt: args.attempt,
+        accept: true,
+        min_hold_ms: args.min_hold.map(millis),
+        inside: enclosing.split_whitespace().map(str::to_owned).collect(),
     };
-    let ends = ends(&stream).map_err(Failure::refused)?;
-    let Some((program, words)) = command.split_first() else {
-        print(if json { json!(held).to_string() } else { held.token });
-        return match ends.recv() {
-            Ok(End::Signal(_)) | Err(_) => Ok(()),
-            Ok(End::Lost(text)) => Err(Failure::Exit(LOST, text)),
-        };
-    };
-    let mut running = Command::new(program);
-    let variables = group::variables(&held.lock, &held.token);
-    running.args(words).envs(variables).process_group(0);
-    if let Some(control) = &control {
-        running.env("BRUIT_CONTROL", control);
+    let session = Session::acquire(request, control.clone())?;
+    if args.command.is_empty() {
+        return hold(session, json);
     }
-    let child = running.spawn().map_err(|error| {
-        let code = if error.kind() == std::io::ErrorKind::NotFound { NOT_FOUND } else { NOT_RUNNABLE };
-        Failure::Exit(code, format!("{}: {error}", program.display()))
-    })?;
-    let ends_within = Duration::from_millis(held.ends_ms);
-    let job = Job { group: Pid::from_child(&child), variables, had_terminal: has_terminal(), ends_within };
-    job.take_terminal();
-    guard(&held, Some(job.number()), control.as_deref());
-    let result = job.wait(&ends);
-    // What it has started and left behind would go on without the lock.
-    job.end(ENDS_WITHIN);
-    job.return_terminal();
-    guard(&held, None, control.as_deref());
-    result
+    let token = &session.grant().token;
+    let tokens = format!("{enclosing} {token}");
+    let variables = [("BRUIT_LOCK", &*args.name), ("BRUIT_TOKEN", token), (ENCLOSING_TOKENS, tokens.trim())];
+    let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value.into()));
+    let variables = variables.chain(control.map(|path| ("BRUIT_CONTROL".to_owned(), path.into()))).collect();
+    let job = Job { command: args.command.clone(), variables };
+    #[cfg(target_os = "linux")]
+    if let Some(inherited) = inherited {
+        return wrapper::run(session, job, inherited).exit();
+    }
+    group::run(session, &job)?.exit()
 }
 
-/// Tells the agent which group it must end if this process does not. Without that the lock holds all the same.
-fn guard(held: &LockedView, group: Option<i32>, control: Option<&Path>) {
-    let request = Request::GuardLock { user: held.user, group };
-    let told = connect(control.map(Path::to_path_buf))
-        .and_then(|stream| Agent::ask(&stream, &request)?.reply(Some(ANSWER_WITHIN)).map(drop));
-    drop(told);
+/// Prints the token, and holds the lock until a signal arrives.
+fn hold(mut session: Session, json: bool) -> Result<(), Failure> {
+    let signals = SignalPipe::new([SIGHUP, SIGINT, SIGTERM]).map_err(Failure::refused)?;
+    let timer = Timer::new().map_err(Failure::refused)?;
+    print(if json { json!(session.grant()).to_string() } else { session.grant().token.clone() });
+    end_output()?;
+    while session.update() && !signals.take() {
+        timer.wait([session.source(), Some(signals.0.as_fd())], Some(session.deadline()));
+    }
+    let is_lost = !session.update();
+    let reason = session.release();
+    if is_lost { Err(Failure::Exit(LOST, reason)) } else { Ok(()) }
 }
 
-/// Waits for the end of the lock, and for signals, on threads of their own.
-fn ends(stream: &UnixStream) -> std::io::Result<Receiver<End>> {
-    let (sender, ends) = channel();
-    let (stream, lost): (_, Sender<End>) = (stream.try_clone()?, sender.clone());
-    let follow = move || {
-        let mut agent = Agent::listen(&stream);
-        let mut until = Instant::now() + ANSWER_WITHIN;
-        let text = loop {
-            let left = until.saturating_duration_since(Instant::now());
-            match agent.reply(Some(left.max(LOOK_EVERY))) {
-                Ok(Reply::LockLost { text }) => break text,
-                Ok(Reply::LockHolds { left_ms }) => until = Instant::now() + Duration::from_millis(left_ms),
-                Ok(_) => {}
-                Err(_) => {
-                    break "the agent does not answer, and the lock is lost; ending the command".to_owned();
-                }
+/// Becomes readable when one of some signals arrives. Signals that the caller ignores stay ignored.
+struct SignalPipe(UnixStream);
+
+impl SignalPipe {
+    fn new(signals: impl IntoIterator<Item = i32>) -> io::Result<Self> {
+        let (reader, writer) = UnixStream::pair()?;
+        reader.set_nonblocking(true)?;
+        for signal in signals.into_iter().filter(|signal| !is_ignored(*signal)) {
+            signal_hook::low_level::pipe::register(signal, writer.try_clone()?)?;
+        }
+        // If all signals are ignored, the reader must not see the end of the pipe.
+        std::mem::forget(writer);
+        Ok(Self(reader))
+    }
+
+    /// Returns whether a signal has arrived since the last call.
+    fn take(&self) -> bool {
+        (&self.0).read(&mut [0; 64]).is_ok()
+    }
+}
+
+/// The failure of a command that cannot be executed.
+fn not_runnable(program: &OsStr, error: &io::Error) -> Failure {
+    let code = if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_RUNNABLE };
+    Failure::Exit(code, format!("{}: {error}", harmless(&program.to_string_lossy())))
+}
+
+impl Outcome {
+    /// Exits as the job did.
+    fn exit(self) -> Result<(), Failure> {
+        let status = match self {
+            Self::Exited(status) => ExitStatus::from_raw(status),
+            Self::Lost(reason) => {
+                return Err(Failure::Exit(LOST, format!("{reason}; the command was stopped")));
+            }
+            Self::NotStarted(reason) => {
+                return Err(Failure::Exit(LOCK_REFUSED, format!("{reason}; the command was not started")));
             }
         };
-        let _ = lost.send(End::Lost(text));
-    };
-    thread::Builder::new().name("bruit-lock".to_owned()).spawn(follow)?;
-    let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
-    let wait = move || signals.forever().for_each(|signal| _ = sender.send(End::Signal(signal)));
-    thread::Builder::new().name("bruit-signals".to_owned()).spawn(wait)?;
-    Ok(ends)
-}
-
-/// Whether this process has the foreground of a terminal, as a job of a shell.
-fn has_terminal() -> bool {
-    tcgetpgrp(stdin()).is_ok_and(|group| group == getpgrp())
-}
-
-/// The command with all that it has started.
-struct Job<'a> {
-    group: Pid,
-    variables: [(&'static str, &'a str); 2],
-    had_terminal: bool,
-    /// After the loss of the lock it has so long to end.
-    ends_within: Duration,
-}
-
-impl Job<'_> {
-    fn number(&self) -> i32 {
-        self.group.as_raw_nonzero().get()
-    }
-
-    fn take_terminal(&self) {
-        if self.had_terminal {
-            let _ = tcsetpgrp(stdin(), self.group);
-            // It may have been stopped because it read too early.
-            let _ = kill_process_group(self.group, Signal::CONT);
+        if let Some(signal) = status.signal() {
+            // A shell ends its script after Ctrl-C only if the command died of that signal.
+            let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
+            let _ = signal_hook::low_level::emulate_default_handler(signal);
         }
-    }
-
-    fn return_terminal(&self) {
-        if self.had_terminal {
-            // Whoever is in the background is stopped for this, unless it does not hear of it.
-            let _ = SigSet::from(TerminalSignal::SIGTTOU).thread_block();
-            let _ = tcsetpgrp(stdin(), getpgrp());
-        }
-    }
-
-    /// Ends what still runs.
-    fn end(&self, within: Duration) {
-        let reap = || _ = waitpid(Some(self.group), WaitOptions::NOHANG);
-        group::Work::of(self.number(), self.variables).end(within, reap);
-    }
-
-    /// Waits for the end of the command, and ends it if the lock or this process does.
-    fn wait(&self, ends: &Receiver<End>) -> Result<(), Failure> {
-        loop {
-            match waitpid(Some(self.group), WaitOptions::NOHANG | WaitOptions::UNTRACED) {
-                Ok(Some((_, status))) if status.stopped() => {
-                    // Ctrl-Z stops the whole job. The agent goes on confirming the lock.
-                    self.return_terminal();
-                    let _ = kill_process(getpid(), Signal::STOP);
-                    self.take_terminal();
-                }
-                Ok(Some((_, status))) => {
-                    let signal = status.terminating_signal().map(|signal| BY_SIGNAL + signal);
-                    let code = status.exit_status().or(signal).unwrap_or(1);
-                    return exit(code);
-                }
-                Ok(None) => {}
-                Err(_) => return Ok(()),
-            }
-            match ends.recv_timeout(LOOK_EVERY) {
-                Ok(End::Lost(text)) => {
-                    eprintln!("bruit: {text}");
-                    self.end(self.ends_within);
-                    return Err(Failure::Exit(LOST, String::new()));
-                }
-                Ok(End::Signal(signal)) => {
-                    self.end(ENDS_WITHIN);
-                    return exit(BY_SIGNAL + signal);
-                }
-                Err(_) => {}
+        match status.code().or_else(|| status.signal().map(|signal| 128 + signal)) {
+            Some(0) => Ok(()),
+            code => {
+                Err(Failure::Exit(code.and_then(|code| code.try_into().ok()).unwrap_or(1), String::new()))
             }
         }
     }
-}
-
-fn exit(code: i32) -> Result<(), Failure> {
-    let code = u8::try_from(code).unwrap_or(u8::MAX);
-    if code == 0 { Ok(()) } else { Err(Failure::Exit(code, String::new())) }
 }

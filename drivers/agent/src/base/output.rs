@@ -1,6 +1,7 @@
 //! What the commands print.
 
 use std::fmt::Display;
+use std::io::Write as _;
 use std::sync::{Mutex, PoisonError};
 
 use crate::base::failure::Failure;
@@ -10,6 +11,11 @@ pub(crate) fn print(line: impl Display) {
     print_raw(&format!("{line}\n"));
 }
 
+/// Prints a message to standard error. Unlike `eprintln!`, it does not panic if that cannot be written.
+pub(crate) fn warn(text: &str) {
+    let _ = std::io::stderr().write_all(format!("bruit: {text}\n").as_bytes());
+}
+
 /// Prints a text as it is.
 pub(crate) fn print_raw(text: &str) {
     print_bytes(text.as_bytes());
@@ -17,7 +23,6 @@ pub(crate) fn print_raw(text: &str) {
 
 /// Prints bytes as they are.
 pub(crate) fn print_bytes(bytes: &[u8]) {
-    use std::io::Write;
     note_failure(std::io::stdout().write_all(bytes));
 }
 
@@ -34,7 +39,6 @@ fn note_failure(written: std::io::Result<()>) {
 
 /// Writes what is left of the output. A command whose output is cut has failed.
 pub(crate) fn end_output() -> Result<(), Failure> {
-    use std::io::Write;
     note_failure(std::io::stdout().flush());
     let failed = FAILED.lock().unwrap_or_else(PoisonError::into_inner).take();
     failed.map_or(Ok(()), |error| Err(Failure::Refused(format!("cannot write the output: {error}"))))

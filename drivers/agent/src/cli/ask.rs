@@ -177,12 +177,13 @@ pub(crate) enum Ask {
     },
     /// Run a command while this member holds a lock: on one machine at a time.
     ///
-    /// Whoever uses the same name waits in line. The command gets BRUIT_LOCK, and BRUIT_TOKEN, a number that is greater than that of each holder
-    /// before: whatever the command writes to should refuse smaller ones. If the lock is lost, the command and all that it has started get
-    /// SIGTERM, and SIGKILL before another member may begin. The voters must run with --voters, or with --elect lease and a roster.
+    /// Commands that use the same name run one after the other, in the whole cluster. The command gets BRUIT_LOCK, and a
+    /// fencing token in BRUIT_TOKEN that is greater than any earlier holder's: storage should reject smaller tokens. Signals are
+    /// forwarded to the command. If the lock is lost, the command and its descendants get SIGTERM, and SIGKILL before another
+    /// member can take the lock. The agents must run with --voters, or with --elect lease and a roster.
     ///
-    /// Exit codes: that of the command; 124 the lock was not free in time; 125 refused, or no agent; 126 and 127 the command cannot be run;
-    /// 143 the lock was lost.
+    /// Exit codes: the command's own; 124 the lock was not free in time; 125 refused, no agent, or unknown state with --try; 126 and
+    /// 127 the command cannot be run; 143 the lock was lost.
     Lock(LockArgs),
     /// List who holds which lock, and who waits for it.
     Locks {

@@ -5,19 +5,25 @@ use std::time::Duration;
 
 use clap::Args;
 
-/// Which lock, for how long to wait, and for what.
+use crate::base::duration::duration;
+
+/// The lock, how long to wait for it, and the command to run.
 #[derive(Debug, Args)]
 pub(crate) struct LockArgs {
-    /// The name of the lock, at most 255 bytes. Whoever uses the same name waits for the others.
+    /// The name of the lock, at most 255 bytes.
     pub(crate) name: String,
-    /// Wait at most this time, such as 30s. By default it waits until the lock is free.
-    #[arg(long, value_name = "DURATION", value_parser = crate::base::duration::duration, conflicts_with = "attempt")]
+    /// Wait at most this long, for example 30s. The default is to wait without a limit.
+    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "attempt")]
     pub(crate) wait: Option<Duration>,
-    /// Do not wait: fail if another member holds the lock, or may hold it.
+    /// Do not wait. Exit with 124 if the lock is held, and with 125 if its state is unknown.
     #[arg(long = "try")]
     pub(crate) attempt: bool,
-    /// The command to run while this member holds the lock, and its arguments. Without one the token is printed, and the lock is held until
-    /// Ctrl-C.
+    /// Keep the lock for at least this long after the grant, even if the command exits earlier. With --try, this
+    /// runs a cron job once although the clocks of the hosts differ.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(crate) min_hold: Option<Duration>,
+    /// The command to run under the lock, with its arguments. Without a command, print the fencing token and hold
+    /// the lock until Ctrl-C.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }

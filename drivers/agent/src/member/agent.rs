@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -23,13 +23,13 @@ use crate::cli::{AgentArgs, Kinds, Preset};
 use crate::config;
 use crate::config::{Given, given_keys};
 use crate::member::answer::Answerer;
-use crate::member::control::{Caller, Control};
-use crate::member::guards::Guards;
+use crate::member::control::{Caller, Connection, Control, Handler, Resume};
 use crate::member::hooks::{Answered, LAST_WITHIN};
 use crate::member::hub::Hub;
 use crate::member::identity::Identity;
 use crate::member::line::Line;
 use crate::member::lines::{Known, Seen, line, reload_line};
+use crate::member::locks::Locks;
 use crate::member::log::Printer;
 use crate::member::own_tags::{OwnTags, Tags};
 use crate::member::plan::{Group, Plan};
@@ -38,6 +38,7 @@ use crate::member::running::Running;
 use crate::member::signals::{End, Signals, leaving};
 use crate::member::strangers::Strangers;
 use crate::member::{hooks, http, log, service};
+use crate::protocol::locks::LockRequest;
 use crate::protocol::{Reply, Request, Response};
 
 /// The longest time that Ctrl-C waits for the other members to acknowledge the leave.
@@ -93,9 +94,16 @@ pub(crate) fn run(
     let ran = hooks::start(&args.hooks, &bruit, &hub, &answered, &printer, (control.path(), &recent))
         .map_err(Failure::refused)?;
     command::keep_reaping().map_err(Failure::refused)?;
-    let (strangers, guards) = (Arc::new(Strangers::default()), Arc::new(Guards::default()));
-    pass_notices(notices, (Arc::clone(&hub), Arc::clone(&strangers)), ends.clone(), taken)
-        .map_err(Failure::refused)?;
+    let strangers = Arc::new(Strangers::default());
+    let locks =
+        Locks::start(bruit.clone(), plan.voters.clone(), printer.clone()).map_err(Failure::refused)?;
+    pass_notices(
+        notices,
+        (Arc::clone(&hub), Arc::clone(&strangers), Arc::clone(&locks)),
+        ends.clone(),
+        taken,
+    )
+    .map_err(Failure::refused)?;
     signals.watch(ends.clone(), reloader(&bruit, &running, printer.clone())).map_err(Failure::refused)?;
     bruit.join(&contacts).map_err(|error| {
         let usage = matches!(error, JoinError::BadSeed(_));
@@ -110,7 +118,7 @@ pub(crate) fn run(
         recent,
         strangers,
         running,
-        guards: Arc::clone(&guards),
+        locks: Arc::clone(&locks),
         voters: plan.voters,
     };
     let answerer = serve(&control, answerer, &contacts, ends).map_err(Failure::refused)?;
@@ -118,7 +126,7 @@ pub(crate) fn run(
         http::serve(listener, answerer).map_err(Failure::refused)?;
     }
     service::ready(&status);
-    let result = end(&bruit, &ended, &guards, printer);
+    let result = end(&bruit, &ended, &locks, printer);
     // The threads close these channels when they have ended.
     let _ = ran.recv_timeout(LAST_WITHIN + PRINT_WITHIN);
     command::end_all();
@@ -331,7 +339,7 @@ fn seen(node: &Node, id: NodeId) -> Seen {
 /// Passes the notices on to the hub, and ends the agent at a notice that says so. `taken` is the reason if another process has the name.
 fn pass_notices(
     notices: Notices,
-    (hub, strangers): (Arc<Hub>, Arc<Strangers>),
+    (hub, strangers, locks): (Arc<Hub>, Arc<Strangers>, Arc<Locks>),
     ends: Sender<End>,
     taken: String,
 ) -> io::Result<()> {
@@ -339,6 +347,7 @@ fn pass_notices(
         let mut departed = false;
         for notice in notices {
             departed |= matches!(notice, DriverNotice::Node(Notice::Departed { .. }));
+            locks.on_notice(&notice);
             strangers.note(&notice);
             hub.pass(&notice);
             if let Some(end) = end_of(&notice, &taken) {
@@ -373,16 +382,30 @@ fn serve(
 ) -> io::Result<Arc<Answerer>> {
     let answerer = Arc::new(answerer);
     answerer.note(seeds.to_vec());
-    let ends = Mutex::new(ends);
-    let written = move |response: &Response| {
-        if matches!(response, Response::Ok(Reply::Left { .. })) {
-            let _ = ends.lock().unwrap_or_else(PoisonError::into_inner).send(End::Left);
-        }
-    };
-    let answering = Arc::clone(&answerer);
-    let answer = move |request: Request, caller: &Caller<'_>| answering.answer(request, caller);
-    control.serve(answer, written)?;
+    control.serve(Requests { answerer: Arc::clone(&answerer), ends })?;
     Ok(answerer)
+}
+
+/// Routes the requests of the control socket, and ends the agent after it has answered `bruit leave`.
+struct Requests {
+    answerer: Arc<Answerer>,
+    ends: Sender<End>,
+}
+
+impl Handler for Requests {
+    fn answer(&self, request: Request, caller: &Caller<'_>) -> Response {
+        self.answerer.answer(request, caller)
+    }
+
+    fn written(&self, response: &Response) {
+        if matches!(response, Response::Ok(Reply::Left { .. })) {
+            let _ = self.ends.send(End::Left);
+        }
+    }
+
+    fn lock(&self, request: LockRequest, connection: Connection, resume: Resume) {
+        self.answerer.locks.serve(request, connection, resume);
+    }
 }
 
 /// Prints which signal has come, on a thread of its own, so that output that is read slowly does not delay the leave. The channel is
@@ -400,13 +423,13 @@ fn print_signal(signal: i32, bruit: &Bruit, printer: Printer) -> Receiver<()> {
 }
 
 /// Waits for a reason to end, and ends the node accordingly.
-fn end(bruit: &Bruit, ended: &Receiver<End>, guards: &Guards, printer: Printer) -> Result<(), Failure> {
+fn end(bruit: &Bruit, ended: &Receiver<End>, locks: &Locks, printer: Printer) -> Result<(), Failure> {
     let end = ended.recv();
     service::stopping();
     match end {
         Ok(End::Signal(signal)) => {
             let printed = print_signal(signal, bruit, printer);
-            guards.leave();
+            locks.stop_jobs();
             // It is refused if the node is leaving already or has stopped, and is not needed then.
             let _ = bruit.leave(LEAVE_WITHIN);
             bruit.stop();
@@ -418,6 +441,7 @@ fn end(bruit: &Bruit, ended: &Receiver<End>, guards: &Guards, printer: Printer) 
             Ok(())
         }
         Ok(End::Stopped(reason)) => {
+            locks.stop_jobs();
             bruit.stop();
             Err(Failure::Refused(reason))
         }

@@ -16,9 +16,9 @@ use crate::base::roster::RosterFile;
 use crate::base::seats::votes;
 use crate::base::units::state_name;
 use crate::member::control::Caller;
-use crate::member::guards::Guards;
 use crate::member::hooks::Answered;
 use crate::member::hub::Hub;
+use crate::member::locks::Locks;
 use crate::member::recent::Recent;
 use crate::member::running::Running;
 use crate::member::strangers::Strangers;
@@ -53,7 +53,7 @@ pub(crate) struct Answerer {
     pub(crate) answered: Arc<Answered>,
     pub(crate) recent: Arc<Recent>,
     pub(crate) strangers: Arc<Strangers>,
-    pub(crate) guards: Arc<Guards>,
+    pub(crate) locks: Arc<Locks>,
     /// The voters of `--voters`.
     pub(crate) voters: Vec<String>,
 }
@@ -129,11 +129,10 @@ impl Answerer {
             Request::Reload {} => self.running.reload(bruit).map(Reply::Reloaded),
             Request::Health {} => Ok(Reply::Health(self.health())),
             Request::Domains {} => Ok(Reply::Domains(bruit.read(DomainView::all))),
-            Request::Lock { name, wait_ms, attempt } => {
-                self.lock(name, wait_ms.map(Duration::from_millis), attempt, caller)
-            }
+            Request::Lock(_) => unreachable!("the server passes these connections to the locks"),
+            Request::AcceptLock {} | Request::ReleaseLock {} => Err("this connection has no lock".to_owned()),
             Request::GuardLock { user, group } => {
-                self.guards.guard(user, group, caller.process())?;
+                self.locks.groups.register(user, group, caller.process())?;
                 Ok(Reply::Done {})
             }
             Request::Locks { prefix } => self.locks(&prefix),
@@ -190,17 +189,17 @@ impl Answerer {
     }
 
     fn leave(&self, within: Duration) -> Result<Reply, Rejected> {
-        self.guards.leave();
+        self.locks.stop_jobs();
         let alone = self.is_alone();
         let (votes, vote) = self.bruit.read(|node| (votes(node, node.id()), vote::kept(node)));
-        let acknowledged = self.bruit.leave(within).inspect_err(|_| self.guards.stay())?;
+        let acknowledged = self.bruit.leave(within).inspect_err(|_| self.locks.resume())?;
         Ok(Reply::Left { acknowledged, alone, votes, vote })
     }
 
     fn leave_for_good(&self, within: Duration) -> Result<Reply, Rejected> {
         let (alone, voted) = (self.is_alone(), self.bruit.read(|node| votes(node, node.id())));
-        self.guards.leave();
-        let left = self.bruit.leave_for_good(within).inspect_err(|_| self.guards.stay())?;
+        self.locks.stop_jobs();
+        let left = self.bruit.leave_for_good(within).inspect_err(|_| self.locks.resume())?;
         let vote = voted.then(|| self.bruit.read(|node| vote::given_up(node, left)));
         Ok(Reply::Left { acknowledged: left.acknowledged, alone, votes: left.votes, vote })
     }

@@ -3,8 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io, thread};
 
@@ -13,14 +12,37 @@ use rustix::fs::Mode;
 use crate::base::failure::Failure;
 use crate::base::paths;
 use crate::base::paths::unless_gone;
-use crate::protocol::{Request, Response};
+use crate::protocol::locks::LockRequest;
+use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Request, Response};
 
-/// The most bytes of one request. It holds the longest payload even if JSON takes six bytes for each of its characters.
-const REQUEST_BYTES_MAX: u64 = 1024 * 1024;
-/// The most callers served at one time. Further ones are turned away.
-const CALLERS_MAX: usize = 256;
+/// The maximum number of connections with a thread of their own. Connections of locks need none.
+pub(crate) const CALLERS_MAX: usize = 256;
+/// A further connection waits this long for a thread, and is then refused.
+const ADMITS_WITHIN: Duration = Duration::from_millis(500);
 /// A caller that sends no request for this time is disconnected.
-const IDLE: Duration = Duration::from_secs(30);
+pub(crate) const IDLE: Duration = Duration::from_secs(30);
+
+/// A connection between two requests, with the bytes that were read but not yet parsed.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(crate) stream: UnixStream,
+    pub(crate) unread: Vec<u8>,
+}
+
+/// Returns a connection to the server, for its next request.
+pub(crate) type Resume = Box<dyn FnOnce(Connection) + Send>;
+
+/// Handles the requests of the control socket.
+pub(crate) trait Handler: Send + Sync + 'static {
+    /// Returns the last response to a request, and may send others before it.
+    fn answer(&self, request: Request, caller: &Caller<'_>) -> Response;
+
+    /// Called once the last response was sent, or could not be.
+    fn written(&self, response: &Response);
+
+    /// Takes over a connection for as long as it waits for a lock or holds it.
+    fn lock(&self, request: LockRequest, connection: Connection, resume: Resume);
+}
 
 /// A bound local socket. Dropping it removes its file.
 #[derive(Debug)]
@@ -59,15 +81,10 @@ impl Control {
         &self.path
     }
 
-    /// Answers callers on threads of their own, until the process ends. `answer` returns the last response to a request
-    /// and may send others before it. `written` is called once the last response was sent, or could not be.
-    pub(crate) fn serve(
-        &self,
-        answer: impl Fn(Request, &Caller<'_>) -> Response + Send + Sync + 'static,
-        written: impl Fn(&Response) + Send + Sync + 'static,
-    ) -> io::Result<()> {
+    /// Answers callers on threads of their own, until the process ends.
+    pub(crate) fn serve(&self, handler: impl Handler) -> io::Result<()> {
         let listener = self.listener.try_clone()?;
-        let server = Arc::new(Server { answer, written, callers: AtomicUsize::new(0) });
+        let server = Arc::new(Server { handler, callers: Mutex::new(0), has_room: Condvar::new() });
         let accept = move || {
             for stream in listener.incoming() {
                 match stream {
@@ -98,48 +115,76 @@ fn remove_stale(path: &Path) -> Result<(), Failure> {
     }
 }
 
-struct Server<A, W> {
-    answer: A,
-    written: W,
-    callers: AtomicUsize,
+struct Server<H> {
+    handler: H,
+    /// The number of connections that have a thread.
+    callers: Mutex<usize>,
+    has_room: Condvar,
 }
 
-impl<A, W> Server<A, W>
-where
-    A: Fn(Request, &Caller<'_>) -> Response + Send + Sync + 'static,
-    W: Fn(&Response) + Send + Sync + 'static,
-{
+impl<H: Handler> Server<H> {
     fn admit(self: &Arc<Self>, stream: UnixStream) {
-        let before = self.callers.fetch_add(1, Ordering::Relaxed);
+        let callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited =
+            self.has_room.wait_timeout_while(callers, ADMITS_WITHIN, |callers| *callers >= CALLERS_MAX);
+        if waited.unwrap_or_else(PoisonError::into_inner).1.timed_out() {
+            let text =
+                format!("too many connections: the agent serves at most {CALLERS_MAX} commands at a time");
+            // The buffer of a new connection is empty, so this does not block.
+            let _ = Caller { stream: &stream }.send(&Response::Refused(text));
+            return;
+        }
+        self.start(Connection { stream, unread: Vec::new() });
+    }
+
+    fn start(self: &Arc<Self>, connection: Connection) {
+        *self.callers.lock().unwrap_or_else(PoisonError::into_inner) += 1;
         let server = Arc::clone(self);
         let serve = move || {
-            let _ = server.converse(&stream);
-            server.callers.fetch_sub(1, Ordering::Relaxed);
+            let _ = server.converse(connection);
+            server.finish();
         };
-        let served = before < CALLERS_MAX
-            && thread::Builder::new().name("bruit-caller".to_owned()).spawn(serve).is_ok();
-        if !served {
-            self.callers.fetch_sub(1, Ordering::Relaxed);
+        if thread::Builder::new().name("bruit-caller".to_owned()).spawn(serve).is_err() {
+            self.finish();
         }
     }
 
-    fn converse(&self, stream: &UnixStream) -> io::Result<()> {
+    fn finish(&self) {
+        *self.callers.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
+        self.has_room.notify_one();
+    }
+
+    fn converse(self: &Arc<Self>, Connection { stream, unread }: Connection) -> io::Result<()> {
+        stream.set_nonblocking(false)?;
         unless_gone(stream.set_read_timeout(Some(IDLE)))?;
         unless_gone(stream.set_write_timeout(Some(IDLE)))?;
-        let caller = Caller { stream };
-        let mut reader = BufReader::new(stream);
-        let mut line = String::new();
+        let caller = Caller { stream: &stream };
+        let mut reader = BufReader::new(unread.as_slice().chain(&stream));
+        let mut line = Vec::new();
         loop {
             line.clear();
-            if reader.by_ref().take(REQUEST_BYTES_MAX).read_line(&mut line)? == 0 || !line.ends_with('\n') {
-                return Ok(());
+            reader.by_ref().take(REQUEST_BYTES_MAX as u64).read_until(b'\n', &mut line)?;
+            if !line.ends_with(b"\n") {
+                let is_too_large = line.len() == REQUEST_BYTES_MAX;
+                return if is_too_large {
+                    caller.send(&Response::Refused(REQUEST_TOO_LARGE.to_owned()))
+                } else {
+                    Ok(())
+                };
             }
-            let response = match serde_json::from_str(&line) {
-                Ok(request) => (self.answer)(request, &caller),
+            let response = match serde_json::from_slice(&line) {
+                Ok(Request::Lock(request)) => {
+                    let unread = [reader.buffer(), reader.get_ref().get_ref().0].concat();
+                    let server = Arc::clone(self);
+                    let resume = Box::new(move |connection| server.start(connection));
+                    self.handler.lock(request, Connection { stream, unread }, resume);
+                    return Ok(());
+                }
+                Ok(request) => self.handler.answer(request, &caller),
                 Err(error) => Response::Refused(format!("cannot read the request: {error}")),
             };
             let result = caller.send(&response);
-            (self.written)(&response);
+            self.handler.written(&response);
             result?;
         }
     }
@@ -165,12 +210,13 @@ impl Caller<'_> {
         self.stream.set_write_timeout(None)
     }
 
-    /// The number of the caller's process, if the system tells it.
+    /// The caller's process id, if the system reports it. A process in another PID namespace has none.
     pub(crate) fn process(&self) -> Option<i32> {
         #[cfg(target_os = "linux")]
-        return rustix::net::sockopt::socket_peercred(self.stream)
+        return nix::sys::socket::getsockopt(self.stream, nix::sys::socket::sockopt::PeerCredentials)
             .ok()
-            .map(|peer| peer.pid.as_raw_nonzero().get());
+            .map(|peer| peer.pid())
+            .filter(|pid| *pid != 0);
         #[cfg(not(target_os = "linux"))]
         None
     }

@@ -1,214 +1,186 @@
-//! The agent's side of `bruit lock`: it waits for the lock, says for whom, and sees to it that a lock that has ended ends its work.
+//! The agent's side of `bruit lock`.
+//!
+//! Each connection that waits for a lock or holds one is a task on one thread. A task never blocks on its
+//! client, and is woken by the notices about its lock.
+//!
+//! Files: `client` (the connection), `wait` (until the grant), `hold` (from the grant to the release), `groups`
+//! (jobs of clients that have no supervisor).
 
-use std::thread;
-use std::time::{Duration, Instant};
+mod client;
+mod groups;
+mod hold;
+mod wait;
 
-use bruit_udp::core::{Command, Node, Notice, Rejected};
-use bruit_udp::{DriverNotice, Leadership, Lock, LockLine, LockState};
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{future, io, thread};
 
-use crate::base::duration::{millis, span};
-use crate::base::label::node_label;
-use crate::member::answer::Answerer;
-use crate::member::control::Caller;
-use crate::member::guards::ENDS_WITHIN;
-use crate::protocol::locks::{LockView, LockedView};
-use crate::protocol::{Reply, concerns};
+use bruit_udp::core::Notice;
+use bruit_udp::{Bruit, DriverNotice};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::runtime;
+use tokio::sync::{Semaphore, watch};
 
-/// The pause between two looks at a caller.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A lock that is free is got within this time, and nobody needs to read that it is waited for.
-const QUIET_FOR: Duration = Duration::from_millis(400);
-/// A caller that hears nothing must know how long its lock lasts.
-const CONFIRMS_EVERY: Duration = Duration::from_millis(500);
-/// A leader that has not answered for so long does not know locks.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
-/// The part of the list is asked for again after this time.
-const LISTS_WITHIN: Duration = Duration::from_millis(500);
-const LIST_TRIES: u32 = 6;
+use crate::member::control::{CALLERS_MAX, Connection, Resume};
+use crate::member::log::Printer;
+use crate::protocol::Response;
+use crate::protocol::locks::LockRequest;
+use client::Client;
+use groups::Groups;
 
-impl Answerer {
-    /// Waits for a lock, and holds it as long as the caller is there.
-    pub(crate) fn lock(
-        &self,
-        name: String,
-        within: Option<Duration>,
-        attempt: bool,
-        caller: &Caller<'_>,
-    ) -> Result<Reply, String> {
-        caller.wait_without_limit().map_err(|error| error.to_string())?;
-        let (started, mut told) = (Instant::now(), String::new());
-        let patience = if attempt { Duration::ZERO } else { within.unwrap_or(Duration::MAX) };
-        let lock = self.line_up(&name, patience, caller)?;
-        let mut answered = Instant::now();
-        let token = loop {
-            if let Some(token) = lock.wait(LOOK_EVERY) {
-                break token;
-            }
-            if !caller.is_listening() {
-                return Err("the caller has gone".to_owned());
-            }
-            let waited = started.elapsed();
-            // Another user of this agent may have given the lock up a moment ago, and the question for this one is new then.
-            if self.bruit.read(|node| !is_nowhere(node, lock.name())) {
-                answered = Instant::now();
-            }
-            let words = self.bruit.read(|node| waits_for(node, &lock, answered.elapsed()));
-            let has_answer = words.is_some() && waited >= QUIET_FOR;
-            if within.is_some_and(|within| waited >= within) || attempt && has_answer {
-                let words = words.unwrap_or_else(|| "no leader has answered".to_owned());
-                if attempt && self.bruit.read(|node| is_nowhere(node, lock.name())) {
-                    return Err(format!("{}: {words}", lock.name()));
-                }
-                return Ok(Reply::LockBusy { text: format!("{}: {words}", lock.name()) });
-            }
-            if let Some(words) = words.filter(|words| has_answer && *words != told) {
-                self.send(
-                    caller,
-                    Reply::LockWaits { text: format!("waiting for {}: {words}", lock.name()) },
-                )?;
-                told = words;
-            }
+/// The maximum number of holders and waiters, if there are enough file descriptors.
+const CLIENTS_MAX: u64 = 4_096;
+/// The file descriptors that are kept for other commands, hooks, HTTP and files.
+const SPARE_DESCRIPTORS: u64 = CALLERS_MAX as u64 + 192;
+
+/// The locks of the agent's clients.
+#[derive(Debug)]
+pub(crate) struct Locks {
+    bruit: Bruit,
+    /// The voters of `--voters`.
+    voters: Vec<String>,
+    lease: Duration,
+    printer: Printer,
+    runtime: runtime::Handle,
+    clients: Arc<Semaphore>,
+    clients_max: usize,
+    /// Wakes the tasks of each lock name.
+    wakers: Mutex<HashMap<String, watch::Sender<()>>>,
+    pub(crate) groups: Groups,
+    is_leaving: AtomicBool,
+    /// The number of grants whose job may be running.
+    grants: Mutex<usize>,
+    grant_ended: Condvar,
+}
+
+/// One request for a lock, from its arrival to its last response.
+struct Task<'a> {
+    locks: &'a Locks,
+    request: LockRequest,
+    client: Client,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Locks {
+    /// Starts the thread of the tasks.
+    pub(crate) fn start(bruit: Bruit, voters: Vec<String>, printer: Printer) -> io::Result<Arc<Self>> {
+        let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+        let clients_max = reserve_descriptors();
+        let locks = Self {
+            lease: bruit.read(|node| node.config().election.lease),
+            bruit,
+            voters,
+            printer,
+            runtime: runtime.handle().clone(),
+            clients: Arc::new(Semaphore::new(clients_max)),
+            clients_max,
+            wakers: Mutex::default(),
+            groups: Groups::default(),
+            is_leaving: AtomicBool::new(false),
+            grants: Mutex::new(0),
+            grant_ended: Condvar::new(),
         };
-        self.hold(&lock, token, caller)
+        let run = move || runtime.block_on(future::pending::<()>());
+        thread::Builder::new().name("bruit-locks".to_owned()).spawn(run)?;
+        Ok(Arc::new(locks))
     }
 
-    /// Gets in line for a lock. With `--voters` the roster comes by itself, and is waited for.
-    fn line_up(&self, name: &str, patience: Duration, caller: &Caller<'_>) -> Result<Lock, String> {
-        let (started, mut is_told) = (Instant::now(), false);
-        loop {
-            let rejected = match self.bruit.lock(name.to_owned()) {
-                Ok(lock) => return Ok(lock),
-                Err(rejected) => rejected,
-            };
-            if rejected != Rejected::NoRoster || self.voters.is_empty() {
-                return Err(self.refused(&rejected));
+    /// Serves a request, and then returns the connection through `resume` if it sends another one.
+    pub(crate) fn serve(self: &Arc<Self>, request: LockRequest, connection: Connection, resume: Resume) {
+        let locks = Arc::clone(self);
+        self.runtime.spawn(async move {
+            let name = request.name.clone();
+            let changes = locked(&locks.wakers).entry(name.clone()).or_default().subscribe();
+            if let Ok(client) = Client::new(connection, changes, resume) {
+                Task { locks: &locks, request, client }.run().await;
             }
-            let missing = self.bruit.read(|node| concerns::voters(node, &self.voters));
-            let text =
-                missing.map_or_else(|| "the voters are about to begin".to_owned(), |missing| missing.text);
-            if started.elapsed() >= patience || !caller.is_listening() {
-                return Err(text);
+            let mut wakers = locked(&locks.wakers);
+            if wakers.get(&name).is_some_and(watch::Sender::is_closed) {
+                wakers.remove(&name);
             }
-            if !is_told && started.elapsed() >= QUIET_FOR {
-                self.send(caller, Reply::LockWaits { text: format!("waiting for {name}: {text}") })?;
-                is_told = true;
-            }
-            thread::sleep(LOOK_EVERY);
+        });
+    }
+
+    /// Wakes the tasks that a notice concerns.
+    pub(crate) fn on_notice(&self, notice: &DriverNotice) {
+        if let Some(Notice::Lock { name, .. }) = notice.node() {
+            locked(&self.wakers).get(&**name).into_iter().for_each(|waker| waker.send_replace(()));
+        } else if matches!(notice, DriverNotice::Node(Notice::Leadership(_)) | DriverNotice::Lagged { .. }) {
+            self.wake_all();
         }
     }
 
-    /// Holds a lock until it is lost or the caller goes, and ends the command of the caller then.
-    fn hold(&self, lock: &Lock, token: u64, caller: &Caller<'_>) -> Result<Reply, String> {
-        let lease = self.bruit.read(|node| node.config().election.lease);
-        // The last second is left for the kernel.
-        let ends_within = lease.saturating_sub(Duration::from_secs(1));
-        let (name, user) = (lock.name(), self.guards.begin());
-        let ends_ms = millis(ends_within);
-        let held = LockedView { lock: name.to_owned(), token: token.to_string(), user, ends_ms };
-        let mut is_there = self.send(caller, Reply::Locked(held.clone())).is_ok();
-        let left = || self.bruit.read(|node| node.locks().left(name, self.bruit.clock().now()));
-        let leaves = || self.guards.leaves();
-        let mut confirmed = None;
-        while let Some(left) = left().filter(|_| is_there && !leaves()) {
-            if confirmed.is_none_or(|at: Instant| at.elapsed() >= CONFIRMS_EVERY) {
-                confirmed = Some(Instant::now());
-                is_there = self.send(caller, Reply::LockHolds { left_ms: millis(left) }).is_ok();
-            }
-            thread::sleep(LOOK_EVERY);
-            is_there &= caller.is_listening();
-        }
-        if !is_there {
-            self.guards.end(&held);
-            return Err("the caller has gone".to_owned());
-        }
-        let why = if leaves() {
-            "the agent leaves".to_owned()
-        } else {
-            format!("no leader has confirmed it for {}", span(millis(lease * 3)))
-        };
-        let lost = Reply::LockLost { text: format!("lost {name}: {why}; ending the command") };
-        let _ = self.send(caller, lost.clone());
-        self.guards.await_end(&held, if leaves() { ENDS_WITHIN } else { ends_within });
-        Ok(lost)
+    fn wake_all(&self) {
+        locked(&self.wakers).values().for_each(|waker| waker.send_replace(()));
     }
 
-    /// All holders of locks whose names begin with `prefix`, and who waits for them.
-    pub(crate) fn locks(&self, prefix: &str) -> Result<Reply, String> {
-        let (mut lines, mut from, mut skip) = (Vec::<LockLine>::new(), prefix.to_owned(), 0);
-        loop {
-            let part = self.locks_from(&from, skip)?;
-            let is_last = part.is_empty() || part.iter().any(|line| !line.name.starts_with(prefix));
-            lines.extend(part.into_iter().filter(|line| line.name.starts_with(prefix)));
-            let Some(last) = lines.last().filter(|_| !is_last) else { break };
-            from.clone_from(&last.name);
-            let seen = lines.iter().rev().take_while(|line| line.name == from).count();
-            skip = u32::try_from(seen).unwrap_or(u32::MAX);
-        }
-        let view = |line: LockLine| LockView {
-            lock: line.name,
-            id: line.member.to_string(),
-            name: self.name_of(line.member),
-            token: line.token.map(|token| token.to_string()),
-            asked_ms: millis(line.asked),
-        };
-        Ok(Reply::Locks(lines.into_iter().map(view).collect()))
+    /// Grants nothing from now on, tells all holders to stop, and waits until their jobs have ended or their
+    /// time to stop has passed. The node keeps renewing their locks in the meantime.
+    pub(crate) fn stop_jobs(&self) {
+        self.is_leaving.store(true, Ordering::SeqCst);
+        self.wake_all();
+        let grants = locked(&self.grants);
+        drop(self.grant_ended.wait_while(grants, |grants| *grants > 0));
     }
 
-    /// Asks the leader for a part of the list, again if no answer comes.
-    fn locks_from(&self, from: &str, skip: u32) -> Result<Vec<LockLine>, String> {
-        let is_list = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::LockList { .. }));
-        let mut notices = self.hub.read(is_list).ok_or(super::streams::TOO_MANY)?;
-        for _ in 0..LIST_TRIES {
-            self.command(Command::ListLocks { from: from.to_owned(), skip })?;
-            while let Ok(notice) = notices.recv_timeout(LISTS_WITHIN) {
-                if let DriverNotice::Node(Notice::LockList { from: of, skip: behind, lines }) = notice
-                    && (of.as_str(), behind) == (from, skip)
-                {
-                    return Ok(lines);
-                }
-            }
-        }
-        Err(self.bruit.read(|node| match node.election().leadership() {
-            Leadership::Following { leader, .. } => {
-                format!(
-                    "{} leads and does not answer; earlier versions give out no locks",
-                    node_label(node, leader)
-                )
-            }
-            nobody @ (Leadership::Leading { .. } | Leadership::Vacant | Leadership::NoQuorum | _) => {
-                nobody.to_string()
-            }
-        }))
+    /// Grants locks again, because the leave was rejected.
+    pub(crate) fn resume(&self) {
+        self.is_leaving.store(false, Ordering::SeqCst);
+    }
+
+    fn is_leaving(&self) -> bool {
+        self.is_leaving.load(Ordering::SeqCst)
+    }
+
+    /// Counts a grant for as long as the result lives. Returns `None` if the agent is leaving.
+    fn count_grant(&self) -> Option<CountedGrant<'_>> {
+        let mut grants = locked(&self.grants);
+        (!self.is_leaving()).then(|| {
+            *grants += 1;
+            CountedGrant(self)
+        })
     }
 }
 
-/// Whether no leader gives out this lock, so that its work is done nowhere.
-fn is_nowhere(node: &Node, name: &str) -> bool {
-    let locks = node.locks();
-    !locks.is_answered(name) && !matches!(locks.state(name), Some(LockState::Held { .. }))
+struct CountedGrant<'a>(&'a Locks);
+
+impl Drop for CountedGrant<'_> {
+    fn drop(&mut self) {
+        *locked(&self.0.grants) -= 1;
+        self.0.grant_ended.notify_all();
+    }
 }
 
-/// For whom a lock is waited for, in words; `None` while there is nothing to say yet.
-fn waits_for(node: &Node, lock: &Lock, unanswered: Duration) -> Option<String> {
-    let state = node.locks().state(lock.name());
-    let leadership = node.election().leadership();
-    let leader = match leadership {
-        Leadership::Leading { .. } => node_label(node, node.id()),
-        Leadership::Following { leader, .. } => node_label(node, leader),
-        nobody @ (Leadership::Vacant | Leadership::NoQuorum | _) => return Some(nobody.to_string()),
-    };
-    match state {
-        Some(LockState::Waiting { holder: Some(holder) }) => {
-            Some(format!("{} holds it", node_label(node, holder)))
+impl Task<'_> {
+    async fn run(mut self) {
+        self.client.permit = Arc::clone(&self.locks.clients).try_acquire_owned().ok();
+        if self.client.permit.is_none() {
+            let max = self.locks.clients_max;
+            let text = format!("too many lock clients: this agent serves at most {max} holders and waiters");
+            return self.client.send(&Response::Refused(text));
         }
-        Some(LockState::Held { .. }) => Some("another user of this agent holds it".to_owned()),
-        Some(LockState::Waiting { holder: None }) if node.locks().is_answered(lock.name()) => {
-            let most = span(millis(node.config().election.lease * 17 / 4));
-            Some(format!("{leader} has begun to lead, and asks the holders first; at most {most}"))
+        match self.acquire().await {
+            Ok(grant) => self.hold(grant).await,
+            Err(response) => self.client.send(&response),
         }
-        _ if unanswered >= ANSWERS_WITHIN => Some(format!(
-            "{leader} leads and does not answer. Earlier versions give out no locks: update {leader}, or run `bruit resign` there"
-        )),
-        _ => None,
+        self.client.finish();
     }
+}
+
+/// Raises the soft limit on file descriptors as far as the clients need, and returns how many clients fit.
+fn reserve_descriptors() -> usize {
+    let needed = CLIENTS_MAX + SPARE_DESCRIPTORS;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    if current.is_some_and(|current| current < needed) {
+        let current = Some(needed.min(maximum.unwrap_or(needed)));
+        // If the system refuses, fewer clients fit.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    }
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(needed).min(needed);
+    usize::try_from(limit.saturating_sub(SPARE_DESCRIPTORS).max(limit / 4)).unwrap_or(usize::MAX)
 }

@@ -1,6 +1,5 @@
 //! The signals that make the agent leave, or read its configuration again.
 
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
@@ -11,6 +10,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::flag;
 use signal_hook::low_level::signal_name;
 
+use crate::base::process::is_ignored;
 use crate::member::line::Line;
 
 /// The exit code after a second Ctrl-C, which is the one that shells use.
@@ -89,28 +89,6 @@ pub(crate) fn leaving(signal: i32) -> Line {
     Line::new("signal", format!("{name} makes this member leave{why}"), json!({ "signal": name }))
 }
 
-/// Whether this process ignores a signal.
-fn is_ignored(signal: i32) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").ok();
-    status
-        .as_deref()
-        .and_then(|status| is_in_mask(status, signal))
-        .unwrap_or_else(|| is_ignored_by_child(signal))
-}
-
-/// Reads the mask of ignored signals in `/proc/self/status`, as Linux writes it.
-fn is_in_mask(status: &str, signal: i32) -> Option<bool> {
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
-    Some(u64::from_str_radix(mask.trim(), 16).ok()? >> (signal - 1) & 1 == 1)
-}
-
-/// A child process ignores what its parent ignores. So a shell that survives the signal tells it, on every system.
-fn is_ignored_by_child(signal: i32) -> bool {
-    let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", &format!("kill -{signal} $$")]).stdin(Stdio::null()).stderr(Stdio::null());
-    shell.status().is_ok_and(|status| status.success())
-}
-
 /// The reason why the agent ends.
 #[derive(Debug)]
 pub(crate) enum End {
@@ -120,25 +98,4 @@ pub(crate) enum End {
     Left,
     /// The node has stopped by itself, for this reason.
     Stopped(String),
-}
-
-#[cfg(test)]
-mod tests {
-    use signal_hook::consts::SIGUSR1;
-
-    use super::*;
-
-    #[test]
-    fn the_mask_of_ignored_signals_is_read() {
-        let status = "SigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\nSigCgt:\t0000000000000000\n";
-        assert_eq!([SIGHUP, SIGINT].map(|signal| is_in_mask(status, signal)), [Some(true), Some(false)]);
-        assert_eq!(is_in_mask("", SIGHUP), None);
-    }
-
-    #[test]
-    fn a_child_tells_whether_a_signal_is_ignored() {
-        assert_eq!(is_ignored_by_child(SIGHUP), is_ignored(SIGHUP));
-        flag::register(SIGUSR1, Arc::default()).expect("it can be caught");
-        assert!(!is_ignored_by_child(SIGUSR1), "what a process catches has its default in a child");
-    }
 }

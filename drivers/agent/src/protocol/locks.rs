@@ -6,6 +6,26 @@ use crate::base::duration::span;
 use crate::base::label::{harmless, label};
 use crate::base::table::table;
 
+/// A request for a lock. Agents of release 0.1.1 reject the optional fields, so those are omitted when unused.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LockRequest {
+    pub(crate) name: String,
+    pub(crate) wait_ms: Option<u64>,
+    /// Whether to give up unless the lock is free.
+    #[serde(rename = "try")]
+    pub(crate) attempt: bool,
+    /// Whether the client accepts each grant with `AcceptLock`. A grant that it does not accept is withdrawn.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) accept: bool,
+    /// The agent keeps the lock for at least this long after the grant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) min_hold_ms: Option<u64>,
+    /// The tokens of the locks under which the client itself runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) inside: Vec<String>,
+}
+
 /// A lock that a caller has got.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LockedView {

@@ -1,68 +1,135 @@
-//! The users of named locks in one process. A member speaks with one voice, so several users of one name wait in a line of their own.
+//! The users of named locks in one process. A member has one request for each name, so several users of a
+//! name wait in a local queue.
+//!
+//! A new request ends the member's reservation at the leader. After a loss, the next user therefore waits
+//! until the former holder has stopped its work, or until its time to stop has passed.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bruit_core::locks::LockState;
-use bruit_core::{Command, Outbox, Rejected};
+use bruit_core::{Command, Event, Outbox, Rejected, Time};
 
 use super::Driver;
 
-/// The users of each name, by number. The first one is the one that the member speaks for.
 #[derive(Debug, Default)]
 pub(super) struct LockUsers {
-    lines: BTreeMap<String, VecDeque<u64>>,
+    /// The users of each name, by number. The member's request belongs to the first one.
+    queues: BTreeMap<String, VecDeque<u64>>,
+    /// The names whose first user has lost the lock, and when its time to stop ends.
+    stopping: BTreeMap<String, Time>,
     last: u64,
 }
 
 impl Driver {
-    /// Waits in line for a lock. Returns the number of this user.
+    /// Queues a new user for a lock, and returns the user's number.
     ///
     /// # Errors
-    /// The node refuses the lock, or has stopped.
+    /// The node rejects the request, or has stopped.
     pub fn begin_lock(&mut self, name: &str, out: &mut Outbox) -> Result<u64, Rejected> {
-        if !self.lock_users.lines.contains_key(name) {
-            self.give_lock(Command::Lock(name.to_owned()), out)?;
-        }
-        let LockUsers { lines, last } = &mut self.lock_users;
-        *last += 1;
-        lines.entry(name.to_owned()).or_default().push_back(*last);
-        Ok(*last)
+        self.lock_users.last += 1;
+        let user = self.lock_users.last;
+        self.enqueue(name, user, out).map(|()| user)
     }
 
-    /// Ends the use of a lock, or the wait for it. The next user of this process waits for the lock anew, behind other members.
+    fn enqueue(&mut self, name: &str, user: u64, out: &mut Outbox) -> Result<(), Rejected> {
+        if !self.lock_users.queues.contains_key(name) {
+            self.give_lock(Command::Lock, name, out)?;
+        }
+        self.lock_users.queues.entry(name.to_owned()).or_default().push_back(user);
+        Ok(())
+    }
+
+    /// Ends the use of a lock, or the wait for it. The next local user queues behind the other members.
     pub fn end_lock(&mut self, name: &str, user: u64, out: &mut Outbox) {
-        let Some(line) = self.lock_users.lines.get_mut(name) else { return };
-        let was_first = line.front() == Some(&user);
-        line.retain(|other| *other != user);
-        let is_empty = line.is_empty();
+        let Some(queue) = self.lock_users.queues.get_mut(name) else { return };
+        let was_first = queue.front() == Some(&user);
+        queue.retain(|other| *other != user);
+        let is_empty = queue.is_empty();
         if is_empty {
-            self.lock_users.lines.remove(name);
+            self.lock_users.queues.remove(name);
         }
-        if was_first {
-            let command = if is_empty { Command::Unlock } else { Command::Lock };
-            // A node that has stopped or leaves has given all names up.
-            let _ = self.give_lock(command(name.to_owned()), out);
+        // If the node rejects the next request, its user repeats it in `request_lock_again`.
+        if was_first && (is_empty || self.give_lock(Command::Lock, name, out).is_err()) {
+            // Only a node that has stopped rejects an unlock.
+            let _ = self.give_lock(Command::Unlock, name, out);
         }
     }
 
-    fn give_lock(&mut self, command: Command, out: &mut Outbox) -> Result<(), Rejected> {
-        let answer = self.step(bruit_core::Event::Command(command), out);
+    /// Returns whether this user neither holds the lock nor waits for it, because it has lost the lock or
+    /// the node has rejected its request.
+    pub(crate) fn needs_lock_request(&self, name: &str, user: u64) -> bool {
+        if self.is_first_user(name, user) {
+            let is_waiting = matches!(self.lock_state(name, user), Some(LockState::Waiting { .. }));
+            return !is_waiting && self.lock_token(name, user).is_none();
+        }
+        !self.lock_users.queues.get(name).is_some_and(|queue| queue.contains(&user))
+    }
+
+    /// Queues a user again if it [needs that](Self::needs_lock_request). Its former work must have stopped.
+    pub(crate) fn request_lock_again(
+        &mut self,
+        name: &str,
+        user: u64,
+        out: &mut Outbox,
+    ) -> Result<(), Rejected> {
+        if !self.needs_lock_request(name, user) {
+            return Ok(());
+        }
+        self.end_lock(name, user, out);
+        self.enqueue(name, user, out)
+    }
+
+    /// Starts the time to stop of the user that has lost a lock.
+    pub(super) fn on_lock_lost(&mut self, name: &str) {
+        if self.lock_users.queues.contains_key(name) {
+            let stopped = self.clock.now() + self.node.config().election.lease;
+            self.lock_users.stopping.insert(name.to_owned(), stopped);
+        }
+    }
+
+    /// The time at which the next time to stop ends.
+    pub(super) fn locks_due(&self) -> Option<Time> {
+        self.lock_users.stopping.values().copied().min()
+    }
+
+    /// Removes the users whose time to stop has passed from their queues.
+    pub(super) fn end_stopped_locks(&mut self, out: &mut Outbox) {
+        let now = self.clock.now();
+        let due = self.lock_users.stopping.iter().filter(|(_, stopped)| **stopped <= now);
+        for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.lock_users.stopping.remove(&name);
+            if let Some(user) = self.lock_users.queues.get(&name).and_then(VecDeque::front) {
+                self.end_lock(&name, *user, out);
+            }
+        }
+    }
+
+    fn give_lock(
+        &mut self,
+        command: fn(String) -> Command,
+        name: &str,
+        out: &mut Outbox,
+    ) -> Result<(), Rejected> {
+        let answer = self.step(Event::Command(command(name.to_owned())), out);
+        // The command itself can report a loss, which concerns the former user.
+        self.lock_users.stopping.remove(name);
         answer.expect("a command is answered").map(drop)
     }
 
-    /// The token under which this user holds the lock now. It follows the clock, and not the events of the node.
+    /// Returns the fencing token if this user holds the lock now. The result follows the clock, even if the
+    /// node has handled no event lately.
     #[must_use]
     pub fn lock_token(&self, name: &str, user: u64) -> Option<u64> {
-        self.is_lock_of(name, user).then(|| self.node().locks().token(name, self.clock().now()))?
+        self.is_first_user(name, user).then(|| self.node().locks().token(name, self.clock().now()))?
     }
 
-    /// What the leader has said of the lock to this user; `None` if another user of this process is before it, or the lock is lost.
+    /// Returns the state of this user's request; `None` if another local user is ahead, or the lock is lost.
     #[must_use]
     pub fn lock_state(&self, name: &str, user: u64) -> Option<LockState> {
-        self.is_lock_of(name, user).then(|| self.node().locks().state(name))?
+        self.is_first_user(name, user).then(|| self.node().locks().state(name))?
     }
 
-    fn is_lock_of(&self, name: &str, user: u64) -> bool {
-        self.lock_users.lines.get(name).and_then(VecDeque::front) == Some(&user)
+    fn is_first_user(&self, name: &str, user: u64) -> bool {
+        self.lock_users.queues.get(name).and_then(VecDeque::front) == Some(&user)
     }
 }

@@ -194,7 +194,9 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
             let name = harmless(name);
             match state {
                 LockState::Held { token } => format!("this member holds {name}, with token {token}"),
-                LockState::Lost { .. } => format!("{name} is lost: no leader has confirmed it"),
+                LockState::Lost { .. } => {
+                    format!("lost lock {name}: no leader confirmed it in time, or this member is stopping")
+                }
                 LockState::Waiting { holder: Some(holder) } => {
                     format!("this member waits for {name}, which {} holds", label(*holder))
                 }

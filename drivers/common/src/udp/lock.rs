@@ -49,6 +49,21 @@ impl<W: WakeUp> LockUse<W> {
         driver.lock_token(&self.name, self.user)
     }
 
+    /// Requests the lock again if it was lost, which declares that the former work has stopped. Returns
+    /// whether the lock is held or requested afterwards.
+    #[must_use]
+    pub fn request_again(&self) -> bool {
+        let is_needed = self.needs_request(&self.shared.lock());
+        !is_needed
+            || self.shared.change(|driver, out| driver.request_lock_again(&self.name, self.user, out)).is_ok()
+    }
+
+    /// Returns whether the lock is neither held nor requested.
+    #[must_use]
+    pub fn needs_request(&self, driver: &Driver) -> bool {
+        driver.needs_lock_request(&self.name, self.user)
+    }
+
     /// What the leader has said of the lock; `None` if another user of this member is before this one, or the lock is lost.
     #[must_use]
     pub fn state(&self) -> Option<bruit_core::locks::LockState> {

@@ -5,6 +5,7 @@
 mod broadcast;
 mod handle;
 mod lifecycle;
+mod locks;
 mod multicast;
 mod network;
 mod readers;
@@ -53,6 +54,9 @@ conformance! {
     handle::a_leader_resigns_and_stands_again,
     handle::a_member_that_leaves_for_good_takes_its_vote_with_it,
     handle::a_member_is_hidden_and_a_failed_one_is_explained_and_removed,
+    locks::named_voters_grant_a_lock_to_one_handle_at_a_time,
+    locks::a_leave_keeps_a_lock_until_its_handle_is_dropped,
+    locks::a_lost_lock_blocks_its_name_only_for_its_time_to_stop,
     network::pings_and_traces,
     network::members_with_a_key_from_a_file_and_from_memory_are_one_group,
     network::a_flood_stops_no_timer_and_no_command,

@@ -40,6 +40,8 @@ pub(crate) struct Options {
     pub(crate) broadcast: Option<BroadcastConfig>,
     pub(crate) election: Option<ElectionMode>,
     pub(crate) keys: Option<Keys>,
+    /// The names of the voters, and the length of their lease.
+    pub(crate) voters: Option<(Vec<&'static str>, Duration)>,
 }
 
 pub(crate) fn config() -> Config {
@@ -59,7 +61,14 @@ macro_rules! builder {
         if let Some(mode) = $options.election {
             config.election.mode = mode;
         }
+        if let Some((_, lease)) = &$options.voters {
+            config.election.lease = *lease;
+            config.election.patience = *lease / 8;
+        }
         let mut builder = $driver::Builder::new($name, config);
+        if let Some((names, _)) = $options.voters {
+            builder = builder.voters(names);
+        }
         if let Some(dir) = $options.state_dir {
             builder = builder.state_dir(dir);
         }

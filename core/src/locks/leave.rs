@@ -1,0 +1,77 @@
+//! Locks during a leave (rule E19).
+//!
+//! A leave reports each held lock as lost, and releases it when the application unlocks it or its time to
+//! stop has passed. The leave is announced afterwards, because members ignore a member that has left.
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{LockState, Locks, Timer, notify_lost, reserve};
+use crate::base::time::Time;
+use crate::context::Ctx;
+use crate::membership::Peers;
+
+/// A leave that waits for locks.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct PendingLeave {
+    /// When it stops waiting. The last quarter of the timeout remains for the KV store and the announcement.
+    waits_until: Time,
+    ends: Time,
+}
+
+impl Locks {
+    /// Starts to give up all locks. Returns whether the leave must wait for [`take_leave`](Self::take_leave).
+    pub(crate) fn begin_leave(&mut self, within: Duration, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
+        if self.own.is_empty() || within.is_zero() {
+            return false;
+        }
+        let waits_until = cx.now + (within - within / 4);
+        self.leave = Some(PendingLeave { waits_until, ends: cx.now + within });
+        self.deadlines.arm(Timer::Leave, waits_until, cx.now);
+        self.abandon_all(peers, cx);
+        true
+    }
+
+    pub(crate) const fn is_leaving(&self) -> bool {
+        self.leave.is_some()
+    }
+
+    /// Returns the rest of the leave's timeout, once, when all locks are released or waiting must end.
+    pub(crate) fn take_leave(&mut self, now: Time) -> Option<Duration> {
+        let leave = self.leave.take_if(|leave| self.own.is_empty() || leave.waits_until <= now)?;
+        self.deadlines.cancel(Timer::Leave);
+        Some(leave.ends.since(now))
+    }
+
+    /// Forgets all locks because the node stops. A lock that may be in use is not released: its reservation
+    /// at the leader expires.
+    pub(crate) fn on_stopped(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.abandon_all(peers, cx);
+        self.own.clear();
+        self.leave = None;
+        self.deadlines.clear();
+    }
+
+    /// Withdraws all waiting requests, and reports all held locks as lost.
+    fn abandon_all(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let repeats_until = self.repeats_unlock_until(cx);
+        for (name, own) in &mut self.own {
+            match own.state {
+                Some(LockState::Held { token }) => {
+                    notify_lost(name, token, cx);
+                    own.stop(token, cx.now + cx.config.election.lease);
+                }
+                Some(LockState::Lost { .. }) => {}
+                Some(LockState::Waiting { .. }) | None => own.give_up(repeats_until),
+            }
+        }
+        self.ask(|_, _| true, peers, cx);
+    }
+
+    /// Until when an unlock that is sent now waits for its confirmation. A leave waits only briefly.
+    pub(super) fn repeats_unlock_until(&self, cx: &Ctx<'_>) -> Time {
+        let settings = &cx.config.election;
+        cx.now + if self.is_leaving() { settings.lease / 10 } else { reserve(settings) }
+    }
+}

@@ -1,0 +1,95 @@
+//! The internal processes of `bruit lock`. Each is this program again, with a hidden first argument, because
+//! running code between `fork` and `exec` would need `unsafe`.
+
+use std::fs::{self, File};
+use std::io::{self, stdin};
+use std::os::fd::{AsFd as _, RawFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command};
+
+use nix::sys::signal::{SigSet, Signal};
+
+use super::{job, supervisor, witness};
+use crate::base::failure::Failure;
+
+/// The signals that the wrapper forwards to the job.
+const FORWARDED: [Signal; 6] =
+    [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGUSR1, Signal::SIGUSR2];
+
+pub(super) fn forwarded() -> SigSet {
+    FORWARDED.into_iter().collect()
+}
+
+/// The names do not contain "bruit", so that `pkill bruit` misses these processes.
+pub(super) const SUPERVISOR: &str = "lock-supervisor";
+pub(super) const WITNESS: &str = "lock-witness";
+pub(super) const JOB: &str = "lock-job";
+const MARKER: &str = "--internal";
+
+/// Returns a command that starts the internal process with this name.
+pub(super) fn command(name: &str) -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0(name).args([MARKER, name]);
+    command
+}
+
+/// Starts an internal process with exactly the signal dispositions of this one.
+pub(super) fn spawn(command: impl Fn() -> io::Result<Command>) -> io::Result<Child> {
+    // Naming the group makes std use `fork`. The `posix_spawn` of glibc leaves two signals ignored. A user
+    // namespace without a mapping for the group rejects it.
+    command()?.gid(rustix::process::getegid().as_raw()).spawn().or_else(|_| command()?.spawn())
+}
+
+/// Runs an internal process, if the arguments name one.
+pub(crate) fn run_internal() -> Option<Result<(), Failure>> {
+    let mut args = std::env::args_os().skip(1);
+    let name = args.next().filter(|marker| marker == MARKER).and(args.next())?.into_string().ok()?;
+    let run = match name.as_str() {
+        JOB => return Some(job::exec(args)),
+        SUPERVISOR => supervisor::run,
+        WITNESS => witness::run,
+        _ => return None,
+    };
+    let _ = fs::write("/proc/self/comm", &name);
+    let inherited = Inherited::list().unwrap_or_default();
+    let wrapper = stdin().as_fd().try_clone_to_owned().map(UnixStream::from);
+    Some(wrapper.and_then(|wrapper| run(wrapper, inherited)).map_err(Failure::refused))
+}
+
+/// The descriptors above standard error that this process has inherited. Only the job should keep them, so that
+/// a reader sees the end of a pipe as soon as the job closes it.
+#[derive(Debug, Default)]
+pub(super) struct Inherited(Vec<RawFd>);
+
+impl Inherited {
+    /// Must be called before the process opens anything. Returns `None` unless `/proc` is mounted for this PID
+    /// namespace.
+    pub(super) fn list() -> Option<Self> {
+        fs::read_link("/proc/self").ok().filter(|pid| pid.as_os_str() == &*std::process::id().to_string())?;
+        let entries = fs::read_dir("/proc/self/fd").ok()?.flatten();
+        let mut open: Vec<RawFd> =
+            entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+        // The listing includes its own descriptor, which is closed by now.
+        open.retain(|fd| *fd > 2 && fs::symlink_metadata(format!("/proc/self/fd/{fd}")).is_ok());
+        Some(Self(open))
+    }
+
+    /// Closes these descriptors, standard input and standard output.
+    pub(super) fn close(self) {
+        self.0.into_iter().for_each(|fd| _ = nix::unistd::close(fd));
+        if let Ok(null) = null() {
+            let _ = (rustix::stdio::dup2_stdin(&null), rustix::stdio::dup2_stdout(&null));
+        }
+    }
+
+    /// Closes standard error as well.
+    pub(super) fn close_with_stderr(self) {
+        self.close();
+        let _ = null().map(rustix::stdio::dup2_stderr);
+    }
+}
+
+fn null() -> io::Result<File> {
+    File::options().read(true).write(true).open("/dev/null")
+}

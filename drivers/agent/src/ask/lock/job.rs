@@ -1,0 +1,36 @@
+//! The first process of a job: it restores the caller's signal mask, and executes the command.
+
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use nix::sys::signal::{SigSet, Signal};
+use rustix::process::{self, Pid, getppid, set_parent_process_death_signal};
+
+use super::{Job, LOCK_REFUSED, internal, not_runnable};
+use crate::base::failure::Failure;
+
+/// Returns the command that starts a job as a child of this process. `blocked` are the caller's blocked signals.
+pub(super) fn command(job: &Job, blocked: &[i32]) -> Command {
+    let blocked: Vec<String> = blocked.iter().map(i32::to_string).collect();
+    let mut command = internal::command(internal::JOB);
+    command.args([std::process::id().to_string(), blocked.join(",")]).args(&job.command);
+    command
+}
+
+/// Executes the command. It returns only if that fails.
+pub(super) fn exec(mut args: impl Iterator<Item = OsString>) -> Result<(), Failure> {
+    let mut numbers = || -> Vec<i32> {
+        let list = args.next().unwrap_or_default();
+        list.to_string_lossy().split(',').filter_map(|number| number.parse().ok()).collect()
+    };
+    let (supervisor, blocked) = (numbers(), numbers());
+    set_parent_process_death_signal(Some(process::Signal::KILL)).map_err(Failure::refused)?;
+    // The supervisor may have died before that call.
+    let program = args.next().filter(|_| supervisor == [Pid::as_raw(getppid())]);
+    let program = program.ok_or(Failure::Exit(LOCK_REFUSED, String::new()))?;
+    let unblocked: SigSet =
+        Signal::iterator().filter(|signal| !blocked.contains(&(*signal as i32))).collect();
+    unblocked.thread_unblock().map_err(Failure::refused)?;
+    Err(not_runnable(&program, &Command::new(&program).args(args).exec()))
+}

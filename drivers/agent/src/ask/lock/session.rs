@@ -1,0 +1,201 @@
+//! The connection on which `bruit lock` waits for a lock and holds it.
+
+use std::io::{self, Read as _};
+use std::net::Shutdown;
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use nix::poll::PollTimeout;
+use serde::{Deserialize, Serialize};
+
+use super::timer::{self, now};
+use super::{BUSY, LOCK_REFUSED};
+use crate::ask::connection::{ANSWER_WITHIN, Agent, connect, send};
+use crate::ask::query::earlier;
+use crate::base::failure::Failure;
+use crate::base::label::harmless;
+use crate::base::output::warn;
+use crate::protocol::locks::{LockRequest, LockedView};
+use crate::protocol::{Reply, Request, Response};
+
+/// How long to wait for the agent to confirm a release.
+const RELEASES_WITHIN: Duration = Duration::from_secs(1);
+/// A working agent confirms a lock more often than this.
+const SILENT_FOR: Duration = Duration::from_millis(1_500);
+
+/// A held lock.
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) stream: UnixStream,
+    pub(super) state: State,
+}
+
+/// Everything that the agent has sent. The supervisor continues with a copy.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct State {
+    control: Option<PathBuf>,
+    /// Whether the agent is of release 0.1.1. It takes no `AcceptLock`, and closing the connection releases.
+    is_legacy: bool,
+    unread: Vec<u8>,
+    grant: Option<LockedView>,
+    /// When the grant was accepted. The agent counts its deadlines from then.
+    accepted: Duration,
+    /// Until when the lock is valid; `None` until the agent has confirmed the grant.
+    deadline: Option<Duration>,
+    last_heard: Duration,
+    /// The response that ended the request, if there is one.
+    last: Option<Response>,
+    has_expired: bool,
+    is_released: bool,
+    is_closed: bool,
+}
+
+impl Session {
+    /// Waits until the lock is held and its deadline is known.
+    pub(super) fn acquire(request: LockRequest, control: Option<PathBuf>) -> Result<Self, Failure> {
+        let state = State { control, ..State::default() };
+        let refusal = match Self::request(&request, state.clone()) {
+            Err(Failure::Refused(refusal))
+                if refusal.starts_with("cannot read the request: unknown field") =>
+            {
+                refusal
+            }
+            result => return result.map_err(|failure| earlier(failure, "locks")),
+        };
+        if request.min_hold_ms.is_some() {
+            return Err(earlier(Failure::Refused(refusal), "--min-hold"));
+        }
+        let variable = std::env::var_os;
+        let is_same_agent = variable("BRUIT_CONTROL").map(PathBuf::from) == state.control;
+        if is_same_agent && variable("BRUIT_LOCK").is_some_and(|name| name == *request.name) {
+            let name = harmless(&request.name);
+            return Err(Failure::Refused(format!(
+                "cannot take lock {name}: this command already runs under it"
+            )));
+        }
+        let request = LockRequest { accept: false, inside: Vec::new(), ..request };
+        Self::request(&request, State { is_legacy: true, ..state })
+    }
+
+    fn request(request: &LockRequest, state: State) -> Result<Self, Failure> {
+        let stream = connect(state.control.clone())?;
+        send(&stream, &Request::Lock(request.clone()))?;
+        stream.set_nonblocking(true).map_err(Failure::refused)?;
+        let mut session = Self { stream, state };
+        while session.update() {
+            if session.state.deadline.is_some() {
+                return Ok(session);
+            }
+            timer::wait(session.source(), PollTimeout::NONE);
+        }
+        Err(match session.state.last.clone() {
+            Some(Response::Ok(Reply::LockBusy { text })) => Failure::Exit(BUSY, text),
+            Some(Response::Refused(text)) => Failure::Refused(text),
+            Some(Response::Ok(_)) | None => Failure::Exit(LOCK_REFUSED, session.release()),
+        })
+    }
+
+    pub(super) fn grant(&self) -> &LockedView {
+        self.state.grant.as_ref().expect("a session begins with a grant")
+    }
+
+    pub(super) fn deadline(&self) -> Duration {
+        self.state.deadline.unwrap_or_default()
+    }
+
+    /// When to kill a job that is told to stop now.
+    pub(super) fn kill_time(&self) -> Duration {
+        now().min(self.deadline()) + Duration::from_millis(self.grant().ends_ms)
+    }
+
+    /// The socket, for as long as the agent may send something.
+    pub(super) fn source(&self) -> Option<BorrowedFd<'_>> {
+        (!self.state.is_closed).then(|| self.stream.as_fd())
+    }
+
+    pub(super) const fn is_legacy(&self) -> bool {
+        self.state.is_legacy
+    }
+
+    /// Reads everything that has arrived, so that nobody acts on a grant that is followed by a loss. Returns
+    /// whether the lock is still held or awaited. Once it has returned `false`, it always does.
+    pub(super) fn update(&mut self) -> bool {
+        let mut buffer = [0; 4_096];
+        while !self.state.is_closed {
+            match self.stream.read(&mut buffer) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Ok(0) | Err(_) => self.state.is_closed = true,
+                Ok(len) => self.state.unread.extend_from_slice(&buffer[..len]),
+            }
+        }
+        let complete = self.state.unread.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+        let lines: Vec<u8> = self.state.unread.drain(..complete).collect();
+        // A later release may send replies that this one does not know.
+        let responses =
+            lines.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
+        responses.for_each(|response| self.on_response(response));
+        let state = &mut self.state;
+        state.has_expired |= state.deadline.is_some_and(|deadline| deadline <= now());
+        !state.has_expired && !state.is_closed && state.last.is_none()
+    }
+
+    fn on_response(&mut self, response: Response) {
+        let state = &mut self.state;
+        state.last_heard = now();
+        match response {
+            Response::Ok(Reply::LockWaits { text }) => warn(&text),
+            Response::Ok(Reply::Locked(grant)) => {
+                (state.grant, state.accepted) = (Some(grant), now());
+                if !state.is_legacy {
+                    // If this fails, the next read finds the connection closed.
+                    let _ = send(&self.stream, &Request::AcceptLock {});
+                }
+            }
+            Response::Ok(Reply::LockHolds { left_ms, deadline_ms }) if state.grant.is_some() => {
+                let (since, ms) = deadline_ms.map_or((now(), left_ms), |ms| (state.accepted, ms));
+                state.deadline = Some(since + Duration::from_millis(ms));
+            }
+            Response::Ok(Reply::Done {}) => state.is_released = true,
+            last @ (Response::Ok(_) | Response::Refused(_)) => _ = state.last.get_or_insert(last),
+        }
+    }
+
+    /// Asks the agent to watch a process group. Without that, it keeps the lock of a vanished client only for
+    /// the time to stop.
+    pub(super) fn register_group(&self, group: Option<i32>) {
+        let request = Request::GuardLock { user: self.grant().user, group };
+        let _ = connect(self.state.control.clone())
+            .and_then(|stream| Agent::ask(&stream, &request)?.reply(Some(ANSWER_WITHIN)));
+    }
+
+    /// Declares that no process of the job is left. Returns why the lock was lost, in case it was.
+    pub(super) fn release(mut self) -> String {
+        let was_silent = self.state.last_heard + SILENT_FOR < now().min(self.deadline());
+        let was_closed = self.state.is_closed;
+        if !self.state.is_legacy && send(&self.stream, &Request::ReleaseLock {}).is_ok() {
+            let deadline = now() + RELEASES_WITHIN;
+            while !self.state.is_released && !self.state.is_closed && now() < deadline {
+                timer::wait(
+                    self.source(),
+                    deadline.saturating_sub(now()).try_into().unwrap_or(PollTimeout::ZERO),
+                );
+                self.update();
+            }
+        }
+        // Other processes of `bruit lock` have copies of the socket.
+        let _ = self.stream.shutdown(Shutdown::Both);
+        let cause = match self.state.last {
+            Some(Response::Ok(Reply::LockLost { text }) | Response::Refused(text)) => {
+                return text.trim_end_matches("; ending the command").to_owned();
+            }
+            _ if was_closed => "the agent has closed the connection",
+            _ if was_silent => "the agent has stopped responding",
+            _ => "no leader has confirmed it in time",
+        };
+        self.state
+            .grant
+            .map_or_else(|| cause.to_owned(), |it| format!("lost lock {}: {cause}", harmless(&it.lock)))
+    }
+}

@@ -1,0 +1,69 @@
+//! Deadlines on a clock that counts suspend. On Linux, all processes of `bruit lock` share this clock.
+
+use std::io;
+use std::os::fd::BorrowedFd;
+use std::time::Duration;
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+#[cfg(target_os = "linux")]
+use rustix::time::{self, ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
+
+#[cfg(target_os = "linux")]
+pub(super) fn now() -> Duration {
+    Duration::try_from(time::clock_gettime(ClockId::Boottime)).expect("the time since boot is positive")
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn now() -> Duration {
+    static CLOCK: std::sync::LazyLock<bruit_driver::Clock> =
+        std::sync::LazyLock::new(bruit_driver::Clock::start);
+    Duration::from_nanos(CLOCK.now().as_nanos())
+}
+
+/// Waits for descriptors, or for a deadline.
+pub(super) struct Timer(#[cfg(target_os = "linux")] std::os::fd::OwnedFd);
+
+#[cfg(target_os = "linux")]
+impl Timer {
+    pub(super) fn new() -> io::Result<Self> {
+        Ok(Self(time::timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)?))
+    }
+
+    /// Returns when a source is readable or closed, at `deadline`, or after a signal.
+    pub(super) fn wait<const N: usize>(
+        &self,
+        sources: [Option<BorrowedFd<'_>>; N],
+        deadline: Option<Duration>,
+    ) {
+        use std::os::fd::AsFd as _;
+
+        // Zero disarms the timer. The timeout of `poll` would not count suspend.
+        let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
+        let it_value = deadline.and_then(|deadline| deadline.try_into().ok()).unwrap_or(zero);
+        let setting = Itimerspec { it_interval: zero, it_value };
+        time::timerfd_settime(&self.0, TimerfdTimerFlags::ABSTIME, &setting).expect("the time is valid");
+        wait(sources.into_iter().flatten().chain([self.0.as_fd()]), PollTimeout::NONE);
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+impl Timer {
+    pub(super) const fn new() -> io::Result<Self> {
+        Ok(Self())
+    }
+
+    /// Returns when a source is readable or closed, and soon enough to check `deadline` after a suspend.
+    pub(super) fn wait<const N: usize>(
+        &self,
+        sources: [Option<BorrowedFd<'_>>; N],
+        deadline: Option<Duration>,
+    ) {
+        wait(sources.into_iter().flatten(), deadline.map(|_| 50_u8).into());
+    }
+}
+
+/// Returns whether a source is readable or closed within `timeout`.
+pub(super) fn wait<'a>(sources: impl IntoIterator<Item = BorrowedFd<'a>>, timeout: PollTimeout) -> bool {
+    let mut sources: Vec<_> = sources.into_iter().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+    poll(&mut sources, timeout).is_ok_and(|ready| ready > 0)
+}

@@ -1,0 +1,66 @@
+//! The witness: a process in the caller's group that only receives signals.
+//!
+//! A process cannot tell whether a signal was sent to it alone or to its group. A signal that the witness has
+//! received too went to the group, and so has already reached the job.
+
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::process::Child;
+use std::time::Duration;
+
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use rustix::process::{self, Pid, kill_process};
+
+use super::internal::{self, Inherited, WITNESS};
+use super::timer;
+
+/// A service manager signals the processes of a service one after the other, within this many milliseconds.
+const ARRIVES_WITHIN_MS: u8 = 50;
+/// The wrapper forwards a signal if the witness has not responded within this time.
+const RESPONDS_WITHIN: Duration = Duration::from_secs(2);
+
+/// The wrapper's handle of the witness, which ends when this is dropped.
+pub(super) struct Witness {
+    child: Child,
+    socket: UnixStream,
+}
+
+impl Witness {
+    /// Starts the witness. It inherits the forwarded signals as blocked.
+    pub(super) fn start() -> io::Result<Self> {
+        let (socket, theirs) = UnixStream::pair()?;
+        socket.set_read_timeout(Some(RESPONDS_WITHIN))?;
+        let child = internal::command(WITNESS).stdin(OwnedFd::from(theirs)).spawn()?;
+        Ok(Self { child, socket })
+    }
+
+    /// Returns whether the witness has received this signal too.
+    pub(super) fn has_received(&mut self, signal: u8) -> bool {
+        // The group may have been stopped, and only the wrapper continued.
+        let _ = kill_process(Pid::from_child(&self.child), process::Signal::CONT);
+        let mut response = [0];
+        self.socket.write_all(&[signal]).and_then(|()| self.socket.read_exact(&mut response)).is_ok()
+            && response == [signal]
+    }
+}
+
+impl Drop for Witness {
+    fn drop(&mut self) {
+        let _ = self.child.kill().and_then(|()| self.child.wait());
+    }
+}
+
+/// Responds to each signal number with the same number if that signal is pending, and with 0 otherwise.
+pub(super) fn run(mut wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
+    inherited.close_with_stderr();
+    let mut asked = [0];
+    while wrapper.read_exact(&mut asked).is_ok() {
+        let signal = SigSet::from(Signal::try_from(i32::from(asked[0]))?);
+        let pending = SignalFd::with_flags(&signal, SfdFlags::SFD_NONBLOCK)?;
+        timer::wait([pending.as_fd()], ARRIVES_WITHIN_MS.into());
+        wrapper.write_all(&pending.read_signal()?.map_or([0], |_| asked))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! Facts about processes: ignored signals, and on Linux the contents of `/proc/PID/stat`.
+
+use std::process::{Command, Stdio};
+
+/// The parent of a process, and whether the process still runs.
+#[cfg(target_os = "linux")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stat {
+    pub(crate) parent: i32,
+    pub(crate) runs: bool,
+}
+
+#[cfg(target_os = "linux")]
+impl Stat {
+    pub(crate) fn of(pid: i32) -> Option<Self> {
+        Self::parse(&std::fs::read(format!("/proc/{pid}/stat")).ok()?)
+    }
+
+    /// Parses the format of proc_pid_stat(5).
+    fn parse(stat: &[u8]) -> Option<Self> {
+        // The name is in parentheses, and may contain any bytes.
+        let after_name = stat.rsplit(|byte| *byte == b')').next()?;
+        let mut fields = str::from_utf8(after_name).ok()?.split_whitespace();
+        let (state, parent, threads) = (fields.next()?, fields.next()?.parse().ok()?, fields.nth(15)?);
+        // The main thread is also a zombie if it has exited before the other threads.
+        Some(Self { parent, runs: !matches!(state, "Z" | "X") || threads != "1" })
+    }
+}
+
+/// Whether this process ignores a signal.
+pub(crate) fn is_ignored(signal: i32) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").ok();
+    status
+        .as_deref()
+        .and_then(|status| is_in_mask(status, signal))
+        .unwrap_or_else(|| is_ignored_by_child(signal))
+}
+
+/// Reads the mask of ignored signals in `/proc/self/status`, as Linux writes it.
+fn is_in_mask(status: &str, signal: i32) -> Option<bool> {
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
+    Some(u64::from_str_radix(mask.trim(), 16).ok()? >> (signal - 1) & 1 == 1)
+}
+
+/// A child process ignores what its parent ignores. So a shell that survives the signal tells it, on every system.
+fn is_ignored_by_child(signal: i32) -> bool {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", &format!("kill -{signal} $$")]).stdin(Stdio::null()).stderr(Stdio::null());
+    shell.status().is_ok_and(|status| status.success())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use signal_hook::consts::{SIGHUP, SIGINT, SIGUSR1};
+    use signal_hook::flag;
+
+    use super::*;
+
+    #[test]
+    fn the_mask_of_ignored_signals_is_read() {
+        let status = "SigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\nSigCgt:\t0000000000000000\n";
+        assert_eq!([SIGHUP, SIGINT].map(|signal| is_in_mask(status, signal)), [Some(true), Some(false)]);
+        assert_eq!(is_in_mask("", SIGHUP), None);
+    }
+
+    #[test]
+    fn a_child_tells_whether_a_signal_is_ignored() {
+        assert_eq!(is_ignored_by_child(SIGHUP), is_ignored(SIGHUP));
+        flag::register(SIGUSR1, Arc::default()).expect("it can be caught");
+        assert!(!is_ignored_by_child(SIGUSR1), "what a process catches has its default in a child");
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_process_is_read_whatever_its_name_and_a_zombie_does_not_run() {
+        let stat = |state: &str, threads: u32| {
+            let fields = format!(" {state} 7 8 9 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 4711 0\n");
+            Stat::parse(&[b"12 (a) R \xff)", fields.as_bytes()].concat())
+        };
+        let expected = [true, false, true].map(|runs| Some(Stat { parent: 7, runs }));
+        assert_eq!([stat("S", 1), stat("Z", 1), stat("Z", 2)], expected);
+    }
+}

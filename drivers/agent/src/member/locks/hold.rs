@@ -1,0 +1,194 @@
+//! Holding a lock for a client. The lock is released immediately only if its job is known to have ended.
+
+use std::time::Duration;
+
+use bruit_udp::Lock;
+use bruit_udp::core::{Phase, Time};
+use rustix::process::Signal;
+use serde_json::json;
+use tokio::time::Instant;
+use tracing::Level;
+
+use super::client::Event;
+use super::groups::Job;
+use super::{CountedGrant, Locks, Task};
+use crate::base::duration::{millis, span};
+use crate::base::label::harmless;
+use crate::member::line::Line;
+use crate::protocol::locks::LockedView;
+use crate::protocol::{Reply, Response};
+
+/// The longest time between two confirmations to the client.
+const CONFIRMS_EVERY: Duration = Duration::from_millis(500);
+/// How often the process group of a client without a supervisor is checked, once that client is gone.
+const CHECKS_GROUP_EVERY: Duration = Duration::from_millis(100);
+/// A job is killed this long before its time to stop ends. A leaving agent waits as long after that time.
+const KILL_MARGIN: Duration = Duration::from_secs(1);
+
+/// A lock that is held for a client. Dropping it releases the lock.
+pub(super) struct Grant<'a> {
+    locks: &'a Locks,
+    lock: Lock,
+    token: u64,
+    /// The number by which the client may register a process group.
+    user: u64,
+    /// When the lock was offered, and later when it was accepted.
+    pub(super) started: Time,
+    /// The deadline that the leader confirmed last.
+    deadline: Time,
+    /// Dropped after `lock`, so that a leave follows the release.
+    _counted: CountedGrant<'a>,
+}
+
+impl<'a> Grant<'a> {
+    /// Returns `None`, and releases the lock, if the agent is leaving.
+    pub(super) fn new(locks: &'a Locks, lock: Lock, token: u64) -> Option<Self> {
+        let (counted, started) = (locks.count_grant()?, locks.bruit.clock().now());
+        Some(Self {
+            locks,
+            lock,
+            token,
+            user: locks.groups.add(),
+            started,
+            deadline: started,
+            _counted: counted,
+        })
+    }
+
+    pub(super) fn view(&self) -> LockedView {
+        let (lock, token) = (self.lock.name().to_owned(), self.token.to_string());
+        LockedView { lock, token, user: self.user, ends_ms: millis(self.kills_after()) }
+    }
+
+    /// The time from the loss of the lock until its job gets SIGKILL.
+    fn kills_after(&self) -> Duration {
+        self.locks.lease - KILL_MARGIN.min(self.locks.lease / 2)
+    }
+
+    fn job(&self) -> Job {
+        self.locks.groups.job(self.user)
+    }
+
+    /// Returns for how long the lock is still valid, or why it is lost.
+    fn check(&mut self) -> Result<Duration, String> {
+        let (bruit, name) = (&self.locks.bruit, self.lock.name());
+        let now = bruit.clock().now();
+        let (left, phase) = bruit.read(|node| (node.locks().left(name, now), node.phase()));
+        // After a loss, the member can hold the same name for another client.
+        match left.filter(|_| self.lock.token() == Some(self.token)) {
+            _ if phase != Phase::Running => {
+                Err("this member was removed from the cluster or has stopped".to_owned())
+            }
+            _ if self.locks.is_leaving() => Err("the agent is leaving the cluster".to_owned()),
+            Some(left) => {
+                self.deadline = now + left;
+                Ok(left)
+            }
+            None if bruit.clock().now() < self.deadline => Err("the leader has revoked it".to_owned()),
+            None => Err(format!("no leader has confirmed it for {}", span(millis(self.locks.lease * 3)))),
+        }
+    }
+}
+
+impl Drop for Grant<'_> {
+    fn drop(&mut self) {
+        self.locks.groups.remove(self.user);
+    }
+}
+
+impl Task<'_> {
+    /// Holds the lock until its job has ended and `--min-hold` has passed, or until it is lost.
+    pub(super) async fn hold(&mut self, mut grant: Grant<'_>) {
+        let mut ending = self.confirm(&mut grant).await;
+        if ending == Ok(Event::Closed) {
+            ending = self.outlast_job(&mut grant).await.map(|()| Event::Closed);
+        }
+        let mut is_released = ending == Ok(Event::Release);
+        if let Err(reason) = &ending {
+            let text = format!("lost lock {}: {reason}", harmless(&self.request.name));
+            self.client.send(&Response::Ok(Reply::LockLost { text }));
+            is_released = self.await_stop(&grant).await;
+        }
+        let min_hold = Duration::from_millis(self.request.min_hold_ms.unwrap_or(0));
+        let left = (grant.started + min_hold).since(self.locks.bruit.clock().now());
+        // The lock is free before the client is told, so that its next `--try` finds it free.
+        let kept = Some(grant).filter(|_| ending.is_ok() && !left.is_zero());
+        if is_released {
+            self.client.send(&Response::Ok(Reply::Done {}));
+        }
+        if let Some(mut grant) = kept {
+            self.client.finish();
+            drop(self.keep_for(left, &mut grant).await);
+        }
+    }
+
+    /// Confirms the lock to the client until the client releases it or disconnects. The error is why it is lost.
+    async fn confirm(&mut self, grant: &mut Grant<'_>) -> Result<Event, String> {
+        let mut due = Instant::now();
+        loop {
+            let left = grant.check()?;
+            if due <= Instant::now() {
+                due = Instant::now() + CONFIRMS_EVERY.min(self.locks.lease / 4);
+                let deadline_ms = self.request.accept.then(|| millis(grant.deadline.since(grant.started)));
+                self.client.inform(Reply::LockHolds { left_ms: millis(left), deadline_ms });
+            }
+            if let event @ (Event::Release | Event::Closed) = self.client.next(Some(due)).await {
+                return Ok(event);
+            }
+        }
+    }
+
+    /// Keeps the lock of a client that has disconnected without a release, while its job may be running.
+    async fn outlast_job(&mut self, grant: &mut Grant<'_>) -> Result<(), String> {
+        match grant.job() {
+            Job::Unknown => return self.keep_for(self.locks.lease, grant).await,
+            job @ Job::Group(group) if job.may_run() => {
+                let (name, group) = (harmless(&self.request.name), group.as_raw_nonzero());
+                let text = format!(
+                    "the client of lock {name} has disconnected while its job runs; the lock is kept until \
+                     process group {group} has exited (`kill -- -{group}` ends it)"
+                );
+                let line = Line::new("trouble", text.clone(), json!({ "text": text })).at(Level::WARN);
+                // Printing can block, and this thread serves all locks.
+                let (printer, now) = (self.locks.printer.clone(), self.locks.bruit.clock().now());
+                tokio::task::spawn_blocking(move || printer.print(&line, now));
+            }
+            Job::Group(_) | Job::Ended => {}
+        }
+        while grant.job().may_run() {
+            self.keep_for(CHECKS_GROUP_EVERY, grant).await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the lock without a client for this long. The error is why it is lost before.
+    async fn keep_for(&mut self, time: Duration, grant: &mut Grant<'_>) -> Result<(), String> {
+        let deadline = Instant::now().checked_add(time);
+        while deadline.is_none_or(|deadline| Instant::now() < deadline) {
+            grant.check()?;
+            self.client.next(deadline).await;
+        }
+        Ok(())
+    }
+
+    /// Waits until the job of a lost lock has ended, or its time to stop has passed. Returns whether the client
+    /// has sent a release.
+    async fn await_stop(&mut self, grant: &Grant<'_>) -> bool {
+        let lost = Instant::now();
+        let (kill_at, deadline) = (lost + grant.kills_after(), lost + self.locks.lease + KILL_MARGIN);
+        if self.client.is_closed() {
+            grant.job().signal(Signal::TERM);
+        }
+        while Instant::now() < deadline && (!self.client.is_closed() || grant.job().may_run()) {
+            let job = grant.job();
+            if kill_at <= Instant::now() {
+                job.signal(Signal::KILL);
+            }
+            let timer = if job == Job::Unknown { deadline } else { Instant::now() + CHECKS_GROUP_EVERY };
+            if self.client.next(Some(timer)).await == Event::Release {
+                return true;
+            }
+        }
+        false
+    }
+}
