@@ -15,7 +15,7 @@ fn alone(dir: &std::path::Path) -> Agent {
 }
 
 /// What follows `--` belongs to the command, so the socket is named before it.
-fn lock(agent: &Agent, words: &[&str]) -> Output {
+pub(crate) fn lock(agent: &Agent, words: &[&str]) -> Output {
     let mut command = bruit();
     command.args(["lock", "--control"]).arg(&agent.control).args(words);
     command.output().expect("it runs")
@@ -26,9 +26,9 @@ fn lock(agent: &Agent, words: &[&str]) -> Output {
 fn a_command_runs_under_a_lock_and_each_end_has_its_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
     let one = alone(dir.path());
-    // All locks of earlier leaders must have ended first.
+    // A new leader does not know yet whether an earlier one has granted the lock.
     let code = |words: &[&str]| lock(&one, words).status.code();
-    assert_eq!(code(&["job", "--try", "--", "true"]), Some(124));
+    assert_eq!(code(&["job", "--try", "--", "true"]), Some(125));
     let first = lock(&one, &["job", "--", "sh", "-c", "echo $BRUIT_LOCK $BRUIT_TOKEN; exit 7"]);
     assert_eq!(first.status.code(), Some(7));
     let token = |output: &Output| -> u64 {

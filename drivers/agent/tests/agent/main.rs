@@ -18,6 +18,8 @@ mod rotation;
 mod service;
 mod signals;
 mod store;
+#[cfg(target_os = "linux")]
+mod supervisor;
 mod support;
 mod top;
 mod words;
