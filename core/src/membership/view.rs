@@ -116,6 +116,12 @@ impl Membership {
         self.contacts.joined
     }
 
+    /// Returns each seed or peer address that has responded to a join, with the member that responded last.
+    pub(crate) fn seed_members(&self) -> impl Iterator<Item = (SocketAddr, NodeId)> {
+        let given = self.contacts.seeds.iter().chain(&self.contacts.peers);
+        given.filter(|contact| contact.member != NodeId::NOBODY).map(|contact| (contact.addr, contact.member))
+    }
+
     pub(crate) const fn health(&self) -> u8 {
         self.detector.health.multiplier()
     }

@@ -4,7 +4,7 @@
 //! An implementation keeps a [`Driver`] under a mutex. Each thread that has an event locks the mutex, steps
 //! the node, unlocks, and then sends the datagrams that came out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::notices::{DriverNotice, Notices};
 use crate::readers::Readers;
 use crate::runtime::{Runtime, Surroundings};
 use crate::state::{StateDir, StateError};
-use crate::store::Store;
+use crate::store::{Store, Unwritten};
 use crate::trouble::Trouble;
 use crate::view::View;
 
@@ -66,6 +66,7 @@ pub struct Driver {
     /// The largest number of notices that wait for each reader.
     notices_max: usize,
     store: Option<Store>,
+    unwritten: Unwritten,
     start: Start,
     departed: Option<bool>,
     sends_anew: Vec<SendAnew>,
@@ -103,6 +104,7 @@ impl Driver {
             readers: Readers::default(),
             notices_max,
             store: None,
+            unwritten: Unwritten::default(),
             start: Start::default(),
             departed: None,
             sends_anew: Vec::new(),
@@ -130,8 +132,16 @@ impl Driver {
         state: StateDir,
         done: impl FnMut(Slot, u64, Result<(), StateError>) + Send + 'static,
     ) -> io::Result<()> {
-        self.store = Some(Store::start(state, done)?);
+        let store = Store::start(state, done)?;
+        self.unwritten = store.unwritten.clone();
+        self.store = Some(store);
         Ok(())
+    }
+
+    /// Returns the slots whose latest write to the state directory has failed.
+    #[must_use]
+    pub fn unwritten_slots(&self) -> BTreeSet<Slot> {
+        self.unwritten.slots()
     }
 
     /// The node, for reading.

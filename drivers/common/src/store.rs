@@ -120,6 +120,28 @@ impl Waiting {
     }
 }
 
+/// The slots whose latest write has failed. The record outlives the [`Store`], so it covers the last writes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Unwritten(Arc<Mutex<Failures>>);
+
+#[derive(Debug, Default)]
+struct Failures {
+    slots: BTreeSet<Slot>,
+    /// Whether the directory is taken, or removed files cannot be restored. This counts as [`Slot::Life`].
+    directory: bool,
+}
+
+impl Unwritten {
+    fn lock(&self) -> MutexGuard<'_, Failures> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn slots(&self) -> BTreeSet<Slot> {
+        let failures = self.lock();
+        failures.slots.iter().copied().chain(failures.directory.then_some(Slot::Life)).collect()
+    }
+}
+
 /// What the thread does next.
 enum Next {
     Write(Slot, u64, Vec<u8>),
@@ -198,6 +220,7 @@ impl Files {
 pub(crate) struct Store {
     queue: Arc<Queue>,
     thread: Option<JoinHandle<()>>,
+    pub(crate) unwritten: Unwritten,
 }
 
 impl Store {
@@ -214,12 +237,17 @@ impl Store {
             refused.insert(slot);
             queue.lock().put_back(slot, UNASKED, bytes, Instant::now());
         }
+        let unwritten = Unwritten::default();
+        unwritten.lock().slots.clone_from(&refused);
+        let failures = unwritten.clone();
         let work = move || {
             let mut files = Files { kept: Kept::all(&dir), dir, is_told: false };
             let mut look = Instant::now() + LOOK_EVERY;
             loop {
                 let next = waiting.next(look);
-                if let Err(error) = files.look() {
+                let looked = files.look();
+                failures.lock().directory = files.is_told;
+                if let Err(error) = looked {
                     done(Slot::Life, UNASKED, Err(error));
                 }
                 look = Instant::now() + LOOK_EVERY;
@@ -236,12 +264,14 @@ impl Store {
                 match files.write(slot, &bytes) {
                     Ok(()) => {
                         refused.remove(&slot);
+                        failures.lock().slots.remove(&slot);
                         waiting.lock().refused.remove(&slot);
                         if serial != UNASKED {
                             done(slot, serial, Ok(()));
                         }
                     }
                     Err(error) => {
+                        failures.lock().slots.insert(slot);
                         let may_pass = matches!(error, StateError::Io { .. } | StateError::Locked(_));
                         // The look has told it.
                         let is_told = matches!(error, StateError::Locked(_));
@@ -256,7 +286,7 @@ impl Store {
             }
         };
         let thread = thread::Builder::new().name("bruit-store".to_owned()).spawn(work)?;
-        Ok(Self { queue, thread: Some(thread) })
+        Ok(Self { queue, thread: Some(thread), unwritten })
     }
 
     /// Keeps copies of the roster and the map on the disk, which belong to this life, before they are overwritten.

@@ -116,6 +116,22 @@ pub enum Trouble {
     },
 }
 
+/// The end of the message for a failed write.
+const RETRIED: &str = "; it is tried again";
+
+impl Trouble {
+    pub(crate) fn write_failure(error: &impl fmt::Display) -> Self {
+        Self::Store { error: format!("{error}{RETRIED}") }
+    }
+
+    /// Returns whether this is a failed write to the state directory, which the driver retries. The failure is
+    /// over once the handle's `unwritten_slots` is empty.
+    #[must_use]
+    pub fn is_write_failure(&self) -> bool {
+        matches!(self, Self::Store { error } if error.ends_with(RETRIED))
+    }
+}
+
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -123,8 +123,7 @@ impl Settings {
             Some(settings) => Recorder::start(Plan::new(settings, boot, &node, now), &node, now)?,
             None => (Recorder::Off, None),
         };
-        let refused = refused
-            .map(|error| Trouble::Store { error: format!("{error}; the member runs, and tries again") });
+        let refused = refused.map(|error| Trouble::write_failure(&error));
         let mut driver = Driver::new(node, clock, surroundings, recorder, self.notices_max);
         let notices = driver.notices();
         let troubles = damaged.into_iter().chain([left, refused, unrecorded].into_iter().flatten());

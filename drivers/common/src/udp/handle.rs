@@ -253,6 +253,14 @@ macro_rules! handle_methods {
             self.shared.stats()
         }
 
+        /// Returns the slots whose latest write to the state directory has failed, for example on a full disk.
+        ///
+        /// A running node retries these writes. After `leave` or `stop`, the files of these slots are out of date.
+        #[must_use]
+        pub fn unwritten_slots(&self) -> std::collections::BTreeSet<$crate::core::Slot> {
+            self.shared.lock().unwritten_slots()
+        }
+
         /// The node's phase, its address and a few numbers, all from one moment.
         #[must_use]
         pub fn status(&self) -> $crate::udp::Status {

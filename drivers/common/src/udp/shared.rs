@@ -384,9 +384,7 @@ impl<W: WakeUp> Shared<W> {
             Err(error @ StateError::Removed { .. }) => {
                 self.report_trouble(Trouble::Store { error: error.to_string() });
             }
-            Err(error) => {
-                self.report_trouble(Trouble::Store { error: format!("{error}; it is tried again") })
-            }
+            Err(error) => self.report_trouble(Trouble::write_failure(&error)),
         }
     }
 
