@@ -13,7 +13,7 @@ use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
@@ -50,6 +50,13 @@ fn kill(group: i32) {
     if let Some(group) = Pid::from_raw(group) {
         let _ = kill_process_group(group, Signal::KILL);
     }
+}
+
+/// Installs a handler for SIGCHLD. If the signal is ignored, which a process inherits from its parent, the
+/// kernel discards the exit status of every child.
+fn keep_exit_statuses() {
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| _ = signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default()));
 }
 
 /// Why a command has brought no answer.
@@ -146,6 +153,7 @@ struct Shell<'a> {
 
 impl<'a> Shell<'a> {
     fn start(run: &Run<'a>) -> std::io::Result<Self> {
+        keep_exit_statuses();
         let mut shell = Command::new("/bin/sh");
         shell.arg("-c").arg(run.command).process_group(0);
         SECRETS.iter().for_each(|name| _ = shell.env_remove(name));

@@ -1,10 +1,16 @@
 //! What the agent tells a service manager that has started it, such as systemd with `Type=notify`. Without one nothing happens.
 
-use sd_notify::{NotifyState, notify};
+use std::ffi::OsStr;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::{env, io};
+
+use sd_notify::NotifyState;
+
+use crate::base::label::harmless;
 
 /// The agent answers commands from now on.
 pub(crate) fn ready(about: &str) {
-    tell(&[NotifyState::Ready, NotifyState::Status(about)]);
+    tell(&[NotifyState::Ready, NotifyState::Status(&harmless(about))]);
 }
 
 /// The agent reads its configuration again. [`reloaded`] is the end of it.
@@ -24,6 +30,41 @@ pub(crate) fn stopping() {
 }
 
 fn tell(state: &[NotifyState<'_>]) {
+    let Some(socket) = env::var_os("NOTIFY_SOCKET") else { return };
     // The socket of a manager that has gone is no reason to stop.
-    let _ = notify(false, state);
+    let _ = send(&socket, state);
+}
+
+fn send(socket: &OsStr, state: &[NotifyState<'_>]) -> io::Result<()> {
+    let message: String = state.iter().map(|state| state.to_string() + "\n").collect();
+    UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address(socket)?).map(drop)
+}
+
+/// Parses `NOTIFY_SOCKET`: a path, or `@` and a name in the abstract namespace of Linux.
+fn address(socket: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = socket.as_encoded_bytes().strip_prefix(b"@") {
+        use std::os::linux::net::SocketAddrExt;
+        return SocketAddr::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(socket)
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use std::os::linux::net::SocketAddrExt;
+
+    use super::*;
+
+    #[test]
+    fn a_service_manager_with_an_abstract_socket_is_notified() {
+        let name = format!("bruit-test-{}", std::process::id());
+        let addr = SocketAddr::from_abstract_name(&name).expect("a short name");
+        let manager = UnixDatagram::bind_addr(&addr).expect("bound");
+        send(format!("@{name}").as_ref(), &[NotifyState::Ready]).expect("sent");
+        let mut bytes = [0; 64];
+        let len = manager.recv(&mut bytes).expect("received");
+        assert_eq!(&bytes[..len], b"READY=1\n");
+    }
 }
