@@ -100,6 +100,8 @@ impl<W: WakeUp> Turn<W> {
                 Ok(received) => self.take(received),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Sockets::Drained,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                // Windows reports an ICMP "port unreachable" for an earlier send here.
+                Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {}
                 Err(_) => self.shared.count_receive_error(),
             }
             if self.shared.clock().now().since(started) > BATCH_TIME {
