@@ -52,8 +52,8 @@ pub(crate) fn with_tip(mut error: Error, words: &[String]) -> Error {
         (Some(ContextValue::String(word)), _) => {
             TIPS.iter().find(|(known, _)| known == word).map(|(_, tip)| (*tip).to_owned())
         }
-        (_, Some(ContextValue::String(letter))) if error.kind() == ErrorKind::UnknownArgument => {
-            single_dash(letter, words)
+        (_, Some(ContextValue::String(word))) if error.kind() == ErrorKind::UnknownArgument => {
+            if word.starts_with('-') { single_dash(word, words) } else { lock_command(&error) }
         }
         _ => None,
     };
@@ -62,6 +62,12 @@ pub(crate) fn with_tip(mut error: Error, words: &[String]) -> Error {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![StyledStr::from(tip)]));
     }
     error
+}
+
+/// Returns the tip for a command that follows the lock name without `--`, as `flock` accepts it.
+fn lock_command(error: &Error) -> Option<String> {
+    let is_lock = error.get(ContextKind::Usage)?.to_string().contains(" lock ");
+    is_lock.then(|| "put `--` before the command: bruit lock NAME -- COMMAND".to_owned())
 }
 
 /// The tip for a long option with one dash, as serf and consul take it. It is read as several letters here, of which this is the first
@@ -108,5 +114,15 @@ mod tests {
             let text = with_tip(error, &words).to_string();
             assert!(text.contains(tip), "{text}");
         }
+    }
+
+    #[test]
+    fn a_surplus_word_is_not_taken_for_an_option() {
+        let message = |line: &str| {
+            let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
+            with_tip(Cli::try_parse_from(&words).expect_err("it is refused"), &words).to_string()
+        };
+        assert!(message("bruit lock job echo hi").contains("put `--` before the command"));
+        assert!(!message("bruit kv put lock value surplus").contains("tip"));
     }
 }
