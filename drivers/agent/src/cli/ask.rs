@@ -125,7 +125,8 @@ pub(crate) enum Ask {
     },
     /// Show whether this member sees a majority of the voters, and how each node of the roster is.
     Status {
-        /// Fail with exit code 1 if this member does not see a majority.
+        /// Fail with exit code 1 if this member does not see a majority of the voters. Before the first roster exists,
+        /// the voters are those of --voters.
         #[arg(long)]
         check: bool,
     },

@@ -15,6 +15,10 @@ use crate::base::label::{harmless, node_label};
 /// A clock that is further ahead than this is named.
 const AHEAD: Duration = Duration::from_secs(60);
 
+/// The start of the warning that no majority of `--voters` is alive before the first roster. `bruit status
+/// --check` recognises it, also in the response of an older agent, so it must not change.
+pub(crate) const NO_VOTERS_YET: &str = "there are no voters yet";
+
 /// One thing to look at.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ConcernView {
@@ -61,8 +65,8 @@ pub(crate) fn voters(node: &Node, names: &[String]) -> Option<ConcernView> {
             } else {
                 format!("; this member is {}, and no voter: see --name", harmless(&own))
             };
-            let missing = missing.join(", ");
-            format!("there are no voters yet: a majority of --voters must run; missing: {missing}{other}")
+            let missing = harmless(&missing.join(", "));
+            format!("{NO_VOTERS_YET}: a majority of --voters must run; missing: {missing}{other}")
         }
         FirstRoster::Exists => {
             let held = quorum.nodes().filter(|node| node.seat.voter).map(|node| node.seat.name.as_str());

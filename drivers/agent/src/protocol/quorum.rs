@@ -10,7 +10,7 @@ use crate::base::duration::{millis, span};
 use crate::base::label::harmless;
 use crate::base::seats::{has_left, left_voters};
 use crate::base::table::table;
-use crate::protocol::concerns::ConcernView;
+use crate::protocol::concerns::{ConcernView, NO_VOTERS_YET};
 use crate::protocol::probation;
 use crate::protocol::probation::ON_PROBATION;
 
@@ -87,14 +87,24 @@ impl StatusView {
         self
     }
 
+    /// Returns whether the member sees a majority of the voters, or needs none.
     pub(crate) fn is_up(&self) -> bool {
-        self.standing == Standing::Up
+        self.standing == Standing::Up && !self.waits_for_voters()
+    }
+
+    /// Returns whether there is no roster yet, and no majority of `--voters` is alive to create it.
+    fn waits_for_voters(&self) -> bool {
+        self.concerns.iter().any(|concern| concern.starts_with(NO_VOTERS_YET))
     }
 
     pub(crate) fn text(&self) -> String {
         let since = self.for_ms.map_or_else(String::new, |ms| format!(" for {}", span(ms)));
         let left = self.left_ms.map_or_else(String::new, |ms| format!("; not-in-quorum in {}", span(ms)));
-        let mut text = format!("{}{since}: {}{left}\n", self.standing, self.reason);
+        let mut text = if self.waits_for_voters() {
+            "no roster yet: no majority of --voters is alive\n".to_owned()
+        } else {
+            format!("{}{since}: {}{left}\n", self.standing, self.reason)
+        };
         if !self.nodes.is_empty() {
             let row = |node: &NodeView| {
                 let vote = if node.voter { "yes" } else { "no" };
