@@ -35,10 +35,11 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     if !names_cluster {
         args.config.cluster = Some("any".to_owned());
     }
-    let plan = Plan::of(&args, &given)?;
+    let plan = Plan::of(&args, &given).map_err(invalid)?;
     let keys = given_keys::given(args.keyring.as_ref())?;
     let read = keys.map(|(keys, _)| keys.read()).transpose().map_err(StartError::from);
-    read.and_then(|_| start(&args, &plan)).map_err(|error| given.blame(start_failure(&error, &args)))?;
+    read.and_then(|_| start(&args, &plan))
+        .map_err(|error| invalid(given.blame(start_failure(&error, &args))))?;
     let mut settings = config::in_force(&given, &plan.preset, &plan.config, &[]);
     settings.retain(|setting| !setting.default);
     if json {
@@ -58,6 +59,11 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     }
     print_raw(&config::text(&settings));
     Ok(())
+}
+
+/// Gives every finding the exit code of an invalid file, including those after which an agent is restarted.
+fn invalid(failure: Failure) -> Failure {
+    if let Failure::Refused(text) = failure { Failure::Usage(text) } else { failure }
 }
 
 /// Finds what a start would refuse before it opens a socket or a directory.

@@ -6,33 +6,42 @@ use bruit_udp::Interface;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::{InterfaceFlags, if_nametoindex};
 
+use crate::base::failure::Failure;
+
 /// Finds the interface that `text` names or gives an address of, for this group.
 ///
 /// # Errors
 /// There is no such interface, it carries no multicast, or it has no IPv4 address for an IPv4 group.
-pub(crate) fn find(text: &str, group: SocketAddr) -> Result<Interface, String> {
-    let all: Vec<_> = getifaddrs().map_err(|error| format!("cannot list the interfaces: {error}"))?.collect();
+/// An interface or an address can appear later, so its absence is not a usage error.
+pub(crate) fn find(text: &str, group: SocketAddr) -> Result<Interface, Failure> {
+    let transient = |reason: String| Failure::Refused(format!("--interface: {reason}"));
+    let all: Vec<_> =
+        getifaddrs().map_err(|error| transient(format!("cannot list the interfaces: {error}")))?.collect();
     let wanted: Option<IpAddr> = text.parse().ok();
     let is_it = |it: &&InterfaceAddress| it.interface_name == text || wanted.is_some() && ip(it) == wanted;
     let Some(found) = all.iter().find(is_it) else {
         let mut names: Vec<_> = all.iter().map(|it| it.interface_name.as_str()).collect();
         names.sort_unstable();
         names.dedup();
-        return Err(format!("this machine has no interface {text}, but {}", names.join(", ")));
+        return Err(transient(format!("this machine has no interface {text}, but {}", names.join(", "))));
     };
     let name = found.interface_name.as_str();
     // Linux carries multicast on the loopback interface, and does not say so.
     if !found.flags.intersects(InterfaceFlags::IFF_MULTICAST | InterfaceFlags::IFF_LOOPBACK) {
-        return Err(format!("the interface {name} carries no multicast"));
+        return Err(Failure::Usage(format!("--interface: the interface {name} carries no multicast")));
     }
     if group.is_ipv6() {
-        let index = if_nametoindex(name).map_err(|error| format!("the interface {name}: {error}"))?;
+        let index =
+            if_nametoindex(name).map_err(|error| transient(format!("the interface {name}: {error}")))?;
         return Ok(Interface::Index(index));
     }
     let of_it = all.iter().filter(|it| it.interface_name == name).filter_map(ip);
     let addrs = wanted.into_iter().chain(of_it);
     let v4 = |addr| if let IpAddr::V4(addr) = addr { Some(Interface::Addr(addr)) } else { None };
-    addrs.into_iter().find_map(v4).ok_or_else(|| format!("the interface {name} has no IPv4 address"))
+    addrs
+        .into_iter()
+        .find_map(v4)
+        .ok_or_else(|| transient(format!("the interface {name} has no IPv4 address")))
 }
 
 fn ip(interface: &InterfaceAddress) -> Option<IpAddr> {
@@ -51,7 +60,7 @@ mod tests {
     const V6: &str = "[ff02::1]:7000";
 
     fn found(text: &str, group: &str) -> Result<Interface, String> {
-        find(text, group.parse().expect("an address"))
+        find(text, group.parse().expect("an address")).map_err(|failure| failure.to_string())
     }
 
     #[test]

@@ -109,9 +109,7 @@ fn multicast(args: &AgentArgs, config: &mut Config) -> Result<Option<Group>, Fai
     match args.multicast.or(configured) {
         Some(group) => {
             let interface = args.interface.as_ref().map(|text| interface::find(text, group)).transpose();
-            interface
-                .map(|interface| Some((group, interface)))
-                .map_err(|error| Failure::Usage(format!("--interface: {error}")))
+            Ok(Some((group, interface?)))
         }
         None if args.interface.is_some() => {
             Err(Failure::Usage("--interface needs a multicast group".to_owned()))

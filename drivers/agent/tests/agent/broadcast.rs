@@ -216,7 +216,7 @@ fn settings_of_the_broadcast_are_checked_together() {
     refused(&agent("", &["--multicast", "10.0.0.1:7000"]), 1, "10.0.0.1:7000");
     refused(
         &agent("", &["--multicast", "239.1.2.3:7000", "--interface", "nosuch0"]),
-        3,
+        1,
         "no interface nosuch0",
     );
 }

@@ -211,8 +211,11 @@ fn bind(addr: &str) -> Result<NodeSocket, StartError> {
     let addr = addr.trim();
     let unusable = |source| StartError::Address { addr: addr.to_owned(), source };
     let found = look_up(addr).map_err(|error| match addr.parse::<Seed>() {
-        Err(BadSeed { reason, .. }) => unusable(io::Error::new(io::ErrorKind::InvalidInput, reason)),
-        Ok(_) => unusable(error),
+        // Port 0 is invalid for a seed, but valid here.
+        Err(BadSeed { reason, .. }) if !addr.ends_with(":0") => {
+            unusable(io::Error::new(io::ErrorKind::InvalidInput, reason))
+        }
+        Ok(_) | Err(_) => unusable(error),
     })?;
     let mut last = unusable(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
     for addr in found {
