@@ -129,7 +129,7 @@ pub struct Scenario {
 /// it complains of.
 #[cfg(feature = "toml")]
 fn with_line(text: &str, error: &toml::de::Error) -> String {
-    let told = error.to_string();
+    let told = bruit_core::text::abridged(&error.to_string());
     let told = told
         .replace("expected u32", "expected a whole number from 0 to 4294967295")
         .replace("expected u64", "expected a whole number from 0");

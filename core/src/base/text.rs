@@ -1,10 +1,14 @@
 //! Text files as people save them: in UTF-8 or UTF-16, with a byte-order mark, or with the line ends of other
-//! systems; and durations as they write them.
+//! systems; and durations as they write them. Also escapes text for terminals.
+
+mod escape;
 
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
+
+pub use escape::{abridged, escaped, escaped_lines, needs_escape, quoted};
 
 /// The text of a file or of standard input, without a byte-order mark and with `\n` at the ends of its lines.
 /// UTF-16 is read if the file says so by its mark, as PowerShell and editors of Windows write it.

@@ -5,6 +5,7 @@ pub(crate) mod bytes;
 pub(crate) mod command;
 pub(crate) mod duration;
 pub(crate) mod failure;
+pub(crate) mod input;
 #[cfg(unix)]
 pub(crate) mod interface;
 pub(crate) mod label;

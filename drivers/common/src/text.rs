@@ -5,18 +5,11 @@ use std::time::Duration;
 pub(crate) use bruit_core::text::decode_lossy;
 pub use bruit_core::text::{decode, duration};
 
-/// A text of another member with everything escaped that is not printed as itself, so that it neither controls the terminal
-/// nor looks like another line.
+/// Escapes control characters, line separators and direction controls, so that a string from another member
+/// can neither control the terminal nor forge a line.
 #[must_use]
 pub fn harmless(text: &str) -> String {
-    let mut harmless = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '"' | '\'' | '\\' => harmless.push(c),
-            _ => harmless.extend(c.escape_debug()),
-        }
-    }
-    harmless
+    bruit_core::text::escaped(text)
 }
 
 /// A time for people, such as `4.2s`, `3m 5s`, `2h 10m` or `4d 3h`.

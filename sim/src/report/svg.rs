@@ -71,6 +71,8 @@ fn trimmed(value: f64) -> String {
 /// Text in which no character has a meaning in SVG or HTML.
 #[must_use]
 pub fn escaped(text: &str) -> String {
+    // XML cannot represent control characters or these two noncharacters.
+    let text = bruit_core::text::escaped_lines(text).replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}");
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
@@ -97,5 +99,10 @@ mod tests {
         assert_eq!(labels(axis(0.0, 100.0, Scale::Linear)), "0 20 40 60 80 100");
         assert_eq!(labels(axis(0.0, 0.1, Scale::Linear)), "0 0.02 0.04 0.06 0.08 0.1");
         assert_eq!(labels(axis(1e-3, 1.0, Scale::Logarithmic)), "1e0 1e-1 1e-2 1e-3");
+    }
+
+    #[test]
+    fn a_control_character_does_not_make_the_xml_invalid() {
+        assert_eq!(escaped("<\u{1b}[31m"), "&lt;\\u{1b}[31m");
     }
 }

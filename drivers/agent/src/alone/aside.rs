@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
+use crate::base::label::quoted;
 use crate::base::output::{print, print_raw};
 use crate::base::roster::{HEAD, RosterFile};
 
@@ -53,9 +54,9 @@ fn print_value(listed: &[Aside], key: &str, json: bool) -> Result<(), Failure> {
     let [(_, bytes)] = found.as_slice() else {
         let labels = found.iter().map(|(aside, _)| label(aside)).collect::<Vec<_>>().join(", ");
         return Err(Failure::Refused(if labels.is_empty() {
-            format!("no map that is left aside has the key {key:?}; `bruit aside` lists the keys")
+            format!("no map that is left aside has the key {}; `bruit aside` lists the keys", quoted(key))
         } else {
-            format!("several maps have the key {key:?}; choose one by --cluster: {labels}")
+            format!("several maps have the key {}; choose one by --cluster: {labels}", quoted(key))
         }));
     };
     let value = Bytes::of(bytes);

@@ -1,13 +1,12 @@
 //! The commands that ask a running agent: each sends a request over the local socket and prints the replies.
 
 use std::collections::BTreeMap;
-use std::io::{Read, stdin};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bruit_driver::split_list;
-use bruit_driver::text::decode;
+use bruit_udp::core::limits::ROSTER_BYTES_MAX;
 use serde_json::json;
 
 use crate::ask::connection::{ANSWER_WITHIN, Agent, connect};
@@ -17,6 +16,7 @@ use crate::ask::{follow, kv, lock, query};
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::failure::Failure;
+use crate::base::input;
 use crate::base::output::{print, print_raw};
 use crate::base::roster::RosterFile;
 use crate::base::units::state_name;
@@ -198,17 +198,21 @@ fn listed(seeds: &[String]) -> Result<Vec<String>, Failure> {
 
 /// Reads a roster from a file, or from standard input.
 fn roster(file: &Path) -> Result<RosterFile, Failure> {
-    let is_input = file == Path::new("-");
-    let name = if is_input { "standard input".to_owned() } else { file.display().to_string() };
-    let mut bytes = Vec::new();
-    let read = if is_input {
-        stdin().lock().read_to_end(&mut bytes).map(drop)
-    } else {
-        std::fs::read(file).map(|read| bytes = read)
-    };
-    let text = read.map_err(|error| error.to_string()).and_then(|()| decode(&bytes));
-    let roster = text.and_then(|text| RosterFile::read(&text));
-    roster.map_err(|error| Failure::Usage(format!("the roster in {name}: {}", error.trim_end())))
+    let name = input::name(file);
+    let opened = input::open(file).map_err(|error| error.to_string());
+    let text = opened.and_then(|opened| input::read_text(opened, input::FILE_BYTES_MAX));
+    let roster = text
+        .and_then(|text| RosterFile::read(&text))
+        .map_err(|error| Failure::Usage(format!("the roster in {name}: {}", error.trim_end())))?;
+    // The agent checks the exact size. This check keeps the request below the limit of the control socket.
+    let bytes = roster.name_bytes();
+    if bytes > ROSTER_BYTES_MAX {
+        return Err(Failure::Refused(format!(
+            "roster too large: the names in {name} have {bytes} bytes, and the limit for a roster is \
+             {ROSTER_BYTES_MAX}; list fewer nodes"
+        )));
+    }
+    Ok(roster)
 }
 
 fn tags_request(does: Option<&Tags>) -> Request {

@@ -1,32 +1,33 @@
 //! The commands `bruit kv`, about the keys of the cluster.
 
-use std::fmt::Write as _;
-use std::io::{IsTerminal, Read, stdin, stdout};
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+mod backup;
 
-use bruit_driver::text::decode;
-use bruit_udp::core::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
+use std::fmt::Write as _;
+use std::io::{IsTerminal, stdout};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
 
 use crate::ask::connection::{ANSWER_WITHIN, Agent, connect};
 use crate::ask::follow;
 use crate::ask::text::text;
 use crate::ask::writes::{delete_of, put_of};
-use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
+use crate::base::input;
+use crate::base::label::quoted;
 use crate::base::output::{print, print_bytes, print_raw};
 use crate::cli::KvCommand;
-use crate::protocol::maps::{KvView, WriteView};
+use crate::protocol::maps::KvView;
 use crate::protocol::{COMPLETE_WITHIN, Reply, Request};
-
-/// The bytes that an entry counts beside its key and value.
-const ENTRY_BYTES: usize = 32;
+use backup::{Backup, batches};
 
 /// Asks the agent about the keys of the cluster.
 pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let request = match does {
         KvCommand::Put(put) => Request::KvWrite { writes: vec![put_of(put)?] },
-        KvCommand::Delete { key, if_version } => {
+        KvCommand::Delete { key, prefix: true, .. } => return delete_prefix(key, control, json),
+        KvCommand::Delete { key, if_version, prefix: false } => {
             Request::KvWrite { writes: vec![delete_of(key, *if_version)] }
         }
         KvCommand::Get { key, .. } => Request::KvGet { key: key.clone() },
@@ -51,8 +52,8 @@ pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Res
     warn_of_others(&reply);
     if json {
         print(serde_json::to_string(&reply).map_err(Failure::refused)?);
-    } else if let (Reply::KvWritten { replaced, .. }, KvCommand::Delete { .. }) = (&reply, does) {
-        print(if *replaced > 0 { "deleted" } else { "deleted; there was no value here" });
+    } else if let (Reply::KvWritten { replaced, .. }, KvCommand::Delete { key, .. }) = (&reply, does) {
+        print_deleted(key, *replaced);
     } else if let (Reply::KvEntry(KvView { value: Some(value), .. }), KvCommand::Get { raw, .. }) =
         (&reply, does)
         && (*raw || !stdout().is_terminal())
@@ -94,46 +95,53 @@ fn warn_of_others(reply: &Reply) {
     }
 }
 
-/// Writes the keys of a backup: the lines that `bruit kv export` has printed.
-fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    let is_input = file == Path::new("-");
-    let name = if is_input { "standard input".to_owned() } else { file.display().to_string() };
-    let failed = |error: io::Error| Failure::Usage(format!("cannot read {name}: {error}"));
-    let mut bytes = Vec::new();
-    if is_input {
-        stdin().lock().read_to_end(&mut bytes).map_err(failed)?;
-    } else {
-        bytes = fs::read(file).map_err(failed)?;
+fn print_deleted(key: &str, replaced: usize) {
+    print(if replaced > 0 { "deleted" } else { "deleted; there was no value here" });
+    if replaced == 0 && key.ends_with('/') {
+        eprintln!("bruit: to delete all keys that start with {}, add --prefix", quoted(key));
     }
-    let backup = decode(&bytes).map_err(|error| Failure::Usage(format!("{name}: {error}")))?;
-    // All of it is read first, so that a wrong line changes nothing.
-    let mut writes = Vec::new();
-    for (number, line) in (1..).zip(backup.lines()).filter(|(_, line)| !line.trim().is_empty()) {
-        let write = write_of(line, if_absent);
-        writes.push(write.map_err(|error| Failure::Usage(format!("{name}, line {number}: {error}")))?);
-    }
+}
+
+/// Deletes the keys under a prefix that this member has now.
+fn delete_prefix(prefix: &str, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let stream = connect(control)?;
-    let (mut written, mut kept) = (0, 0);
-    for part in parts(writes) {
-        let count = part.len();
-        let mut agent = Agent::ask(&stream, &Request::KvImport { writes: part })?;
-        let reply = reply(&mut agent).map_err(|failure| match &failure {
-            Failure::Refused(reason) if written > 0 => {
-                Failure::Refused(format!("{written} keys are written, and then: {reason}"))
-            }
-            Failure::Refused(_)
-            | Failure::NoAgent(_)
-            | Failure::Exit(..)
-            | Failure::Usage(_)
-            | Failure::Told => failure,
-        })?;
-        let Reply::KvImported { kept: some } = reply else {
-            return Err(Failure::Refused("the agent has answered something else".to_owned()));
-        };
-        (written, kept) = (written + count - some, kept + some);
+    let list = Request::KvList { prefix: prefix.to_owned() };
+    let Reply::KvEntries(entries) = reply(&mut Agent::ask(&stream, &list)?)? else {
+        return Err(unexpected_reply());
+    };
+    let mut deleted = 0;
+    for writes in batches(entries.iter().map(|entry| delete_of(&entry.key, None)).collect()) {
+        let reply = send_batch(&stream, &Request::KvWrite { writes }, deleted, "deleted")?;
+        let Reply::KvWritten { replaced, .. } = reply else { return Err(unexpected_reply()) };
+        deleted += replaced;
     }
     if json {
-        print(serde_json::json!({ "imported": { "written": written, "kept": kept } }));
+        print(json!({ "kv_deleted": { "keys": deleted } }));
+    } else {
+        print(format_args!("deleted    {deleted} keys"));
+    }
+    Ok(())
+}
+
+/// Writes the keys of a backup: the lines that `bruit kv export` has printed.
+fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    let name = input::name(file);
+    let opened = input::open(file).map_err(|error| Failure::Usage(format!("cannot read {name}: {error}")))?;
+    // All of it is read first, so that a wrong line changes nothing.
+    let mut backup = Backup::read(opened).map_err(|error| Failure::Usage(format!("{name}, {error}")))?;
+    backup.warnings().for_each(|warning| eprintln!("bruit: {warning}"));
+    backup.writes.iter_mut().for_each(|write| write.expect = if_absent.then(String::new));
+    let stream = connect(control)?;
+    let (mut written, mut kept) = (0, 0);
+    for writes in batches(backup.writes) {
+        let count = writes.len();
+        let reply = send_batch(&stream, &Request::KvImport { writes }, written, "written")?;
+        let Reply::KvImported { kept: some } = reply else { return Err(unexpected_reply()) };
+        written += count - some;
+        kept += some;
+    }
+    if json {
+        print(json!({ "imported": { "written": written, "kept": kept } }));
     } else {
         let mut text = format!("written    {written} keys");
         if kept > 0 {
@@ -144,72 +152,16 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
     Ok(())
 }
 
-/// The write for a line of a backup.
-fn write_of(line: &str, if_absent: bool) -> Result<WriteView, String> {
-    let view = serde_json::from_str(line);
-    let KvView { key, value, life_ms, .. } =
-        view.map_err(|error| format!("this is no line of `bruit kv export`: {error}"))?;
-    if key.is_empty() {
-        return Err("the key is empty".to_owned());
-    }
-    let value = value.ok_or("it has no value")?;
-    let len = value.to_vec().ok_or("the value is not hexadecimal")?.len();
-    if key.len() > KEY_BYTES_MAX || ENTRY_BYTES + key.len() + len > WRITE_BYTES_MAX {
-        return Err(format!("the key or the value is too long: {} and {len} bytes", key.len()));
-    }
-    let expect = if_absent.then(String::new);
-    Ok(WriteView { key, value: Some(value), ttl_ms: life_ms, expect })
-}
-
-/// The writes in parts that the agent takes at once.
-fn parts(writes: Vec<WriteView>) -> Vec<Vec<WriteView>> {
-    let mut parts: Vec<Vec<WriteView>> = Vec::new();
-    let mut room = 0;
-    for write in writes {
-        let value = write.value.as_ref().and_then(Bytes::to_vec).map_or(0, |value| value.len());
-        let bytes = ENTRY_BYTES + write.key.len() + value;
-        match parts.last_mut().filter(|_| bytes <= room) {
-            Some(part) => part.push(write),
-            None => {
-                parts.push(vec![write]);
-                room = WRITE_BYTES_MAX;
-            }
+/// Sends one batch. A refusal reports the `done` keys of earlier batches, which remain in effect.
+fn send_batch(stream: &UnixStream, request: &Request, done: usize, verb: &str) -> Result<Reply, Failure> {
+    match reply(&mut Agent::ask(stream, request)?) {
+        Err(Failure::Refused(reason)) if done > 0 => {
+            Err(Failure::Refused(format!("{done} keys are {verb}, and then: {reason}")))
         }
-        room -= bytes;
+        result => result,
     }
-    parts
 }
 
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[test]
-    fn a_line_of_a_backup_is_written_as_it_was() {
-        let view = KvView {
-            key: "k".into(),
-            value: Some(Bytes::of(b"\xff\n")),
-            version: "1.2".into(),
-            life_ms: Some(5),
-        };
-        let line = serde_json::to_string(&view).expect("plain data");
-        let write = write_of(&line, false).and_then(WriteView::write).expect("it is a backup");
-        assert_eq!((write.value, write.ttl), (Some(b"\xff\n".to_vec()), Some(Duration::from_millis(5))));
-        assert!(write_of(r#"{"key":"k"}"#, false).is_err_and(|error| error.contains("value")));
-        assert!(write_of("{", false).is_err());
-    }
-
-    #[test]
-    fn a_backup_is_written_in_parts_that_fit() {
-        let write = |len| WriteView {
-            key: "k".into(),
-            value: Some(Bytes::of(&vec![b'x'; len])),
-            ttl_ms: None,
-            expect: None,
-        };
-        let parts = parts([1, 60_000, 6_000, 65_000].map(write).into());
-        assert_eq!(parts.iter().map(Vec::len).collect::<Vec<_>>(), [2, 1, 1]);
-    }
+fn unexpected_reply() -> Failure {
+    Failure::Refused("unexpected response from the agent".to_owned())
 }

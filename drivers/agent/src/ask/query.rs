@@ -12,6 +12,7 @@ use crate::base::bytes::Bytes;
 use crate::base::command::{Broken, command_answer};
 use crate::base::duration::millis;
 use crate::base::failure::Failure;
+use crate::base::label::quoted;
 use crate::cli::{AnswerArgs, QueryArgs};
 use crate::protocol::queries::{AnsweredView, AskView, QueriedView, ReplyView, failed};
 use crate::protocol::{Reply, Request};
@@ -80,7 +81,7 @@ pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) ->
         let answer = match (&text, &args.exec) {
             (None, Some(command)) => run(command, query, control.as_deref()).map_or_else(
                 |broken| {
-                    eprintln!("bruit: {command:?}: {broken}");
+                    eprintln!("bruit: {}: {broken}", quoted(command));
                     failed(broken.reason)
                 },
                 core::Reply::This,

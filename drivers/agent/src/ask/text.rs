@@ -5,7 +5,7 @@ use std::time::Duration;
 use bruit_driver::log;
 
 use crate::base::duration::span;
-use crate::base::label::{harmless, label};
+use crate::base::label::{escaped_lines, harmless, label};
 use crate::base::table::table;
 use crate::base::units::versions;
 use crate::config;
@@ -22,6 +22,11 @@ use crate::protocol::{NumberView, PeerView, Reply, WhyView, probation};
 
 /// The text for a reply, with its line ends. Replies without content have an empty text.
 pub(crate) fn text(reply: &Reply) -> String {
+    // A reply can quote names that the agent has not escaped.
+    escaped_lines(&unescaped_text(reply))
+}
+
+fn unescaped_text(reply: &Reply) -> String {
     match reply {
         Reply::Done {} => String::new(),
         Reply::Members(members) => members_text(members),

@@ -3,6 +3,8 @@
 use std::error::Error;
 use std::fmt;
 
+use crate::base::label::{abridged, without_keys};
+
 /// The reason why a command failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
@@ -50,7 +52,8 @@ impl fmt::Display for Failure {
         match self {
             Self::Told => Ok(()),
             Self::Refused(text) | Self::NoAgent(text) | Self::Usage(text) | Self::Exit(_, text) => {
-                f.write_str(text)
+                // Keys are redacted first: abridging could split one.
+                f.write_str(&abridged(&without_keys(text)))
             }
         }
     }

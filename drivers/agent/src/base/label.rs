@@ -1,6 +1,7 @@
 //! Names and other texts of members in lines for people.
 
 pub(crate) use bruit_driver::text::harmless;
+pub(crate) use bruit_udp::core::text::{abridged, escaped_lines, quoted};
 use bruit_udp::core::{Node, NodeId};
 
 /// The label of a member: its name, or its id if it has no name.

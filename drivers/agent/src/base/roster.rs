@@ -10,6 +10,8 @@ use bruit_udp::core::quorum::{Roster, Rule, Seat};
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::base::label::quoted;
+
 /// The beginning of the first line of each.
 pub(crate) const HEAD: &str = "# ";
 
@@ -60,7 +62,8 @@ fn each_once<'de, D: Deserializer<'de>>(nodes: D) -> Result<BTreeMap<String, Nod
             while let Some(name) = map.next_key::<String>()? {
                 if nodes.contains_key(&name) {
                     return Err(A::Error::custom(format_args!(
-                        "the node {name:?} stands there twice; keep one"
+                        "the node {} stands there twice; keep one",
+                        quoted(&name)
                     )));
                 }
                 nodes.insert(name, map.next_value()?);
@@ -110,7 +113,8 @@ impl RosterFile {
         if let Some(name) = roster.nodes.keys().find(|name| name.len() > NAME_BYTES_MAX) {
             let len = name.len();
             return Err(format!(
-                "the name {name:?} has {len} bytes, but at most {NAME_BYTES_MAX} are allowed"
+                "the name {} has {len} bytes, but at most {NAME_BYTES_MAX} are allowed",
+                quoted(name)
             ));
         }
         let ids: BTreeSet<NodeId> = roster.nodes.iter().map(|(name, node)| node.id(name)).collect();
@@ -143,6 +147,11 @@ impl RosterFile {
         };
         let Self { rule, closed, inactive, nodes } = self;
         Roster { rule, closed, inactive, nodes: nodes.into_iter().map(seat).collect(), ..Roster::default() }
+    }
+
+    /// Returns the total length of the node names.
+    pub(crate) fn name_bytes(&self) -> usize {
+        self.nodes.keys().map(String::len).sum()
     }
 
     pub(crate) fn text(&self) -> String {

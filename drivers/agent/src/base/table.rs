@@ -1,6 +1,6 @@
 //! Tables of text, for people.
 
-use std::fmt::Write;
+use unicode_width::UnicodeWidthStr;
 
 /// A table whose columns are as wide as their widest cell, with two spaces between them. A column without any content is left
 /// out, and so is the head of a table without rows.
@@ -8,10 +8,10 @@ pub(crate) fn table<const N: usize>(heads: [&str; N], rows: &[[String; N]]) -> S
     if rows.is_empty() {
         return "none\n".to_owned();
     }
-    let mut widths = heads.map(|head| head.chars().count());
+    let mut widths = heads.map(UnicodeWidthStr::width);
     for row in rows {
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
+            *width = (*width).max(cell.width());
         }
     }
     for (place, width) in widths.iter_mut().enumerate() {
@@ -27,7 +27,8 @@ pub(crate) fn table<const N: usize>(heads: [&str; N], rows: &[[String; N]]) -> S
 fn line(cells: &[&str], widths: &[usize]) -> String {
     let mut text = String::new();
     for (cell, width) in cells.iter().zip(widths).filter(|(_, width)| **width > 0) {
-        write!(text, "{cell:width$}  ").expect("printing into a string cannot fail");
+        text.push_str(cell);
+        text.push_str(&" ".repeat(width.saturating_sub(cell.width()) + 2));
     }
     text.truncate(text.trim_end().len());
     text.push('\n');
@@ -45,5 +46,11 @@ mod tests {
         let rows = [["web-1".to_owned(), String::new()]];
         assert_eq!(table(["NAME", "ZONE"], &rows), "NAME\nweb-1\n", "there is no zone");
         assert_eq!(table(["NAME", "ZONE"], &[]), "none\n");
+    }
+
+    #[test]
+    fn columns_are_measured_in_terminal_cells() {
+        let rows = ["e\u{301}", "東京"].map(|name| [name.to_owned(), "up".to_owned()]);
+        assert_eq!(table(["NAME", "STATE"], &rows), "NAME  STATE\ne\u{301}     up\n東京  up\n");
     }
 }

@@ -42,7 +42,7 @@ pub(crate) enum KvCommand {
         #[arg(long)]
         raw: bool,
     },
-    /// Delete a key, whoever has written it.
+    /// Delete a key or all keys under a prefix, regardless of which member wrote them.
     Delete {
         /// The key.
         #[arg(value_parser = key)]
@@ -50,6 +50,9 @@ pub(crate) enum KvCommand {
         /// Delete only if the key has this version.
         #[arg(long, value_name = "VERSION", value_parser = version)]
         if_version: Option<Version>,
+        /// Delete all keys that start with KEY. Keys that have not reached this member yet remain.
+        #[arg(long, alias = "recurse", conflicts_with = "if_version")]
+        prefix: bool,
     },
     /// List the keys and their values.
     List {
@@ -70,6 +73,9 @@ pub(crate) enum KvCommand {
         prefix: String,
     },
     /// Write the keys of a backup that `export` has printed. Other keys stay.
+    ///
+    /// Each line is a JSON object such as {"key":"flags/dark","value":"on"}. The optional field `life_ms` is a TTL in
+    /// milliseconds. Unknown fields are ignored with a warning.
     Import {
         /// The file, or - to read it from standard input.
         file: PathBuf,

@@ -1,7 +1,7 @@
 //! Reads the file of `--config`: the names of the agent's options stand at its top, and the settings of the protocol beside them.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use bruit_driver::text::decode;
@@ -9,6 +9,8 @@ use toml::Table;
 use toml::de::{DeTable, DeValue};
 
 use crate::base::failure::Failure;
+use crate::base::input;
+use crate::base::label::abridged;
 
 use super::options::agent_options;
 
@@ -18,6 +20,9 @@ pub(super) const SAME: [(&str, &str); 3] = [
     ("priority", "election.priority"),
     ("multicast", "broadcast.first.multicast.group"),
 ];
+
+/// No setting has a longer name. The keys below such a name need no line numbers.
+const NAME_BYTES_MAX: usize = 256;
 
 /// A file, read and checked line by line. The settings are checked when they are put in the place of those of a preset.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +47,8 @@ pub(super) struct Written {
 impl ConfigFile {
     /// Reads a file.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let bytes = fs::read(path)
+        let bytes = File::open(path)
+            .and_then(|file| input::read(file, input::FILE_BYTES_MAX))
             .map_err(|error| Failure::Usage(format!("cannot read {}: {error}", path.display())))?;
         let text = decode(&bytes);
         if text.as_ref().is_ok_and(|text| text.trim().is_empty()) {
@@ -58,11 +64,12 @@ impl ConfigFile {
         let table = DeTable::parse(text).map_err(|error| error.to_string())?;
         let mut settings: Table = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
         let mut lines = Vec::new();
-        note_lines(table.get_ref(), "", text, &mut lines);
+        let index = LineIndex::of(text);
+        note_lines(table.get_ref(), "", &index, &mut lines);
         let known = agent_options();
         let mut options = BTreeMap::new();
         for (key, value) in table.get_ref() {
-            let (key, line) = (key.get_ref(), line_at(text, key.span().start));
+            let (key, line) = (key.get_ref(), index.line_at(key.span().start));
             let at = |error: String| format!("line {line}: {error}");
             if key == "config" {
                 return Err(at("a configuration file cannot name another one".to_owned()));
@@ -105,12 +112,13 @@ impl ConfigFile {
     /// An error about the settings, with this file and the line that it is about.
     pub(super) fn blame(&self, error: &str) -> String {
         // The first name in the text is that of the wrong setting. Others explain it.
+        let searched = abridged(error);
         let place = |name: &str| {
-            let mut places = error.match_indices(name).map(|(at, _)| at);
+            let mut places = searched.match_indices(name).map(|(at, _)| at);
             let is_word = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '-');
             places.find(|at| {
-                !error[..*at].ends_with(|letter| is_word(letter) || letter == '.')
-                    && !error[at + name.len()..].starts_with(is_word)
+                !searched[..*at].ends_with(|letter| is_word(letter) || letter == '.')
+                    && !searched[at + name.len()..].starts_with(is_word)
             })
         };
         let named = self.lines.iter().filter_map(|(name, line)| Some((place(name)?, name.len(), *line)));
@@ -162,17 +170,28 @@ fn misplaced(error: &str) -> Option<String> {
     ))
 }
 
-fn note_lines(table: &DeTable<'_>, prefix: &str, text: &str, lines: &mut Vec<(String, usize)>) {
+fn note_lines(table: &DeTable<'_>, prefix: &str, index: &LineIndex, lines: &mut Vec<(String, usize)>) {
     for (key, value) in table {
         let name =
             if prefix.is_empty() { key.get_ref().to_string() } else { format!("{prefix}.{}", key.get_ref()) };
-        lines.push((name.clone(), line_at(text, key.span().start)));
-        if let DeValue::Table(inner) = value.get_ref() {
-            note_lines(inner, &name, text, lines);
+        lines.push((name.clone(), index.line_at(key.span().start)));
+        if let DeValue::Table(inner) = value.get_ref()
+            && name.len() <= NAME_BYTES_MAX
+        {
+            note_lines(inner, &name, index, lines);
         }
     }
 }
 
-fn line_at(text: &str, place: usize) -> usize {
-    text.as_bytes()[..place].iter().filter(|byte| **byte == b'\n').count() + 1
+/// The offsets of the line breaks in a text.
+struct LineIndex(Vec<usize>);
+
+impl LineIndex {
+    fn of(text: &str) -> Self {
+        Self(text.match_indices('\n').map(|(offset, _)| offset).collect())
+    }
+
+    fn line_at(&self, offset: usize) -> usize {
+        self.0.partition_point(|end| *end < offset) + 1
+    }
 }

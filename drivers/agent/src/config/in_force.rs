@@ -196,14 +196,13 @@ fn duration_text(duration: Duration) -> String {
     }
 }
 
-/// A text in quotes. Everything that is not printed as itself is escaped.
+/// Quotes a string for TOML, and escapes its control characters.
 pub(super) fn quoted(text: &str) -> String {
     let mut quoted = String::from("\"");
     for letter in text.chars() {
         match letter {
             '"' | '\\' => quoted.extend(['\\', letter]),
-            '\'' => quoted.push(letter),
-            _ if letter.escape_debug().len() == 1 => quoted.push(letter),
+            _ if !bruit_udp::core::text::needs_escape(letter) => quoted.push(letter),
             _ => drop(write!(quoted, "\\U{:08x}", u32::from(letter))),
         }
     }

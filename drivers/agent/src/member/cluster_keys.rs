@@ -6,6 +6,7 @@ use std::time::Duration;
 use bruit_udp::core::{Answer, Command, Expect, Notice, Rejected, Write};
 use bruit_udp::{DriverNotice, KvFollower, KvUpdate, RecvError};
 
+use crate::base::label::quoted;
 use crate::member::answer::Answerer;
 use crate::member::control::Caller;
 use crate::protocol::maps::{KvView, WriteView};
@@ -29,7 +30,7 @@ impl Answerer {
             }
             Ok(other) => Err(format!("the node has answered {other:?}")),
             Err(Rejected::Conflict { key, version: Some(version) }) if wants_none => {
-                Err(format!("{key:?} has a value already, at version {version}"))
+                Err(format!("{} has a value already, at version {version}", quoted(&key)))
             }
             Err(rejected) => Err(self.refused(&rejected)),
         }
@@ -61,7 +62,7 @@ impl Answerer {
         });
         let entry = entry.ok_or_else(|| {
             let lacks = self.lacks_keys().err();
-            lacks.unwrap_or_else(|| format!("the cluster has no value for {key:?}"))
+            lacks.unwrap_or_else(|| format!("the cluster has no value for {}", quoted(key)))
         })?;
         Ok(Reply::KvEntry(KvView::of(&entry)))
     }

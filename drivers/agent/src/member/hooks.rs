@@ -18,6 +18,7 @@ use tracing::Level;
 
 use crate::base::command::{Run, command_answer};
 use crate::base::duration::millis;
+use crate::base::label::quoted;
 use crate::cli::HookArgs;
 use crate::member::backlog::{Backlog, Next, Waiting};
 use crate::member::hub::Hub;
@@ -253,7 +254,7 @@ impl Hooks {
 
     /// Says that a command has failed, in a line and as a concern.
     fn tell(&self, option: &str, command: &str, reason: &str) {
-        let text = format!("{option} {command:?}: {reason}");
+        let text = format!("{option} {}: {reason}", quoted(command));
         self.recent.worry(ConcernView::new("command", text.clone()));
         let fields = json!({ "option": option, "command": command, "text": reason });
         self.printer.print(&Line::new("command", text, fields).at(Level::WARN), self.bruit.clock().now());

@@ -15,7 +15,7 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 use tracing::Level;
 
-use crate::base::label::{label, without_keys};
+use crate::base::label::{harmless, label, without_keys};
 use crate::base::units::versions;
 use crate::cli::Preset;
 use crate::config;
@@ -133,7 +133,7 @@ fn advice(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> String
             let own = member(*own_id).addr.filter(|own| !own.ip().is_unspecified());
             key + &own.map_or_else(String::new, |own| format!(" Answers go to {own}; see --advertise."))
         }
-        Notice::SeedOfOtherCluster { .. } => format!(" than {}; see --cluster", config.cluster),
+        Notice::SeedOfOtherCluster { .. } => format!(" than {}; see --cluster", harmless(&config.cluster)),
         Notice::NameHeld { .. } | Notice::NameTaken { .. } | Notice::IdentityConflict { .. } => {
             format!(" ({})", identity.origin())
         }
@@ -420,7 +420,8 @@ mod tests {
         );
         assert_eq!(
             told(Notice::NotReachedBy { id: NodeId(1) }),
-            "web-1 does not reach this member at 10.0.0.9:7946; is UDP to that address blocked?"
+            "web-1 gets no response from this member at 10.0.0.9:7946; check that UDP passes in both directions: from \
+             web-1 to this member, and back"
         );
         assert_eq!(
             told(Notice::Elsewhere { seen: addr(8) }),

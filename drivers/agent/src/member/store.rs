@@ -7,7 +7,7 @@ use bruit_udp::core::{Node, Notice, Rejected};
 use bruit_udp::{DriverNotice, Follower, RecvError, StoreUpdate};
 
 use crate::base::bytes::Bytes;
-use crate::base::label::node_label;
+use crate::base::label::{node_label, quoted};
 use crate::member::answer::Answerer;
 use crate::member::control::Caller;
 use crate::protocol::maps::{ValueView, WriteView};
@@ -25,7 +25,7 @@ impl Answerer {
         let wants_none = write.expect.as_deref() == Some("");
         let version = self.bruit.write([write.write()?]).map_err(|rejected| {
             if wants_none && matches!(rejected, Rejected::Conflict { .. }) {
-                return format!("this member has a value for {key:?} already");
+                return format!("this member has a value for {} already", quoted(&key));
             }
             self.refused(&rejected)
         })?;
@@ -43,8 +43,8 @@ impl Answerer {
             let store = node.store();
             let value = owner.map_or_else(|| store.latest(key), |owner| store.get(owner, key));
             let value = value.ok_or_else(|| match owner {
-                Some(owner) => format!("{} has no value for {key:?}", node_label(node, owner)),
-                None => format!("no member has a value for {key:?}"),
+                Some(owner) => format!("{} has no value for {}", node_label(node, owner), quoted(key)),
+                None => format!("no member has a value for {}", quoted(key)),
             })?;
             Ok(Reply::Value(ValueView::new(node, value.owner, key, Some(&value))))
         })
@@ -113,12 +113,14 @@ fn must_have(node: &Node, key: &str) -> Result<(), String> {
         .collect();
     let me = node_label(node, node.id());
     Err(match owners.as_slice() {
-        [] => format!("no member has a value for {key:?}"),
+        [] => format!("no member has a value for {}", quoted(key)),
         [one] => format!(
-            "{me} has no value for {key:?}; {one} has, and only its own agent deletes that; `bruit kv` is for keys that anybody may delete"
+            "{me} has no value for {}; {one} has, and only its own agent deletes that; `bruit kv` is for keys that anybody may delete",
+            quoted(key)
         ),
         some => format!(
-            "{me} has no value for {key:?}; {} have, and only their own agents delete those; `bruit kv` is for keys that anybody may delete",
+            "{me} has no value for {}; {} have, and only their own agents delete those; `bruit kv` is for keys that anybody may delete",
+            quoted(key),
             some.join(", ")
         ),
     })

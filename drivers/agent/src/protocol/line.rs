@@ -45,7 +45,7 @@ impl LineView {
     pub(crate) fn text(&self) -> String {
         let Self { time_ms, level, agent, event, text, .. } = self;
         let time = humantime::format_rfc3339_millis(SystemTime::UNIX_EPOCH + Duration::from_millis(*time_ms));
-        format!("{time} {level:<5} {}  {event:<10} {text}", harmless(agent))
+        format!("{time} {level:<5} {}  {event:<10} {}", harmless(agent), harmless(text))
     }
 
     pub(crate) fn json(&self) -> String {

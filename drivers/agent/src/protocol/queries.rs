@@ -7,6 +7,7 @@ use bruit_udp::core::limits::QUERY_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;
+use crate::base::label::quoted;
 use crate::base::label::{harmless, label};
 
 /// The most names in a line for people.
@@ -124,8 +125,8 @@ impl EndView {
             (0, _) => return "no member is like that, so nobody was asked".to_owned(),
             (_, 0) if without.len() == all => {
                 return format!(
-                    "nobody answers {:?}; see bruit agent --on-query and bruit answer",
-                    harmless(name)
+                    "nobody answers {}; see bruit agent --on-query and bruit answer",
+                    quoted(name)
                 );
             }
             _ => format!("{answered} of {all} members have answered"),

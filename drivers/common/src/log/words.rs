@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
+use bruit_core::text::quoted;
 use bruit_core::{Member, MessageId, Node, NodeId, Notice, broadcast::Reached};
 
 use crate::notices::DriverNotice;
@@ -125,7 +126,12 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
         Notice::ReachedAgain { id, addr } => format!("{} answers at {addr} again", label(*id)),
         Notice::NotReachedBy { id } => {
             let place = own_addr.map_or_else(String::new, |addr| format!(" at {addr}"));
-            format!("{} does not reach this member{place}; is UDP to that address blocked?", label(*id))
+            // The node cannot tell whether the probes or their acks are lost.
+            let peer = label(*id);
+            format!(
+                "{peer} gets no response from this member{place}; check that UDP passes in both directions: from \
+                 {peer} to this member, and back"
+            )
         }
         Notice::Elsewhere { seen } => {
             let given = own_addr.map_or_else(String::new, |addr| format!(" {addr},"));
@@ -242,7 +248,7 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
 fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<String> {
     Some(match notice {
         Notice::Delivered { id, topic, payload, .. } => {
-            format!("{} bytes by {}, topic {topic:?}", payload.len(), label(id.origin))
+            format!("{} bytes by {}, topic {}", payload.len(), label(id.origin), quoted(topic))
         }
         Notice::Lost { origin, first, last, .. } => {
             format!("broadcasts {first} to {last} of {}", label(*origin))
@@ -254,13 +260,13 @@ fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<St
             format!("broadcast {}: {acked} of {contacted} members received it from here first", id.seq)
         }
         Notice::Report { id, reached } => format!("broadcast {}: {}", id.seq, spread(reached, label)),
-        Notice::Query { id, name, .. } => format!("{:?} by {}", harmless(name), label(id.origin)),
+        Notice::Query { id, name, .. } => format!("{} by {}", quoted(name), label(id.origin)),
         Notice::Response { query, .. } | Notice::QueryEnded { query, .. } => format!("to query {query}"),
         Notice::StoreChanged => "keys of the store".to_owned(),
         Notice::KvChanged => "keys of the cluster".to_owned(),
         Notice::KvReturned { key } => format!(
-            "{:?} has a value that may have been deleted long ago: a member that was away has brought it back. If so, delete it again",
-            harmless(key)
+            "{} has a value that may have been deleted long ago: a member that was away has brought it back. If so, delete it again",
+            quoted(key)
         ),
         Notice::KvNotHandedOver { keys } => format!(
             "no other member is known to have all {keys} keys of the cluster, and this one keeps none on a disk: what only it has is gone"

@@ -16,7 +16,7 @@ mod tour;
 use core::num::NonZeroUsize;
 use core::ops::Range;
 use core::str::FromStr;
-use std::io::{self, StdoutLock, Write};
+use std::io::{self, Read, StdoutLock, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::thread::available_parallelism;
@@ -176,9 +176,18 @@ fn option(plans: Plans) -> String {
     if plans == Plans::default() { String::new() } else { format!(" --plans {plans}") }
 }
 
-/// Reads a text file as people save it.
+/// The maximum size of a scenario or a plan, in MiB.
+const FILE_MIB_MAX: u64 = 32;
+
+/// Reads and decodes a text file of at most [`FILE_MIB_MAX`].
 fn read(path: &Path) -> Result<String, String> {
-    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
+    let (max, mut bytes) = (FILE_MIB_MAX << 20, Vec::new());
+    let read = std::fs::File::open(path).and_then(|file| file.take(max + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| error.to_string())? as u64 > max {
+        return Err(format!(
+            "input too large: the limit is {FILE_MIB_MAX} MiB; check that this is the right file"
+        ));
+    }
     bruit_core::text::decode(&bytes)
 }
 
@@ -197,7 +206,12 @@ fn scenario(path: &Path) -> Result<bruit_sim::scenario::Scenario, Failure> {
         }
         None => read(path).map_err(|error| Failure::Usage(format!("{shown}: {error}")))?,
     };
-    bruit_sim::scenario::Scenario::parse(&text).map_err(|error| Failure::Usage(format!("{shown}: {error}")))
+    let mut scenario = bruit_sim::scenario::Scenario::parse(&text)
+        .map_err(|error| Failure::Usage(format!("{shown}: {error}")))?;
+    // Both are printed to the terminal.
+    scenario.name = bruit_core::text::escaped(&scenario.name);
+    scenario.about = bruit_core::text::escaped_lines(&scenario.about);
+    Ok(scenario)
 }
 
 #[cfg(test)]

@@ -1,0 +1,215 @@
+//! Parses the input of `bruit kv import`: one JSON object per line.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, Cursor, Read};
+
+use bruit_driver::text::decode;
+use bruit_udp::core::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use crate::base::bytes::Bytes;
+use crate::base::input;
+use crate::base::label::{abridged, quoted};
+use crate::protocol::maps::WriteView;
+
+/// The bytes that an entry counts in addition to its key and value.
+const ENTRY_BYTES: usize = 32;
+/// The maximum length of a line. The largest entry fits even if JSON escapes every byte.
+const LINE_BYTES_MAX: u64 = 1 << 20;
+/// The maximum size of all entries, which is the largest `store.quota_bytes`.
+const TOTAL_BYTES_MAX: usize = 1 << 30;
+/// The maximum size of a UTF-16 file, which is decoded as a whole.
+const UTF16_BYTES_MAX: u64 = 256 << 20;
+/// The maximum number of unknown fields that get a warning.
+const WARNINGS_MAX: usize = 8;
+
+const EXAMPLE: &str = r#"{"key":"flags/dark","value":"on"}"#;
+
+/// One line of a backup.
+#[derive(Deserialize)]
+struct Record {
+    key: String,
+    value: Option<Value>,
+    life_ms: Option<u64>,
+    #[serde(flatten)]
+    others: BTreeMap<String, IgnoredAny>,
+}
+
+/// A parsed backup.
+#[derive(Debug, Default)]
+pub(super) struct Backup {
+    pub(super) writes: Vec<WriteView>,
+    /// The unknown fields, each with the first line that contains it.
+    unknown: BTreeMap<String, usize>,
+    bytes: usize,
+}
+
+impl Backup {
+    /// Reads a whole backup. Stops at the first invalid line.
+    pub(super) fn read(mut input: impl BufRead) -> Result<Self, String> {
+        let start = input.fill_buf().map_err(|error| error.to_string())?;
+        // No UTF-8 text contains these bytes of a UTF-16 byte-order mark.
+        if let [0xfe | 0xff, ..] = start {
+            return Self::read_lines(Cursor::new(input::read_text(input, UTF16_BYTES_MAX)?));
+        }
+        Self::read_lines(input)
+    }
+
+    fn read_lines(mut input: impl BufRead) -> Result<Self, String> {
+        let (mut backup, mut number) = (Self::default(), 1);
+        while let Some(text) = next_line(&mut input).map_err(|error| format!("line {number}: {error}"))? {
+            // Decoding turns a lone carriage return into a line break.
+            for line in text.lines() {
+                backup.add(line, number).map_err(|error| format!("line {number}: {error}"))?;
+                number += 1;
+            }
+        }
+        Ok(backup)
+    }
+
+    fn add(&mut self, line: &str, number: usize) -> Result<(), String> {
+        if line.trim().is_empty() {
+            return Ok(());
+        }
+        let Record { key, value, life_ms, others } = serde_json::from_str(line).map_err(|error| {
+            format!("this is no line of `bruit kv export`: {error}; a valid line is {EXAMPLE}")
+        })?;
+        if key.is_empty() {
+            return Err("the key is empty".to_owned());
+        }
+        let value = bytes_of(value.ok_or("it has no value")?)?;
+        let len = value.to_vec().ok_or("the value is not hexadecimal")?.len();
+        let bytes = ENTRY_BYTES + key.len() + len;
+        if key.len() > KEY_BYTES_MAX || bytes > WRITE_BYTES_MAX {
+            return Err(format!("the key or the value is too long: {} and {len} bytes", key.len()));
+        }
+        self.bytes += bytes;
+        if self.bytes > TOTAL_BYTES_MAX {
+            return Err("input too large: the entries exceed 1 GiB, the largest store.quota_bytes".to_owned());
+        }
+        // An export contains versions, but an import assigns new ones.
+        for field in others.into_keys().filter(|field| field != "version") {
+            if self.unknown.len() < WARNINGS_MAX {
+                self.unknown.entry(field).or_insert(number);
+            }
+        }
+        self.writes.push(WriteView { key, value: Some(value), ttl_ms: life_ms, expect: None });
+        Ok(())
+    }
+
+    /// Returns a warning for each unknown field.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        self.unknown.iter().map(|(field, line)| {
+            format!(
+                "unknown field {} is ignored (first in line {line}); the fields are key, value and life_ms, \
+                 the TTL in milliseconds",
+                abridged(&quoted(field))
+            )
+        })
+    }
+}
+
+/// Reads and decodes the next line. Returns `None` at the end of the input.
+fn next_line(input: &mut impl BufRead) -> Result<Option<String>, String> {
+    let mut line = Vec::new();
+    let len =
+        input.take(LINE_BYTES_MAX + 1).read_until(b'\n', &mut line).map_err(|error| error.to_string())?;
+    if len as u64 > LINE_BYTES_MAX {
+        return Err("line too long: the limit is 1 MiB; write one JSON object per line".to_owned());
+    }
+    if str::from_utf8(&line).is_err() {
+        return Err("it is not UTF-8; save the file as UTF-8".to_owned());
+    }
+    (len > 0).then(|| decode(&line)).transpose()
+}
+
+fn bytes_of(value: Value) -> Result<Bytes, &'static str> {
+    if let Value::String(text) = value {
+        return Ok(Bytes::Text(text));
+    }
+    serde_json::from_value(value).map_err(|_| r#"the value must be a string, {"text":".."} or {"hex":".."}"#)
+}
+
+/// Splits writes into batches that the agent accepts in one request.
+pub(super) fn batches(writes: Vec<WriteView>) -> Vec<Vec<WriteView>> {
+    let mut batches: Vec<Vec<WriteView>> = Vec::new();
+    let mut room = 0;
+    for write in writes {
+        let value = write.value.as_ref().and_then(Bytes::to_vec).map_or(0, |value| value.len());
+        let bytes = ENTRY_BYTES + write.key.len() + value;
+        match batches.last_mut().filter(|_| bytes <= room) {
+            Some(batch) => batch.push(write),
+            None => {
+                batches.push(vec![write]);
+                room = WRITE_BYTES_MAX;
+            }
+        }
+        room -= bytes;
+    }
+    batches
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{self, BufReader};
+
+    use super::*;
+    use crate::protocol::maps::KvView;
+
+    fn read(text: &str) -> Result<Backup, String> {
+        Backup::read(text.as_bytes())
+    }
+
+    #[test]
+    fn an_exported_line_is_imported_unchanged_and_without_a_warning() {
+        let value = Some(Bytes::of(b"\xff\n"));
+        let view = KvView { key: "k".into(), value: value.clone(), version: "1.2".into(), life_ms: Some(5) };
+        let backup = read(&serde_json::to_string(&view).expect("plain data")).expect("valid");
+        assert_eq!((&backup.writes[0].value, backup.writes[0].ttl_ms), (&value, Some(5)));
+        assert_eq!(backup.warnings().count(), 0);
+    }
+
+    #[test]
+    fn a_plain_string_is_a_value_in_every_encoding() {
+        let text = format!("\u{feff}{EXAMPLE}\r\n\r\n{EXAMPLE}\r{EXAMPLE}");
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &utf16] {
+            let values = Backup::read(bytes).expect("valid").writes.into_iter().map(|write| write.value);
+            assert_eq!(values.collect::<Vec<_>>(), vec![Some(Bytes::of(b"on")); 3]);
+        }
+    }
+
+    #[test]
+    fn an_unknown_field_gets_one_warning() {
+        let backup = read(&"\n{\"key\":\"k\",\"value\":\"v\",\"ttl_ms\":1}".repeat(3)).expect("valid");
+        let warnings: Vec<_> = backup.warnings().collect();
+        assert!(matches!(&warnings[..], [one] if one.contains("\"ttl_ms\" is ignored (first in line 2)")));
+    }
+
+    #[test]
+    fn an_invalid_or_endless_line_is_refused_with_its_number() {
+        for (text, reason) in [
+            ("\n{\"key\":\"k\"}", "line 2: it has no value"),
+            ("{\"key\":\"k\",\"value\":1}", "must be a string"),
+            ("{", EXAMPLE),
+        ] {
+            assert!(read(text).is_err_and(|error| error.contains(reason)), "{text}");
+        }
+        let endless = Backup::read(BufReader::new(io::repeat(0)));
+        assert!(endless.is_err_and(|error| error.starts_with("line 1: line too long")));
+    }
+
+    #[test]
+    fn each_batch_fits_into_one_write() {
+        let write = |len| WriteView {
+            key: "k".into(),
+            value: Some(Bytes::of(&vec![b'x'; len])),
+            ttl_ms: None,
+            expect: None,
+        };
+        let batches = batches([1, 60_000, 6_000, 65_000].map(write).into());
+        assert_eq!(batches.iter().map(Vec::len).collect::<Vec<_>>(), [2, 1, 1]);
+    }
+}
