@@ -3,6 +3,7 @@
 pub(crate) mod client;
 pub(crate) mod connection;
 pub(crate) mod follow;
+pub(crate) mod join;
 pub(crate) mod kv;
 pub(crate) mod lock;
 pub(crate) mod query;

@@ -26,4 +26,5 @@ pub(crate) mod signals;
 pub(crate) mod store;
 pub(crate) mod strangers;
 pub(crate) mod streams;
+pub(crate) mod unsaved;
 pub(crate) mod vote;

@@ -150,6 +150,9 @@ pub(crate) enum Request {
     /// Answered by `Listening`, then by every `Changed` and `MissedChanges`; `Ended` is the last.
     Watch {
         prefix: String,
+        /// Whether `Initial` and the current values follow `Listening`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        initial: bool,
     },
     /// Writes keys of the cluster: all of them, or none.
     KvWrite {
@@ -168,6 +171,9 @@ pub(crate) enum Request {
     /// Answered by `Listening`, then by every `KvChanged` and `MissedChanges`; `Ended` is the last.
     KvWatch {
         prefix: String,
+        /// Whether `Initial` and the current values follow `Listening`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        initial: bool,
     },
     Status {},
     Health {},
@@ -313,6 +319,10 @@ pub(crate) enum Reply {
     KvEntry(KvView),
     KvEntries(Vec<KvView>),
     KvChanged(KvView),
+    /// This many current values follow, and then the changes.
+    Initial {
+        values: usize,
+    },
     /// A watcher was so slow that not all changes are known any more. So many present values follow, and replace all that it has read
     /// before.
     MissedChanges {
@@ -373,6 +383,9 @@ pub(crate) struct PeerView {
     /// Whether all addresses are of the family that this agent is not bound to.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unreachable: bool,
+    /// The ids of the members that have responded at these addresses. An older agent omits the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) members: Option<Vec<String>>,
 }
 
 /// All counters and gauges of an agent.

@@ -5,14 +5,13 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bruit_driver::split_list;
 use bruit_udp::core::limits::ROSTER_BYTES_MAX;
 use serde_json::json;
 
 use crate::ask::connection::{ANSWER_WITHIN, Agent, connect};
 use crate::ask::text::{long_members_text, text};
 use crate::ask::writes::{delete_of, payload, put_of};
-use crate::ask::{follow, kv, lock, query};
+use crate::ask::{follow, join, kv, lock, query};
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::failure::Failure;
@@ -20,7 +19,7 @@ use crate::base::input;
 use crate::base::output::{print, print_raw};
 use crate::base::roster::RosterFile;
 use crate::base::units::state_name;
-use crate::cli::{Ask, Domains, Format, Keys, MembersArgs, Peers, RosterCommand, Tags};
+use crate::cli::{Ask, Domains, Format, Keys, KvCommand, MembersArgs, Peers, RosterCommand, Tags};
 use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
 use crate::protocol::prometheus::{self, Labels};
@@ -28,12 +27,22 @@ use crate::protocol::strangers::strangers_text;
 use crate::protocol::{GIVES_UP_WITHIN, LEAVES_WITHIN, Reply, Request, SETTLES_WITHIN};
 
 pub(crate) fn run(ask: &Ask, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    ask_agent(ask, control, json).map_err(|failure| query::earlier(failure, "this command"))
+    let feature = if let Ask::Watch { initial: true, .. }
+    | Ask::Kv { does: KvCommand::Watch { initial: true, .. } } = ask
+    {
+        "--initial"
+    } else {
+        "this command"
+    };
+    ask_agent(ask, control, json).map_err(|failure| query::earlier(failure, feature))
 }
 
 fn ask_agent(ask: &Ask, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     if let Ask::Kv { does } = ask {
         return kv::run(does, control, json);
+    }
+    if let Ask::Join { seeds, wait } = ask {
+        return join::join(seeds, *wait, control, json);
     }
     if let Ask::Query(args) = ask {
         return query::query(args, control, json);
@@ -128,7 +137,6 @@ fn request(ask: &Ask) -> Result<(Request, Duration), Failure> {
             )));
         }
         Ask::Tags { does } => tags_request(does.as_ref()),
-        Ask::Join { seeds } => Request::Join { seeds: listed(seeds)? },
         Ask::Peers { does: Peers::Add { addr } } => Request::PeersAdd { addr: *addr },
         Ask::Peers { does: Peers::List } => Request::PeersList {},
         Ask::Ping { member, addr } => Request::Ping { member: member.clone(), addr: *addr },
@@ -177,23 +185,13 @@ fn request(ask: &Ask) -> Result<(Request, Duration), Failure> {
         Ask::Domains { does: Some(Domains::Deactivate { domain }) } => {
             return Ok((Request::SetDomain { domain: domain.clone(), active: false }, SETTLES_WITHIN));
         }
-        Ask::Watch { prefix } => Request::Watch { prefix: prefix.clone() },
+        Ask::Watch { prefix, initial } => Request::Watch { prefix: prefix.clone(), initial: *initial },
         Ask::Locks { prefix } => Request::Locks { prefix: prefix.clone() },
-        Ask::Kv { .. } | Ask::Query(_) | Ask::Answer(_) | Ask::Lock(_) | Ask::Top => {
+        Ask::Join { .. } | Ask::Kv { .. } | Ask::Query(_) | Ask::Answer(_) | Ask::Lock(_) | Ask::Top => {
             unreachable!("these commands have a way of their own")
         }
     };
     Ok((request, Duration::ZERO))
-}
-
-/// The members of a list on the command line.
-fn listed(seeds: &[String]) -> Result<Vec<String>, Failure> {
-    let seeds: Vec<_> = seeds.iter().flat_map(|text| split_list(text)).map(str::to_owned).collect();
-    if seeds.is_empty() {
-        Err(Failure::Usage("no member is given to join through".to_owned()))
-    } else {
-        Ok(seeds)
-    }
 }
 
 /// Reads a roster from a file, or from standard input.

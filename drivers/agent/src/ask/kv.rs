@@ -34,7 +34,9 @@ pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Res
         KvCommand::List { prefix } | KvCommand::Export { prefix } => {
             Request::KvList { prefix: prefix.clone() }
         }
-        KvCommand::Watch { prefix } => Request::KvWatch { prefix: prefix.clone() },
+        KvCommand::Watch { prefix, initial } => {
+            Request::KvWatch { prefix: prefix.clone(), initial: *initial }
+        }
         KvCommand::Import { file, if_absent } => return import(file, *if_absent, control, json),
     };
     let stream = connect(control)?;

@@ -122,6 +122,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::KvEntry(entry) => entry.value.as_ref().map_or_else(String::new, |value| value.shown() + "\n"),
         Reply::KvEntries(entries) => entries_text(entries),
         Reply::KvChanged(entry) => format!("changed    {}\n", entry.line()),
+        Reply::Initial { values } => format!("initial    {values} current values follow\n"),
         Reply::MissedChanges { values: 0 } => {
             "missed     changes that were not read in time; no key has a value now\n".to_owned()
         }

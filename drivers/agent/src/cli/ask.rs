@@ -29,11 +29,14 @@ pub(crate) enum Ask {
         #[command(subcommand)]
         does: Option<Tags>,
     },
-    /// Join the cluster through more members.
+    /// Join the cluster through more members, and report which of them have responded so far.
     Join {
         /// Members to contact, as host:port, with commas or spaces between them. They are retried forever.
         #[arg(required = true, value_name = "HOST:PORT")]
         seeds: Vec<String>,
+        /// Wait up to this time, such as 30s, until one of them responds. The exit code is 1 if none does.
+        #[arg(long, value_name = "DURATION", value_parser = crate::base::duration::positive, allow_hyphen_values = true)]
+        wait: Option<Duration>,
     },
     /// Add the address of a member to contact, or list these addresses and their sources.
     Peers {
@@ -251,6 +254,9 @@ pub(crate) enum Ask {
         /// Only keys that begin with this text.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
+        /// Print the current values first. No change between them and the watch is missed.
+        #[arg(long)]
+        initial: bool,
     },
     /// List all keys and values of all members.
     Snapshot,

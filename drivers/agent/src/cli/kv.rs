@@ -65,6 +65,9 @@ pub(crate) enum KvCommand {
         /// Only keys that begin with this text.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
+        /// Print the current values first. No change between them and the watch is missed.
+        #[arg(long)]
+        initial: bool,
     },
     /// Print all keys and values as lines of JSON, for a backup.
     Export {

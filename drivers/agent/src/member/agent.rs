@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use bruit_driver::log::REMOVED;
-use bruit_driver::{JournalError, Keys, StateError};
+use bruit_driver::{JournalError, KeyFileError, Keys, StateError};
 use bruit_udp::core::limits::ZONE_BYTES_MAX;
 use bruit_udp::core::{Config, Node, NodeId, Notice};
 use bruit_udp::{Bruit, Builder, DriverNotice, JoinError, JournalSettings, Notices, StartError};
@@ -37,6 +37,7 @@ use crate::member::recent::Recent;
 use crate::member::running::Running;
 use crate::member::signals::{End, Signals, leaving};
 use crate::member::strangers::Strangers;
+use crate::member::unsaved::UnsavedKeys;
 use crate::member::{hooks, http, log, service};
 use crate::protocol::locks::LockRequest;
 use crate::protocol::{Reply, Request, Response};
@@ -86,11 +87,13 @@ pub(crate) fn run(
     ];
     let running = Arc::new(Running::new(given, &plan, tags, chosen));
     let keys = keys.map(|(_, from)| from);
+    let has_disk = args.state.is_some() && !config.store.persist_after.is_zero();
     let settings = (identity, args.config.preset, config, keys);
     let (answered, recent) = (Arc::new(Answered::default()), Arc::new(Recent::default()));
     let shown: (&Hub, _) = (&hub, Arc::clone(&recent));
-    let printed = print_notices(bruit.clone(), shown, printer.clone(), settings, args.state.is_some())
-        .map_err(Failure::refused)?;
+    let printed =
+        print_notices(bruit.clone(), shown, printer.clone(), settings, has_disk).map_err(Failure::refused)?;
+    let unsaved = UnsavedKeys::watch(&hub, printer.clone());
     let ran = hooks::start(&args.hooks, &bruit, &hub, &answered, &printer, (control.path(), &recent))
         .map_err(Failure::refused)?;
     command::keep_reaping().map_err(Failure::refused)?;
@@ -126,7 +129,7 @@ pub(crate) fn run(
         http::serve(listener, answerer).map_err(Failure::refused)?;
     }
     service::ready(&status);
-    let result = end(&bruit, &ended, &locks, printer);
+    let result = end(&bruit, &ended, &locks, printer).and_then(|()| unsaved.check(&bruit));
     // The threads close these channels when they have ended.
     let _ = ran.recv_timeout(LAST_WITHIN + PRINT_WITHIN);
     command::end_all();
@@ -229,11 +232,24 @@ pub(crate) fn start_failure(error: &StartError, args: &AgentArgs) -> Failure {
         StartError::Bind { .. } => Failure::Refused(format!("--bind: {text}")),
         StartError::Journal(JournalError::StateDir(_)) => Failure::Usage(format!("--journal: {text}")),
         StartError::State(StateError::HoldsJournal(_)) => Failure::Usage(format!("--state: {text}")),
+        // A secret may be mounted later, and DNS may come up later. A service manager should retry both.
+        StartError::KeyFile(KeyFileError::Io { source, .. }) if is_transient(source) => {
+            Failure::Refused(format!("--keyring: {text}"))
+        }
+        StartError::Address { source, .. } if is_transient(source) => {
+            Failure::Refused(format!("--bind: {text}"))
+        }
         StartError::KeyFile(_) => Failure::Usage(format!("--keyring: {text}")),
         StartError::Address { .. } => Failure::Usage(format!("--bind: {text}")),
         StartError::Config(_) => Failure::Usage(text.replace("boot.", "--").replace("--tags", "--tag")),
         _ => Failure::Refused(text),
     }
+}
+
+/// Returns whether an error can go away without a change to the configuration.
+fn is_transient(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidInput, IsADirectory, NotADirectory, PermissionDenied};
+    !matches!(error.kind(), InvalidInput | IsADirectory | NotADirectory | PermissionDenied)
 }
 
 /// Prints what an operator should know about this start.
@@ -507,5 +523,15 @@ mod tests {
 
         let long = ConfigError::Length { field: "boot.name", len: 70, min: 0, max: 64 };
         assert_eq!(failure(&[], &long.into()), "--name has 70 bytes, but must have 0 to 64");
+    }
+
+    #[test]
+    fn a_failed_dns_lookup_is_not_a_usage_error() {
+        let Does::Agent(args) = Cli::parse_from(["bruit", "agent"]).does else { panic!("it is the agent") };
+        let code = |source| {
+            start_failure(&StartError::Address { addr: "web-1:7946".to_owned(), source }, &args).code()
+        };
+        assert_eq!(code(io::Error::other("Temporary failure in name resolution")), 1);
+        assert_eq!(code(io::ErrorKind::InvalidInput.into()), Failure::USAGE);
     }
 }

@@ -12,6 +12,7 @@ use bruit_udp::{Bruit, ElectionMode, Leadership, Retire};
 
 use crate::base::failure::in_full;
 use crate::base::label::node_label;
+use crate::base::label::quoted;
 use crate::base::roster::RosterFile;
 use crate::base::seats::votes;
 use crate::base::units::state_name;
@@ -169,12 +170,12 @@ impl Answerer {
             Request::GetAll { key } => Ok(self.get_all(&key)),
             Request::Keys { prefix } => Ok(self.keys(&prefix)),
             Request::Snapshot {} => Ok(self.snapshot()),
-            Request::Watch { prefix } => self.watch(&prefix, caller),
+            Request::Watch { prefix, initial } => self.watch(&prefix, initial.into(), caller),
             Request::KvWrite { writes } => self.kv_write(writes),
             Request::KvImport { writes } => self.kv_import(writes),
             Request::KvGet { key } => self.kv_get(&key),
             Request::KvList { prefix } => self.kv_list(&prefix),
-            Request::KvWatch { prefix } => self.kv_watch(&prefix, caller),
+            Request::KvWatch { prefix, initial } => self.kv_watch(&prefix, initial.into(), caller),
             Request::Pending {} => Ok(Reply::Pending(bruit.read(levels))),
         }
     }
@@ -271,6 +272,7 @@ impl Answerer {
         concerns.extend(self.bruit.read(|node| concerns::replication(node, now)));
         concerns.extend(self.bruit.read(|node| concerns::voters(node, &self.voters)));
         concerns.extend(self.recent.troubles());
+        concerns.extend(self.recent.write_failure().filter(|_| !self.bruit.unwritten_slots().is_empty()));
         concerns
     }
 
@@ -347,7 +349,7 @@ impl Answerer {
         let me = self.bruit.me().ok_or("this member has not started yet")?;
         let mut tags = me.tags.to_map();
         if let Some(key) = unset.iter().find(|key| !tags.contains_key(*key)) {
-            return Err(format!("this member has no tag {key:?}"));
+            return Err(format!("this member has no tag {}", quoted(key)));
         }
         tags.retain(|key, _| !unset.contains(key));
         tags.extend(set);
@@ -366,10 +368,15 @@ impl Answerer {
         let reaches = |addr: &SocketAddr| {
             addr.is_ipv4() == local.is_ipv4() || local.is_ipv6() && local.ip().is_unspecified()
         };
+        let responders: Vec<_> = self.bruit.read(|node| node.seed_members().collect());
+        let members = |addrs: &[SocketAddr]| {
+            responders.iter().filter(|(addr, _)| addrs.contains(addr)).map(|(_, id)| id.to_string()).collect()
+        };
         let view = |peer: &String, from: &str, addrs: Vec<SocketAddr>| PeerView {
             peer: peer.clone(),
             from: from.to_owned(),
             unreachable: !addrs.is_empty() && !addrs.iter().any(reaches),
+            members: Some(members(&addrs)),
             addrs,
         };
         let only_given = given.iter().filter(|seed| sources.iter().all(|source| source.text != **seed));
@@ -387,7 +394,7 @@ impl Answerer {
         let number = || text.strip_prefix('n').unwrap_or(text).parse().ok().map(NodeId);
         named
             .or_else(number)
-            .ok_or_else(|| format!("{text:?} is neither the name of a member nor an id such as n42"))
+            .ok_or_else(|| format!("{} is neither the name of a member nor an id such as n42", quoted(text)))
     }
 
     fn ping(&self, member: &str, addr: Option<SocketAddr>) -> Result<Reply, String> {
@@ -476,6 +483,11 @@ fn gauges(node: &Node) -> Vec<NumberView> {
             "1 once another member has been in contact, else 0.",
         ),
         NumberView::new("epoch", node.incarnation().epoch, "The epoch of this boot."),
+        NumberView::new(
+            "epoch_seconds",
+            Duration::from_nanos(node.incarnation().epoch).as_secs(),
+            "The epoch of this boot in seconds since 1970, which Prometheus does not round.",
+        ),
     ];
     gauges.extend(levels(node).iter().map(|level| NumberView::new(&level.name, level.value, &level.help)));
     gauges

@@ -9,7 +9,7 @@ use bruit_udp::{DriverNotice, KvFollower, KvUpdate, RecvError};
 use crate::base::label::quoted;
 use crate::member::answer::Answerer;
 use crate::member::control::Caller;
-use crate::protocol::maps::{KvView, WriteView};
+use crate::protocol::maps::{KvView, WatchStart, WriteView};
 use crate::protocol::{COMPLETE_WITHIN, Reply, Response};
 
 /// The interval at which the agent checks that a watcher without changes is still connected.
@@ -83,15 +83,28 @@ impl Answerer {
     }
 
     /// Sends the changes of keys that begin with `prefix` to the caller until the caller goes or the node stops.
-    pub(crate) fn kv_watch(&self, prefix: &str, caller: &Caller<'_>) -> Result<Reply, String> {
+    pub(crate) fn kv_watch(
+        &self,
+        prefix: &str,
+        start: WatchStart,
+        caller: &Caller<'_>,
+    ) -> Result<Reply, String> {
+        if start == WatchStart::Values {
+            // A mirror would take a missing key for a deleted one.
+            self.bruit.kv().complete(COMPLETE_WITHIN);
+            self.lacks_keys()?;
+        }
         let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::KvChanged));
         let mut notices = self.hub.read(is_change).ok_or("too many callers listen to this agent already")?;
         caller.wait_without_limit().map_err(|error| error.to_string())?;
         let mut follower = KvFollower::new(prefix.to_owned());
-        // Only what changes from now on is sent.
-        self.bruit.read(|node| follower.next(node.kv()));
+        let current = self.bruit.read(|node| follower.next(node.kv()));
         let send = |reply| caller.send(&Response::Ok(reply)).map_err(|error| error.to_string());
         send(Reply::Listening {})?;
+        if let (WatchStart::Values, Some(KvUpdate::All(entries))) = (start, current) {
+            send(Reply::Initial { values: entries.len() })?;
+            entries.iter().try_for_each(|entry| send(Reply::KvChanged(KvView::of(entry))))?;
+        }
         loop {
             match notices.recv_timeout(LOOK_EVERY) {
                 Ok(_) => {

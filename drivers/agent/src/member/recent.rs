@@ -55,6 +55,8 @@ struct Kept {
     changes: VecDeque<(Instant, NodeId)>,
     /// The latest troubles, with their lines.
     troubles: VecDeque<(Instant, ConcernView)>,
+    /// The latest failed write to the state directory.
+    write_failure: Option<ConcernView>,
     /// The members that `bruit top` pings now, each with the number of these pings.
     pings: BTreeMap<NodeId, usize>,
 }
@@ -62,8 +64,13 @@ struct Kept {
 impl Recent {
     /// Notes a notice and its line.
     pub(crate) fn note(&self, notice: &DriverNotice, line: &Line) {
-        if let Some(kind) = trouble(notice) {
-            self.worry(ConcernView::new(kind, line.text.clone()));
+        match trouble(notice).map(|kind| ConcernView::new(kind, line.text.clone())) {
+            Some(warning) if matches!(notice, DriverNotice::Trouble(trouble) if trouble.is_write_failure()) =>
+            {
+                self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure = Some(warning);
+            }
+            Some(warning) => self.worry(warning),
+            None => {}
         }
         let time_ms = millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -116,6 +123,11 @@ impl Recent {
             kept.pop_front();
         }
         kept.iter().map(|(_, trouble)| trouble.clone()).collect()
+    }
+
+    /// Returns the latest failed write. It applies for as long as the driver has unwritten slots.
+    pub(crate) fn write_failure(&self) -> Option<ConcernView> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure.clone()
     }
 
     pub(crate) fn events(&self) -> Vec<EventView> {

@@ -10,7 +10,7 @@ use crate::base::bytes::Bytes;
 use crate::base::label::{node_label, quoted};
 use crate::member::answer::Answerer;
 use crate::member::control::Caller;
-use crate::protocol::maps::{ValueView, WriteView};
+use crate::protocol::maps::{ValueView, WatchStart, WriteView};
 use crate::protocol::{Reply, Response};
 
 /// The interval at which the agent checks that a watcher without changes is still connected.
@@ -77,15 +77,28 @@ impl Answerer {
     }
 
     /// Sends the changes of keys that begin with `prefix` to the caller until the caller goes or the node stops.
-    pub(crate) fn watch(&self, prefix: &str, caller: &Caller<'_>) -> Result<Reply, String> {
+    pub(crate) fn watch(
+        &self,
+        prefix: &str,
+        start: WatchStart,
+        caller: &Caller<'_>,
+    ) -> Result<Reply, String> {
         let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::StoreChanged));
         let mut notices = self.hub.read(is_change).ok_or("too many callers listen to this agent already")?;
         caller.wait_without_limit().map_err(|error| error.to_string())?;
         let mut follower = Follower::new(prefix.to_owned());
-        // Only what changes from now on is sent.
-        self.bruit.read(|node| follower.next(node.store()));
+        let current: Vec<_> = self.bruit.read(|node| match follower.next(node.store()) {
+            Some(StoreUpdate::All(values)) if start == WatchStart::Values => {
+                values.iter().map(|it| ValueView::new(node, it.owner, &it.key, Some(it))).collect()
+            }
+            Some(_) | None => Vec::new(),
+        });
         let send = |reply| caller.send(&Response::Ok(reply)).map_err(|error| error.to_string());
         send(Reply::Listening {})?;
+        if start == WatchStart::Values {
+            send(Reply::Initial { values: current.len() })?;
+            current.into_iter().map(Reply::Changed).try_for_each(&send)?;
+        }
         loop {
             match notices.recv_timeout(LOOK_EVERY) {
                 Ok(_) => {

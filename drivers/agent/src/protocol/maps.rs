@@ -146,3 +146,19 @@ pub(crate) fn entries_text(entries: &[KvView]) -> String {
     };
     table(["KEY", "VALUE", "ENDS IN"], &entries.iter().map(row).collect::<Vec<_>>())
 }
+
+/// What a watch sends first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WatchStart {
+    /// The next change.
+    Changes,
+    /// The current values.
+    Values,
+}
+
+impl From<bool> for WatchStart {
+    /// Converts the field `initial` of a request.
+    fn from(initial: bool) -> Self {
+        if initial { Self::Values } else { Self::Changes }
+    }
+}

@@ -44,7 +44,7 @@ fn every_command_answers() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
     let mut b = Agent::start(dir.path(), "b", &[]);
-    assert_eq!(a.ask_ok(&["join", &b.addr]), "");
+    assert_eq!(a.ask_ok(&["join", &b.addr, "--wait", "30s"]), format!("reached    {}: b\n", b.addr));
     a.wait_member("up", "b");
     // Until a probe was answered, nobody knows how the member is reached.
     let probed = (0..200).any(|_| {
@@ -325,4 +325,15 @@ fn a_journal_of_another_release_is_listed_and_not_replayed() {
     assert_eq!((&listed["version"], &listed["events"]), (&"0.1.0".into(), &271.into()));
     assert_eq!(listed["hash"], "2b824cf93da27a38");
     assert!(listed["reason"].as_str().is_some_and(|text| text.ends_with(reason)), "{listed}");
+}
+
+#[test]
+fn a_join_without_a_response_is_reported_and_fails_only_with_wait() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let a = Agent::start(dir.path(), "a", &[]);
+    let (_socket, addr) = silent();
+    assert!(a.ask_ok(&["join", &addr]).starts_with(&format!("pending    {addr}")));
+    let waited = a.ask(&["join", &addr, &a.addr, "--wait", "50ms", "--json"]);
+    let json: Value = serde_json::from_slice(&waited.stdout).expect("JSON");
+    assert_eq!((waited.status.code(), &json["done"]["seeds"][0]["seed"]), (Some(1), &addr.into()));
 }

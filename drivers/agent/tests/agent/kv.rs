@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::Stdio;
 
-use crate::support::{Agent, Lines, bruit, two, until};
+use crate::support::{Agent, Ended, Lines, bruit, two, until};
 
 #[test]
 fn anybody_writes_and_deletes_a_key_of_the_cluster_and_it_outlasts_its_writer() {
@@ -103,4 +103,58 @@ fn a_value_is_printed_byte_for_byte_and_a_cut_output_is_a_failure() {
     let mut export = bruit();
     export.args(["kv", "export", "--control"]).arg(dir.path().join("a.sock")).stdout(full);
     assert_eq!(export.status().expect("it runs").code(), Some(1));
+}
+
+/// Starts a single agent whose initial sync ends quickly.
+fn alone(dir: &std::path::Path) -> Agent {
+    Agent::start_with(dir, "a", &[], &[], "[store]\npersist_after = '20ms'\n")
+}
+
+#[test]
+fn a_watch_starts_with_the_current_values_and_a_prefix_is_deleted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let a = alone(dir.path());
+    for key in ["flags/a", "flags/b", "flagship"] {
+        a.ask_ok(&["kv", "put", key, "on"]);
+    }
+    a.ask_ok(&["put", "flags/map", "on"]);
+    let watch = |words: &[&str]| {
+        let mut command = bruit();
+        command.args(words).args(["--initial", "flags/", "--json", "--control"]).arg(&a.control);
+        let mut child = Ended(command.stdout(Stdio::piped()).spawn().expect("it starts"));
+        (Lines::of(&mut child.0), child)
+    };
+    let ((kv, _kv_watch), (map, _map_watch)) = (watch(&["kv", "watch"]), watch(&["watch"]));
+    map.wait("the value", |line| line["changed"]["key"] == "flags/map");
+    kv.wait("the count", |line| line["initial"]["values"] == 2);
+    kv.wait("the value", |line| line["kv_changed"]["key"] == "flags/b");
+
+    assert_eq!(a.ask(&["kv", "delete", "--prefix", ""]).status.code(), Some(3));
+    assert_eq!(a.ask_ok(&["kv", "delete", "--prefix", "flags/"]), "deleted    2 keys\n");
+    kv.wait("the delete", |line| {
+        line["kv_changed"]["key"] == "flags/a" && line["kv_changed"]["value"].is_null()
+    });
+    assert_eq!(a.ask_ok(&["kv", "export"]).lines().count(), 1);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_failing_disk_is_reported_until_it_recovers_and_fails_the_last_member() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut a = alone(dir.path());
+    let warns = |agent: &Agent| String::from_utf8_lossy(&agent.ask(&["health"]).stdout).contains("cannot ");
+    // A directory in place of the temporary file makes every write of the table fail.
+    let obstacle = dir.path().join("a/kv.new");
+    let fail = |value| {
+        std::fs::create_dir(&obstacle).expect("made");
+        a.ask_ok(&["kv", "put", "key", value]);
+        until("the warning", || warns(&a).then_some(()));
+    };
+    fail("1");
+    std::fs::remove_dir(&obstacle).expect("removed");
+    until("the recovery", || (!warns(&a)).then_some(()));
+    fail("2");
+    a.signal("TERM");
+    assert_eq!(a.end(), Some(1));
+    a.wait("the error", |line| line["event"] == "kv-left" && line["level"] == "error");
 }

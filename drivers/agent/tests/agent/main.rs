@@ -8,6 +8,7 @@ mod config;
 mod election;
 mod health;
 mod http;
+mod input;
 mod keyring;
 mod kv;
 mod locks;

@@ -1,6 +1,6 @@
 //! The quorum through the real binary: a roster for all, and a side that loses the others.
 
-use crate::support::{three, until};
+use crate::support::{Agent, three, until};
 
 #[test]
 fn an_agent_that_loses_the_others_says_so_and_why() {
@@ -67,4 +67,14 @@ fn an_agent_that_leaves_for_good_does_not_vote_any_more() {
     let last = a.ask(&["leave", "--for-good"]);
     let text = String::from_utf8_lossy(&last.stderr);
     assert!(last.status.code() == Some(1) && text.contains("this member is the only voter"), "{text}");
+}
+
+#[test]
+fn the_status_check_fails_before_the_first_roster_without_a_majority_of_the_voters() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let a = Agent::start_as(dir.path(), "a", &[], &["--voters", "a,b,c"]);
+    assert_eq!(a.ask(&["status", "--check"]).status.code(), Some(1));
+    assert!(a.ask_ok(&["status"]).starts_with("no roster yet"));
+    let _b = Agent::start_as(dir.path(), "b", &[&a.addr], &["--voters", "a,b,c"]);
+    until("a majority", || a.ask(&["status", "--check"]).status.success().then_some(()));
 }

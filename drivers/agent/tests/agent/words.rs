@@ -62,7 +62,7 @@ fn seeds_are_lists_with_spaces_and_one_of_the_other_family_is_told() {
     let c = Agent::start(dir.path(), "c", &[""]);
     c.wait("an empty list", |line| line["event"] == "no-seed");
     assert!(c.ask_ok(&["broadcast", "hello"]).contains("there is no other member now"));
-    assert_eq!(c.ask_ok(&["join", &format!("{},", a.addr)]), "");
+    assert_eq!(c.ask_ok(&["join", &format!("{},", a.addr)]).lines().count(), 1);
     c.wait_member("up", "a");
     assert_eq!(c.ask(&["join", " ,"]).status.code(), Some(3));
 

@@ -1,0 +1,149 @@
+//! `bruit join`: adds seeds to the agent, and reports which of them have responded.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bruit_driver::split_list;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::ask::connection::{ANSWER_WITHIN, Agent, connect};
+use crate::base::duration::{millis, span};
+use crate::base::failure::Failure;
+use crate::base::label::{harmless, label};
+use crate::base::output::print;
+use crate::protocol::member::{MemberView, RouteView};
+use crate::protocol::{PeerView, Reply, Request};
+
+/// The maximum wait without `--wait`. It covers the join handshake on most networks.
+const REPORT_AFTER: Duration = Duration::from_millis(500);
+/// The first and the longest pause between two polls of the agent.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The state of one seed.
+#[derive(Debug, Serialize)]
+struct SeedReport {
+    seed: String,
+    /// The other members that are alive at this seed.
+    reached: Vec<String>,
+    /// Whether the seed is the agent's own address.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    oneself: bool,
+}
+
+impl SeedReport {
+    /// Matches one of the `seeds` with the live members. `known` has the ids of those that were alive before
+    /// the join.
+    fn of(
+        seed: &str,
+        seeds: &[String],
+        peers: &[PeerView],
+        live: &[MemberView],
+        known: &BTreeSet<String>,
+    ) -> Self {
+        let peer = peers.iter().find(|peer| peer.peer == seed);
+        let literal = seed.parse::<SocketAddr>().ok();
+        let addrs: Vec<_> = peer.into_iter().flat_map(|peer| peer.addrs.clone()).chain(literal).collect();
+        let responders = peer.and_then(|peer| peer.members.as_ref());
+        // Any new member counts for a multicast group. An older agent does not identify the responder, so
+        // there a new member also counts for a single seed.
+        let is_anonymous =
+            (responders.is_none() && seeds.len() == 1) || addrs.iter().any(|addr| addr.ip().is_multicast());
+        let is_at_seed = |member: &&MemberView| {
+            addrs.contains(&member.addr)
+                || matches!(member.route, Some(RouteView::At(addr)) if addrs.contains(&addr))
+                || responders.is_some_and(|ids| ids.contains(&member.id))
+        };
+        let others = || live.iter().filter(|member| !member.oneself);
+        let name = |member: &MemberView| label(&member.name, &member.id);
+        let mut reached: Vec<_> = others().filter(is_at_seed).map(name).collect();
+        let oneself = live.iter().filter(is_at_seed).any(|member| member.oneself);
+        if reached.is_empty() && !oneself && is_anonymous {
+            reached.extend(others().find(|member| !known.contains(&member.id)).map(name));
+        }
+        Self { seed: seed.to_owned(), reached, oneself }
+    }
+
+    fn is_reached(&self) -> bool {
+        !self.reached.is_empty()
+    }
+
+    fn line(&self) -> String {
+        let seed = harmless(&self.seed);
+        match (self.is_reached(), self.oneself) {
+            (true, _) => format!("reached    {seed}: {}", self.reached.join(", ")),
+            (false, true) => format!("skipped    {seed}: this member"),
+            (false, false) => format!("pending    {seed}: no response yet; the agent keeps retrying"),
+        }
+    }
+}
+
+/// Adds the seeds and prints their state. With `wait`, fails unless a seed responds in that time.
+pub(crate) fn join(
+    seeds: &[String],
+    wait: Option<Duration>,
+    control: Option<PathBuf>,
+    json: bool,
+) -> Result<(), Failure> {
+    let seeds: Vec<_> = seeds.iter().flat_map(|text| split_list(text)).map(str::to_owned).collect();
+    if seeds.is_empty() {
+        return Err(Failure::Usage("no member is given to join through".to_owned()));
+    }
+    let stream = connect(control)?;
+    let known = live_members(&stream)?.into_iter().map(|member| member.id).collect();
+    ask(&stream, &Request::Join { seeds: seeds.clone() })?;
+    let reports = poll(&stream, &seeds, &known, wait.unwrap_or(REPORT_AFTER))?;
+    if json {
+        print(json!({ "done": { "seeds": reports } }));
+    } else {
+        reports.iter().for_each(|report| print(report.line()));
+    }
+    match wait {
+        Some(wait) if !reports.iter().any(SeedReport::is_reached) => Err(Failure::Refused(format!(
+            "no seed responded within {}; check the addresses, the cluster name, the encryption key and that UDP \
+             is not blocked",
+            span(millis(wait))
+        ))),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Polls the agent until the timeout. Once one seed has responded, the others get only [`REPORT_AFTER`].
+fn poll(
+    stream: &UnixStream,
+    seeds: &[String],
+    known: &BTreeSet<String>,
+    timeout: Duration,
+) -> Result<Vec<SeedReport>, Failure> {
+    let (started, mut pause) = (Instant::now(), PAUSE_MIN);
+    loop {
+        let live = live_members(stream)?;
+        let peers =
+            if let Reply::Peers(peers) = ask(stream, &Request::PeersList {})? { peers } else { Vec::new() };
+        let reports: Vec<_> =
+            seeds.iter().map(|seed| SeedReport::of(seed, seeds, &peers, &live, known)).collect();
+        let any = reports.iter().any(SeedReport::is_reached);
+        let all = reports.iter().all(|report| report.is_reached() || report.oneself);
+        let limit = if any { timeout.min(REPORT_AFTER) } else { timeout };
+        let left = limit.saturating_sub(started.elapsed());
+        if (any && all) || left.is_zero() {
+            return Ok(reports);
+        }
+        thread::sleep(pause.min(left));
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
+
+fn live_members(stream: &UnixStream) -> Result<Vec<MemberView>, Failure> {
+    let Reply::Members(listed) = ask(stream, &Request::Members {})? else { return Ok(Vec::new()) };
+    Ok(listed.into_iter().map(|listed| listed.member).filter(|member| member.state == "alive").collect())
+}
+
+fn ask(stream: &UnixStream, request: &Request) -> Result<Reply, Failure> {
+    Agent::ask(stream, request)?.reply(Some(ANSWER_WITHIN))
+}

@@ -1,0 +1,52 @@
+//! Detects KV keys that an exiting agent has neither handed over nor written to disk.
+
+use std::time::Duration;
+
+use bruit_udp::core::{Notice, Slot};
+use bruit_udp::{Bruit, DriverNotice, Notices};
+use serde_json::json;
+use tracing::Level;
+
+use crate::base::failure::Failure;
+use crate::member::hub::Hub;
+use crate::member::line::Line;
+use crate::member::log::Printer;
+
+/// The maximum wait for the last notices of a stopped node.
+const NOTICES_WITHIN: Duration = Duration::from_secs(1);
+
+/// Watches for a leave whose keys no other member has confirmed.
+#[derive(Debug)]
+pub(crate) struct UnsavedKeys {
+    notices: Notices,
+    printer: Printer,
+}
+
+impl UnsavedKeys {
+    /// Starts watching. The agent calls this before it accepts clients.
+    pub(crate) fn watch(hub: &Hub, printer: Printer) -> Self {
+        let wants = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::KvNotHandedOver { .. }));
+        Self { notices: hub.read(wants).expect("no client has taken a reader yet"), printer }
+    }
+
+    /// Logs and returns an error if keys may be lost. The node must have stopped.
+    pub(crate) fn check(mut self, bruit: &Bruit) -> Result<(), Failure> {
+        let unwritten = bruit.unwritten_slots();
+        let failed =
+            [Slot::Kv, Slot::KvRecent, Slot::KvLatest].into_iter().find(|slot| unwritten.contains(slot));
+        let Some(slot) = failed else { return Ok(()) };
+        let Ok(DriverNotice::Node(Notice::KvNotHandedOver { keys })) =
+            self.notices.recv_timeout(NOTICES_WITHIN)
+        else {
+            return Ok(());
+        };
+        let text = format!(
+            "KV store not saved: writing {} failed, and no other member has confirmed its {keys} keys; changes since \
+             the last successful write may be lost. Check the state directory's disk before the restart",
+            slot.file_name()
+        );
+        let line = Line::new("kv-left", text.clone(), json!({ "keys": keys, "text": text })).at(Level::ERROR);
+        self.printer.print(&line, bruit.clock().now());
+        Err(Failure::Refused(text))
+    }
+}
