@@ -1,6 +1,7 @@
 //! The context of a handler: everything that it is given beside its machine's own state.
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::link::{DatagramWriter, Link, Outbox};
-use crate::wire::{Candidacy, KvTold, Message, TABLES};
+use crate::wire::{Candidacy, Forward, KvTold, Message, TABLES};
 
 /// The context of one call: the time, the settings, and the places to which handlers write their results.
 #[derive(Debug)]
@@ -26,6 +27,16 @@ pub(crate) struct Ctx<'a> {
     pub(crate) stats: &'a mut Stats,
     pub(crate) link: &'a mut Link,
     pub(crate) signals: &'a mut Signals,
+    /// How the message that is being handled was forwarded, if it was.
+    pub(crate) forwarded: Option<ReturnPath>,
+}
+
+/// The way back to the sender of a forwarded message.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReturnPath {
+    pub(crate) sender: NodeId,
+    pub(crate) forwarder: NodeId,
+    pub(crate) forwarder_addr: SocketAddr,
 }
 
 impl Ctx<'_> {
@@ -34,10 +45,29 @@ impl Ctx<'_> {
         self.link.datagram(to, receiver, self.out)
     }
 
-    /// Sends a message to another member, in one datagram with others to it.
+    /// Sends a message to another member, in one datagram with others to it. A response to a forwarded message
+    /// also returns through its forwarder.
     pub(crate) fn send(&mut self, to: SocketAddr, receiver: NodeId, message: &Message<'_>) {
         let mut datagram = self.datagram(to, receiver);
         datagram.push(message);
+        datagram.send();
+        if let Some(path) = self.forwarded.filter(|path| path.sender == receiver) {
+            self.send_through(path.forwarder_addr, path.forwarder, receiver, message);
+        }
+    }
+
+    /// Asks the member `forwarder`, at `addr`, to pass a message on to `to`.
+    pub(crate) fn send_through(
+        &mut self,
+        addr: SocketAddr,
+        forwarder: NodeId,
+        to: NodeId,
+        message: &Message<'_>,
+    ) {
+        let mut bytes = Vec::new();
+        message.encode(&mut bytes);
+        let mut datagram = self.datagram(addr, forwarder);
+        datagram.push(&Forward { to, message: &bytes }.into());
         datagram.send();
     }
 }

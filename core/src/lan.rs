@@ -26,6 +26,8 @@ pub(crate) struct Lan {
     pub(crate) sent: u64,
     pub(crate) notices: Vec<(u64, Notice<'static>)>,
     pub(crate) deaf: Vec<u64>,
+    /// The links that lose everything, as sender and receiver.
+    pub(crate) broken: Vec<(u64, u64)>,
     /// Datagrams that hold a message of one of these kinds are lost.
     pub(crate) lost: Vec<Kind>,
     /// How many messages of each kind were sent.
@@ -61,6 +63,7 @@ impl Lan {
             sent: 0,
             notices,
             deaf: Vec::new(),
+            broken: Vec::new(),
             lost: Vec::new(),
             kinds: BTreeMap::new(),
             answers: Vec::new(),
@@ -109,7 +112,8 @@ impl Lan {
                     let described = describe(&bytes).expect("nodes write what can be read");
                     let kinds: Vec<Kind> = described.kinds().collect();
                     kinds.iter().for_each(|kind| *self.kinds.entry(*kind).or_insert(0) += 1);
-                    if kinds.iter().any(|kind| self.lost.contains(kind)) {
+                    let is_broken = self.broken.iter().any(|link| link.0 == id && addr(link.1) == to);
+                    if is_broken || kinds.iter().any(|kind| self.lost.contains(kind)) {
                         continue;
                     }
                     let at = (self.now + Duration::from_millis(1), self.sent);

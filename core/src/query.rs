@@ -34,7 +34,7 @@ use crate::base::tags::{self, TagError, Tags};
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::{Field, Rejected};
-use crate::membership::Peers;
+use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
 use crate::wire::{self, Question, Response, Says};
 use asked::{Asked, Taken};
@@ -58,6 +58,7 @@ enum Timer {
 pub(crate) struct Queries {
     me: NodeId,
     asked: Vec<Asked>,
+    asked_max: usize,
     /// The epoch and the number of the latest own query.
     latest: (u64, u64),
     open: Vec<Open>,
@@ -70,11 +71,17 @@ impl Queries {
         Self {
             me: boot.id,
             asked: Vec::new(),
+            asked_max: QUERIES_MAX,
             latest: (0, 0),
             open: Vec::new(),
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Queries),
         }
+    }
+
+    /// Replaces the limit on this node's queries with a tiny one, for simulations.
+    pub(crate) const fn shrink_limits(&mut self) {
+        self.asked_max = 2;
     }
 
     /// Draws from a new seed from here on.
@@ -100,8 +107,8 @@ impl Queries {
             return Err(Rejected::QueryTime);
         }
         let len = self.asked.len() + 1;
-        if len > QUERIES_MAX {
-            return Err(Rejected::TooMany { what: Field::Queries, len, max: QUERIES_MAX });
+        if len > self.asked_max {
+            return Err(Rejected::TooMany { what: Field::Queries, len, max: self.asked_max });
         }
         let within = u32::try_from(within.as_millis()).expect("an hour");
         Ok(Question::encode(within, name, zone, &tags, payload))
@@ -267,11 +274,12 @@ impl Queries {
         let pause = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
         for open in self.open.iter_mut().filter(|open| open.id.origin != self.me) {
             let MessageId { origin, epoch, seq } = open.id;
+            let attempt = Attempt::retry_if(open.is_sent());
             if let Some(response) = open.due(pause, cx.now)
                 && let Some(addr) = peers.receiver(origin)
             {
-                let says = says(response);
-                cx.send(addr, origin, &Response { epoch, seq, says }.into());
+                let message = Response { epoch, seq, says: says(response) }.into();
+                peers.send(Partner { id: origin, addr }, &message, attempt, &mut self.rng, cx);
             }
         }
         // What this node has asked itself needs no datagram.

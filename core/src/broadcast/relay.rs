@@ -86,6 +86,8 @@ pub(super) struct Relay {
     window: Window,
     /// Own messages that wait until others have arrived.
     waiting: VecDeque<Waiting>,
+    /// The number of store payloads among them.
+    parcels_waiting: usize,
     events: VecDeque<Event>,
     /// The own parcels that are in their first phase, by task, with the times at which they were sent.
     parcels: BTreeMap<u32, Time>,
@@ -109,6 +111,8 @@ struct Task {
     ended: bool,
     /// Whether the giver has asked for its end, on which a report may wait. Parcels have none.
     asked: bool,
+    /// Whether it goes to chosen members, and not to all.
+    is_addressed: bool,
     /// Whether it is the first phase of an own message, which ends here when all that remains is late.
     holds: bool,
     /// The bytes that the message takes of the window until then.
@@ -130,6 +134,7 @@ impl Task {
             awaits_disk: false,
             ended: false,
             asked: false,
+            is_addressed: false,
             holds: false,
             counted: None,
             offset: 0,
@@ -139,8 +144,7 @@ impl Task {
 
     /// What the end of a task of this node says about the replication of the store.
     const fn outcome(&self) -> Option<Outcome> {
-        // Only new writes pass through the window.
-        match (self.id.is_broadcast(), self.offset > 0, self.tally.count) {
+        match (self.id.is_broadcast(), !self.is_addressed, self.tally.count) {
             (false, true, 0) => Some(Outcome::WriteFailed),
             (false, false, 0) => Some(Outcome::RepairFailed),
             (false, false, _) => Some(Outcome::Repaired),
@@ -203,13 +207,14 @@ impl Relay {
         tools.log.cache.hold(handle);
         let parts = parts.unwrap_or_else(|| fanout(tools));
         self.waiting.push_back(Waiting { id, handle, parts, since: tools.cx.now });
+        self.parcels_waiting += usize::from(!id.is_broadcast());
         self.start_waiting(false, tools);
     }
 
     /// How the members keep up with the parcels of this node. Whoever has dropped off is late soon, and holds up nobody (rule D3).
     pub(super) fn flow(&self, now: Time) -> Flow {
         Flow {
-            is_full: self.waiting.iter().any(|waiting| !waiting.id.is_broadcast()),
+            is_full: self.parcels_waiting > 0,
             under_way: u32::try_from(self.parcels.len()).unwrap_or(u32::MAX),
             took: self.parcels.values().map(|sent| now.since(*sent)).fold(self.took, Duration::max),
         }
@@ -224,6 +229,20 @@ impl Relay {
 
     /// Starts the own messages for which there is room, or `all`.
     pub(super) fn start_waiting(&mut self, all: bool, tools: &mut Tools<'_, '_>) {
+        self.start_in_window(all, tools);
+        // One store payload at a time bypasses the window, so that writes do not wait behind a flood (rule C13).
+        if self.parcels_waiting > 0
+            && self.parcels.is_empty()
+            && self.len() < OPEN_MAX + ERRANDS_MAX / 2
+            && let Some(index) = self.waiting.iter().position(|waiting| !waiting.id.is_broadcast())
+            && let Some(Waiting { id, handle, parts, .. }) = self.waiting.remove(index)
+        {
+            self.parcels_waiting -= 1;
+            self.begin_own(id, handle, None, parts, false, tools);
+        }
+    }
+
+    fn start_in_window(&mut self, all: bool, tools: &mut Tools<'_, '_>) {
         while let Some(Waiting { id, handle, parts, .. }) = self.waiting.front().copied() {
             let len = tools.log.cache.get(handle).map_or(0, Cached::len);
             if !all && (!self.window.has_room(len) || self.len() >= OPEN_MAX) {
@@ -234,6 +253,7 @@ impl Relay {
                 return tools.arm_by(Timer::Relay, until);
             }
             self.waiting.pop_front();
+            self.parcels_waiting -= usize::from(!id.is_broadcast());
             self.window.open(len);
             self.begin_own(id, handle, Some(len), parts, false, tools);
         }
@@ -273,7 +293,8 @@ impl Relay {
         tools: &mut Tools<'_, '_>,
     ) {
         tools.log.cache.hold(handle);
-        let place = self.tasks.insert(Task { holds: true, ..Task::new(None, id, handle) });
+        let place =
+            self.tasks.insert(Task { holds: true, is_addressed: true, ..Task::new(None, id, handle) });
         let Self { tasks, children, window, .. } = self;
         let Some(task) = tasks.get_mut(place) else { return };
         for to in members {
@@ -492,15 +513,16 @@ impl Relay {
             return;
         };
         task.holds = false;
-        if let Some(sent) = self.parcels.remove(&place) {
-            self.took = tools.cx.now.since(sent);
-        }
+        let (sent, counted) = (self.parcels.remove(&place), task.counted.take());
+        self.took = sent.map_or(self.took, |sent| tools.cx.now.since(sent));
         tools.log.cache.release(task.handle);
-        if let Some(len) = task.counted.take() {
+        if let Some(len) = counted {
             if task.open > 0 && task.id.is_broadcast() {
                 self.window.on_late(task.offset, tools.cx.now);
             }
             self.window.close(len, tools.settings().pending_bytes_max as usize, tools.cx.now);
+        }
+        if sent.is_some() || counted.is_some() {
             self.start_waiting(false, tools);
         }
     }

@@ -34,6 +34,8 @@ pub(super) struct Disk {
     written: Time,
     /// The bytes written to [`Slot::KvRecent`] since then.
     recent_bytes: usize,
+    /// Replaces [`LATEST_BYTES`] in simulations.
+    latest_bytes: Option<usize>,
     /// Whether the table has changed since the last write of any slot.
     has_changed: bool,
     /// Whether the entries of the disk wait until it is known to which life this member belongs: they may be of another cluster (rule
@@ -45,6 +47,10 @@ pub(super) struct Disk {
 }
 
 impl Disk {
+    fn latest_bytes(&self) -> usize {
+        self.latest_bytes.unwrap_or(LATEST_BYTES)
+    }
+
     /// Notes a change of a key.
     pub(super) fn on_changed(&mut self, key: &Key) {
         self.has_changed = true;
@@ -66,6 +72,11 @@ impl Disk {
 }
 
 impl Kv {
+    /// Makes the smallest slot tiny, so that simulations with few keys use all three slots.
+    pub(crate) const fn shrink_limits(&mut self) {
+        self.disk.latest_bytes = Some(600);
+    }
+
     /// Reads what an earlier process has written (rule D11).
     pub(super) fn restore(&mut self, boot: &Boot, config: &Config, now: Time) -> Result<(), ConfigError> {
         let content =
@@ -175,7 +186,7 @@ impl Kv {
 
     /// Whether the whole table is as short as the smallest slot.
     fn is_short(&self) -> bool {
-        self.table.bytes() + DELETED_BYTES * self.table.remembered_len() <= LATEST_BYTES
+        self.table.bytes() + DELETED_BYTES * self.table.remembered_len() <= self.disk.latest_bytes()
     }
 
     /// Writes the smallest slot that can hold the changes. [`Slot::KvRecent`] is rewritten until those writes
@@ -185,7 +196,7 @@ impl Kv {
         if !self.disk.has_changed && !remembers {
             return;
         }
-        let is_short = self.is_short();
+        let (is_short, latest_max) = (self.is_short(), self.disk.latest_bytes());
         let age = cx.now.since(self.disk.written);
         let Some(unsaved) = &mut self.disk.unsaved else { return self.write_table(cx) };
         let is_old = remembers && age >= cx.config.store.kv_grace / 8;
@@ -202,7 +213,7 @@ impl Kv {
             usize::MAX
         };
         let mut cut = |since, max| unsaved.cut(since, &self.table, max, cx.now);
-        let (slot, (serial, bytes)) = if let Some(latest) = cut(Since::Recent, LATEST_BYTES) {
+        let (slot, (serial, bytes)) = if let Some(latest) = cut(Since::Recent, latest_max) {
             (Slot::KvLatest, latest)
         } else if let Some(recent) = cut(Since::Table, recent_max) {
             self.disk.recent_bytes += recent.1.len();

@@ -8,7 +8,7 @@ use std::vec::Vec;
 
 use super::own::{Heard, Own};
 use super::places::{Asker, Places};
-use super::{LASTS, reserve};
+use super::{LASTS, RESERVED, reserve};
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
@@ -70,8 +70,9 @@ fn settings() -> ElectionConfig {
 }
 
 impl World {
-    fn new() -> Self {
+    fn new(confirmations: u8) -> Self {
         let mut places = Places::default();
+        places.limits.confirmations = confirmations;
         // All locks of earlier leaders have ended.
         places.begin(LOCK_TOKENS, Duration::ZERO, Time::ZERO);
         let (own, wishes) = ([None; MEMBERS], [0; MEMBERS]);
@@ -88,8 +89,16 @@ impl World {
         if let Some(won) = self.places.grant(NAME, |_| true, self.now) {
             let to = usize::try_from(won.asker.id.0 - 1).expect("a member");
             let says = (number(LockSays::Holds), won.wish, won.token);
-            self.wires.insert(Sent::Answer { to, at: Time::from_nanos(won.asker.sent), says });
+            self.respond(to, Time::from_nanos(won.asker.sent), says);
         }
+    }
+
+    /// Sends a response to a request of the time `at`. The member counts its lock from then, so a reservation
+    /// must cover the lock and the time to stop.
+    fn respond(&mut self, to: usize, at: Time, says: (u8, u64, u64)) {
+        let is_covered = self.places.reserved_until(NAME).is_some_and(|until| at + LEASE * RESERVED <= until);
+        assert!(says.0 != number(LockSays::Holds) || is_covered, "no reservation covers {at}: {self:#?}");
+        self.wires.insert(Sent::Answer { to, at, says });
     }
 
     fn ask(&mut self, from: usize) {
@@ -154,7 +163,7 @@ impl World {
                 };
                 self.grant();
                 let LockWord { says, wish, number: token, .. } = self.places.answer(asker, heard);
-                self.wires.insert(Sent::Answer { to: from, at, says: (number(says), wish, token) });
+                self.respond(from, at, (number(says), wish, token));
             }
             Sent::Question { .. } => {}
             Sent::Answer { to, at, says } => {
@@ -176,7 +185,12 @@ impl World {
 #[test]
 #[ignore = "long"]
 fn one_member_at_a_time_holds_a_name_under_tokens_that_rise() {
-    let (mut seen, mut open) = (HashSet::new(), VecDeque::from([World::new()]));
+    // With 0, the leader stops confirming a grant at the first request that does not acknowledge it.
+    [0, 8].map(World::new).into_iter().for_each(search);
+}
+
+fn search(first: World) {
+    let (mut seen, mut open) = (HashSet::new(), VecDeque::from([first]));
     while let Some(world) = open.pop_front()
         && seen.len() < STATES
     {

@@ -44,6 +44,11 @@ impl Arrival {
         self.source.standing
     }
 
+    /// The boot of the sender's process.
+    pub(crate) const fn boot(&self) -> u64 {
+        self.source.boot
+    }
+
     /// The sender, at the address that the datagram came from.
     pub(crate) const fn partner(&self) -> Partner {
         self.source.partner()

@@ -132,7 +132,7 @@ fn the_responses_of_a_greater_group_come_one_after_the_other_and_in_half_of_the_
 #[test]
 fn a_lost_response_is_sent_again_and_counts_once() {
     let mut lan = lan(3);
-    lan.lost = std::vec![Kind::Response];
+    lan.lost = std::vec![Kind::Response, Kind::Forward];
     ask(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(10)));
     respond(&mut lan, 3_000);
     assert_eq!(responses(&lan, 1), [(1, std::vec![1].into())], "only the own one needs no datagram");

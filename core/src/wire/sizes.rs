@@ -127,3 +127,13 @@ const _: () = assert!(PUBLISH_BYTES + FRAGMENT_BYTES <= ROOM_MIN);
 /// The longest response to a query: tag, length, epoch, seq, code, bytes.
 const RESPONSE_BYTES_MAX: usize = MESSAGE_BYTES + 8 + 8 + 1 + QUERY_BYTES_MAX;
 const _: () = assert!(RESPONSE_BYTES_MAX <= ROOM_MIN);
+
+/// The larger envelope of a forwarded message: tag, length, sender, boot.
+pub(crate) const FORWARDED_BYTES: usize = MESSAGE_BYTES + 8 + 8;
+/// Room that is kept in a lease renewal for a summary of the held locks.
+const LEASE_SUMMARY_BYTES: usize = 1_033;
+/// The longest part of a roster: tag, length, version, length of the roster, offset, bytes.
+const ROSTER_PART_BYTES_MAX: usize = MESSAGE_BYTES + 3 * 4 + FRAGMENT_BYTES;
+const _: () = assert!(FORWARDED_BYTES + LEASE_ASK_BYTES + LEASE_SUMMARY_BYTES <= ROOM_MIN);
+const _: () = assert!(FORWARDED_BYTES + RESPONSE_BYTES_MAX <= ROOM_MIN);
+const _: () = assert!(FORWARDED_BYTES + ROSTER_PART_BYTES_MAX <= ROOM_MIN);

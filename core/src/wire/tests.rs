@@ -242,6 +242,11 @@ fn election(golden: &mut Golden) {
     LockWord { says: LockSays::Lists, wish: 5, number: 6, age: 7, name: "x" }.put(&mut words);
     golden.is(Lock { lease: 1, boot: 2, sent: 3, lasts: 4, words: LockWords::of(&words) }, "lock answer, names: 1",
         "72 3300 0100000000000000 0200000000000000 0300000000000000 04000000 03 0500000000000000 0600000000000000 07000000 01 78");
+    let message = &[0x60, 8, 0, 1, 0, 0, 0, 2, 0, 0, 0];
+    golden.is(Forward { to: NodeId(3), message: &[] }, "forward to n3", "80 0800 0300000000000000");
+    let Some(Message::Quorum(ask)) = forwardable(message) else { panic!("a roster request may be forwarded") };
+    golden.is(Forwarded { from: NodeId(3), boot: 4, message }, &std::format!("forwarded from n3: {}", Message::Quorum(ask)),
+        "81 1b00 0300000000000000 0400000000000000 60 0800 01000000 02000000");
 }
 
 #[test]

@@ -40,6 +40,7 @@ impl Harness {
             stats: &mut stats,
             link: &mut link,
             signals: &mut signals,
+            forwarded: None,
         };
         call(&mut self.log, &cx)
     }

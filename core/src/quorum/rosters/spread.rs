@@ -16,7 +16,7 @@ use crate::base::limits::{FRAGMENT_BYTES, ROSTER_BYTES_MAX};
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::Misbehavior;
-use crate::membership::Peers;
+use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
 use crate::wire::{RosterAsk, RosterPart};
 
@@ -130,7 +130,10 @@ impl Rosters {
     pub(super) fn find_later(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let before = self.fetch.take();
         let holders = peers.live_held().filter(|(_, theirs)| self.own.held.gives_way_to(*theirs));
-        let holders: Vec<(NodeId, Held)> = holders.collect();
+        let mut holders: Vec<(NodeId, Held)> = holders.collect();
+        if holders.iter().any(|(id, _)| peers.is_responsive(*id)) {
+            holders.retain(|(id, _)| peers.is_responsive(*id));
+        }
         let Some((from, held)) = holders.get(self.rng.below(holders.len())).copied() else { return };
         let mut fetch = Fetch::new(held, from, 0);
         if let Some(before) = before {
@@ -163,7 +166,9 @@ impl Rosters {
         let wait = cx.config.broadcast.request_timeout * (1 << fetch.failures.min(5));
         self.deadlines.arm(Timer::Fetch, cx.now + wait, cx.now);
         if let Some(addr) = peers.live_addr(fetch.from) {
-            cx.send(addr, fetch.from, &RosterAsk { version: fetch.held.version.0, offset }.into());
+            let message = RosterAsk { version: fetch.held.version.0, offset }.into();
+            let attempt = Attempt::retry_if(fetch.failures > 0);
+            peers.send(Partner { id: fetch.from, addr }, &message, attempt, &mut self.rng, cx);
         }
     }
 

@@ -368,7 +368,7 @@ impl Reader<bruit_udp::Responses, bruit_tokio::Responses> {
 
 /// A runtime that is driven on a thread of its own.
 pub(crate) struct Host {
-    handle: runtime::Handle,
+    pub(crate) handle: runtime::Handle,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }

@@ -235,7 +235,9 @@ impl Check<Scene<'_>> for Budget {
         self.gossip(from, bytes, scene)?;
         // The estimate includes neither locks, which cost those that use them, nor the questions of a pull, which never end.
         let pulls = matches!(scene.config.broadcast.repair, Repair::Ask(_));
-        let is_extra = |kind| kind == Kind::Lock || pulls && kind == Kind::States;
+        let is_extra = |kind| {
+            matches!(kind, Kind::Lock | Kind::Forward | Kind::Forwarded) || pulls && kind == Kind::States
+        };
         let is_counted = !describe(bytes).is_ok_and(|it| it.kinds().any(is_extra));
         if is_counted { self.settled(from, bytes, scene) } else { Ok(()) }
     }
