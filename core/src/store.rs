@@ -61,8 +61,13 @@ const SERVED_BYTES: usize = 48 * 1_024;
 const SHARE_BYTES_MIN: usize = 1_024;
 /// The map of a former process is dropped after this time, unless the new one publishes its own.
 const FORMER_KEPT: Duration = Duration::from_secs(30);
-/// A stamp that is further ahead than this is of no correct member (rule D6).
-const STAMP_AHEAD_MAX: u64 = 1 << 32;
+/// No correct member reaches this timestamp, so a segment that contains it is rejected (rule D6).
+const STAMP_END: u64 = 1 << 62;
+/// The Lamport clock follows received timestamps up to this value. The distance to [`STAMP_END`] keeps local
+/// writes valid after an invented timestamp.
+const STAMP_FOLLOWED_MAX: u64 = 1 << 61;
+/// Above [`STAMP_FOLLOWED_MAX`], one segment advances the Lamport clock by at most this much.
+const STAMP_STEP_MAX: u64 = 1 << 24;
 
 /// The deadlines of the store. Those that are due together fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -232,10 +237,11 @@ impl Store {
             return;
         }
         let greatest = segment.parts().map(|part| part.stamp).max().unwrap_or(0);
-        if greatest > self.stamp.saturating_add(STAMP_AHEAD_MAX) {
+        if greatest >= STAMP_END {
             return cx.stats.count_misbehavior(Misbehavior::Stamp);
         }
-        self.stamp = self.stamp.max(greatest);
+        let followed_max = STAMP_FOLLOWED_MAX.max(self.stamp.saturating_add(STAMP_STEP_MAX));
+        self.stamp = self.stamp.max(greatest.min(followed_max));
         let was_asked = self.pulls.has_asked(owner);
         match self.take(owner, epoch, &segment, cx.now, cx) {
             Taken::Known => {}

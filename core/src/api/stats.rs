@@ -75,7 +75,7 @@ stats! {
     misbehavior_two_contents,
     /// Misbehaviour: broadcasts longer than `broadcast.payload_bytes_max`.
     misbehavior_oversized,
-    /// Misbehaviour: writes to the store with a stamp far ahead of all others (rule D6).
+    /// Misbehaviour: writes to the store with a timestamp beyond the valid range (rule D6).
     misbehavior_stamp,
     /// Broadcasts that the application of this node submitted.
     broadcasts_submitted,

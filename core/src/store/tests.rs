@@ -476,3 +476,47 @@ fn a_value_that_the_next_process_writes_again_is_told_because_it_is_the_latest()
     assert_eq!(latest(&lan), Some(2));
     assert_eq!(lan.nodes[&3].store().changes("", cursor).map(|changes| changes.len()), Ok(1));
 }
+
+/// Starts member 1 with a stored map whose only write has this timestamp, and member 2 without a map.
+fn lan_with_stamp(stamp: u64) -> Lan {
+    let mut map = SegmentWriter::new(0);
+    map.push(&Part { version: 1, stamp, key: "k", value: Some(b"old"), life: None });
+    let mut first = boot(1, 1);
+    first.restored = vec![(Slot::Map, map.finish(0, 1, 1))];
+    let mut lan = Lan::new(0);
+    lan.start(first, &config());
+    lan.start(boot(2, 1), &config());
+    lan.run(10_000);
+    lan
+}
+
+// Rule D6.
+#[test]
+fn a_new_member_reads_and_supersedes_a_map_after_any_number_of_writes() {
+    for stamp in [(1 << 32) - 1, (1 << 32) + 1, 1 << 60] {
+        let mut lan = lan_with_stamp(stamp);
+        assert_eq!(lan.text(2, 1, "k"), some("old"), "timestamp {stamp}");
+        assert_eq!(lan.nodes[&2].stats().misbehavior_stamp, 0);
+        lan.put(2, "k", "new");
+        lan.run(1_000);
+        assert_eq!(lan.nodes[&1].store().latest("k").map(|value| value.owner), Some(NodeId(2)));
+    }
+}
+
+// Rule D6.
+#[test]
+fn an_invented_timestamp_does_not_make_correct_writes_invalid() {
+    let mut lan = lan_with_stamp((1 << 62) - 1);
+    lan.put(2, "k", "new");
+    lan.start(boot(3, 1), &config());
+    lan.run(10_000);
+    assert_eq!(lan.text(3, 2, "k"), some("new"));
+}
+
+// Rule D6.
+#[test]
+fn a_timestamp_beyond_the_range_is_misbehaviour() {
+    let lan = lan_with_stamp(1 << 62);
+    assert_eq!(lan.text(2, 1, "k"), None);
+    assert!(lan.nodes[&2].stats().misbehavior_stamp > 0);
+}
