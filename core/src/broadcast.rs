@@ -393,6 +393,14 @@ impl Broadcast {
         self.settle(peers, cx);
     }
 
+    /// Counts this node as a member only from now on, if it has been alone since its start (rule C4). A node that
+    /// rejoins and still has live members in its table has been probing them, so its start counts.
+    pub(crate) fn on_first_contact(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        if peers.others() == 0 {
+            self.log.postpone_join(cx.now);
+        }
+    }
+
     /// Stops the broadcast when the node stops: the seen set is written to disk, and nothing is sent afterwards.
     pub(crate) fn on_stopped(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.stopped = true;

@@ -112,6 +112,8 @@ pub(crate) enum Signal {
     AskEnded { id: NodeId, answered: bool },
     /// The node has stopped.
     Stopped,
+    /// The first datagram from another process of the cluster has arrived since the node started.
+    FirstContact,
 }
 
 /// The signals that wait for delivery, first in, first out. They are delivered after each message and each deadline, so

@@ -77,9 +77,13 @@ impl Lan {
     }
 
     pub(crate) fn start(&mut self, boot: Boot, config: &Config) {
-        let id = boot.id.0;
+        self.start_with_seeds(boot.id.0, boot, config, &[1]);
+    }
+
+    /// Starts a process under the key `id`, with the addresses of the nodes `seeds` as its seeds.
+    pub(crate) fn start_with_seeds(&mut self, id: u64, boot: Boot, config: &Config, seeds: &[u64]) {
         self.nodes.insert(id, Node::new(boot, config.clone(), self.now).expect("a good configuration"));
-        self.command(id, Command::Join { seeds: vec![addr(1)] });
+        self.command(id, Command::Join { seeds: seeds.iter().copied().map(addr).collect() });
     }
 
     pub(crate) fn command(&mut self, id: u64, command: Command) {

@@ -149,6 +149,11 @@ impl Log {
         }
     }
 
+    /// Moves the time of the join to `now`.
+    pub(super) const fn postpone_join(&mut self, now: Time) {
+        self.joined = now;
+    }
+
     /// Notes that this process may have gone on from a snapshot (rule C4).
     pub(super) const fn resume(&mut self) {
         self.stood_still = STOOD_STILL;

@@ -15,7 +15,7 @@ use crate::base::id::{NodeId, Slot};
 use crate::base::time::Time;
 use crate::config::{BroadcastConfig, Config, FirstPhase, History, Order, PersistSeen, Repair};
 use crate::error::{Field, Rejected};
-use crate::lan::{Lan, boot};
+use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
 use crate::wire::{Kind, Progress, Tally, describe};
 
@@ -332,6 +332,53 @@ fn a_late_joiner_hears_what_is_cached_or_nothing_of_the_past() {
         lan.run(2_000);
         assert_eq!(lan.heard(4).last().map(String::as_str), Some("c"));
         assert!(lan.heard(4).iter().all(|text| !text.starts_with("lost")), "the past is not lost");
+    }
+}
+
+// Rule C4.
+#[test]
+fn history_begins_at_the_first_contact_and_not_at_the_start() {
+    for (history, expected) in
+        [(History::Cached, vec!["after", "before"]), (History::SinceJoin, vec!["after"])]
+    {
+        let config = config(BroadcastConfig { history, ..BroadcastConfig::relay() });
+        let mut lan = Lan::with(1, &config);
+        // Member 2 has no seed, and the seed of member 3 starts late.
+        lan.start_with_seeds(2, boot(2, 1), &config, &[]);
+        lan.start_with_seeds(3, boot(3, 1), &config, &[4]);
+        lan.run(5_000);
+        lan.say(1, "before");
+        lan.run(5_000);
+        lan.command(2, Command::AddPeer(addr(1)));
+        lan.start(boot(4, 1), &config);
+        lan.run(2_000);
+        lan.say(1, "after");
+        lan.run(15_000);
+        for id in [2, 3] {
+            let mut heard = lan.heard(id);
+            heard.sort();
+            assert_eq!(heard, expected, "member {id} with {history:?}");
+        }
+    }
+}
+
+// Rule C4.
+#[test]
+fn clusters_that_merge_exchange_their_earlier_broadcasts() {
+    let config = config(BroadcastConfig::relay());
+    let mut lan = Lan::with(2, &config);
+    lan.start_with_seeds(3, boot(3, 1), &config, &[]);
+    lan.start_with_seeds(4, boot(4, 1), &config, &[3]);
+    lan.run(5_000);
+    lan.say(1, "left");
+    lan.say(3, "right");
+    lan.run(5_000);
+    lan.command(4, Command::AddPeer(addr(2)));
+    lan.run(15_000);
+    for id in 1..=4 {
+        let mut heard = lan.heard(id);
+        heard.sort();
+        assert_eq!(heard, ["left", "right"], "member {id}");
     }
 }
 

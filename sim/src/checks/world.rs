@@ -24,6 +24,8 @@ struct History {
     asked: Option<Time>,
     /// When it took its id after that: until then it waits, and is no member (rule A2a).
     joined: Option<Time>,
+    /// The time at which it last reported its first contact with a member.
+    contacted: Option<Time>,
     left: Option<Time>,
     crashed: Option<Time>,
     /// When the node last stopped for good in the present boot: it gave way to a twin, or was removed.
@@ -172,6 +174,9 @@ impl World {
             } => {
                 self.end(node, at);
             }
+            Happening::Notice { node, notice: Notice::Joined { .. } } => {
+                self.histories[node.get()].contacted = Some(at);
+            }
             Happening::Notice { node, notice: Notice::Removed } => {
                 self.histories[node.get()].left.get_or_insert(at);
                 self.end(node, at);
@@ -259,6 +264,7 @@ impl World {
             disturbed: runs,
             asked: runs.or(waits),
             joined: runs,
+            contacted: None,
             left: None,
             crashed: None,
             ended: None,
@@ -373,6 +379,13 @@ impl World {
     pub(crate) fn joined(&self, node: Index) -> Option<Time> {
         let history = &self.histories[node.get()];
         if self.is_up(node) { history.joined } else { None }
+    }
+
+    /// The time from which broadcasts are owed to a process: its first contact with a member since it joined, or
+    /// the join itself if it has reported none (rule C4).
+    pub(crate) fn in_cluster_since(&self, node: Index) -> Option<Time> {
+        let joined = self.joined(node)?;
+        Some(self.histories[node.get()].contacted.map_or(joined, |contacted| contacted.max(joined)))
     }
 
     /// Whether a process runs, was told to join, and neither left nor was removed. Its node may have stopped for good.

@@ -46,6 +46,8 @@ pub(in crate::membership) struct Contacts {
     secret: u64,
     /// Whether this node has been in contact with a member since it started.
     pub(in crate::membership) joined: bool,
+    /// Whether a datagram from another process of the cluster has arrived since the start. This precedes `joined`.
+    pub(in crate::membership) has_contact: bool,
     /// The time at which this node has taken its id.
     pub(in crate::membership) since: Time,
     /// Until this time there are members of which this node has no address yet, as the application says.
@@ -124,6 +126,7 @@ impl Contacts {
             joiners: VecDeque::new(),
             secret,
             joined: false,
+            has_contact: false,
             since: Time::ZERO,
             expected_until: Time::ZERO,
             tell_at: Time::ZERO,
@@ -135,6 +138,7 @@ impl Contacts {
     /// Begins a join: nobody has answered yet.
     pub(in crate::membership) fn begin(&mut self, now: Time) {
         self.joined = false;
+        self.has_contact = false;
         self.tell_at = now + SILENCE_TOLD_MIN;
         self.tell_again = SILENCE_TOLD_MIN;
         self.all_mut().for_each(|contact| {

@@ -143,11 +143,11 @@ impl Holes {
 }
 
 /// Whether an earlier boot may have been given the message, and may have stored that on the disk; or whether it was sent before
-/// the member joined, so that nobody is told if it is missing.
+/// the member's first contact, so that nobody is told if it is missing.
 fn earlier(node: Index, id: MessageId, scene: &Scene<'_>) -> bool {
     // Nobody is given a query as a message.
     let Some(sent) = scene.messages.get(id).map(|sent| sent.at) else { return scene.messages.is_query(id) };
-    let predates = scene.world.joined(node).is_some_and(|joined| sent <= joined);
+    let predates = scene.world.in_cluster_since(node).is_some_and(|since| sent <= since);
     predates || scene.messages.receiver(node).remembers().is_some_and(|since| sent <= since)
 }
 
