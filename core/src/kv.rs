@@ -114,6 +114,8 @@ pub(crate) struct Kv {
     stamps: Stamps,
     comparison: Comparison,
     completeness: Completeness,
+    /// Until this time the table does not become complete while this node has no live peer (rule D16).
+    lone_until: Time,
     question: Question,
     hand_over: Option<HandOver>,
     /// Whether this process has written a key.
@@ -150,6 +152,7 @@ impl Kv {
             stamps: Stamps::new(epoch, now),
             comparison: Comparison::new(KV),
             completeness: Completeness::Stopped,
+            lone_until: Time::ZERO,
             question: Question::new(),
             hand_over: None,
             has_written: false,
@@ -239,6 +242,7 @@ impl Kv {
 
     pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.completeness = Completeness::Unmet;
+        self.lone_until = cx.now + complete::lone_wait(cx.config);
         self.follow(peers, cx);
         self.arm_entries(cx);
         self.arm_persist(cx);
@@ -317,7 +321,7 @@ impl Kv {
                 Timer::Entry => self.on_entries_due(cx),
                 Timer::Ask => self.ask(peers, cx),
                 Timer::HandOver => self.end_hand_over(false, cx),
-                Timer::Complete => self.on_complete_due(cx),
+                Timer::Complete => self.on_complete_due(peers, cx),
                 Timer::Persist => self.persist(cx),
                 Timer::Compact => self.compact(cx),
                 Timer::Elders => self.on_elders_due(peers, cx),

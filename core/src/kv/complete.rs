@@ -30,6 +30,17 @@ use crate::wire::{Compare, KvPurpose, Reconcile, WAYS};
 /// The number of probe intervals in which a member has compared its table with others.
 const PERIODS: u32 = 10;
 
+/// The longest time that a member without peers waits to be contacted.
+const LONE_WAIT_MAX: Duration = Duration::from_secs(12);
+/// The minimum number of probe intervals between the first contact and completion by timeout.
+const PERIODS_AFTER_CONTACT: u32 = 3;
+
+/// Returns how long a member without peers waits after its start. A cluster that considers the member Down
+/// contacts it once per `heal_interval`, with a jitter of a tenth (rule D16).
+pub(super) fn lone_wait(config: &Config) -> Duration {
+    LONE_WAIT_MAX.min(config.membership.heal_interval * 6 / 5)
+}
+
 /// The credit of a Compare that answers a question: no item is so short, so nobody answers it again.
 const OF_COMPLETE: u32 = 0;
 /// The same from a member that may lack keys itself.
@@ -217,12 +228,25 @@ impl Kv {
         self.question.equal = 0;
     }
 
+    /// Leaves time for the initial sync if the first contact comes just before the timeout (rule D16).
+    pub(crate) fn on_first_contact(&mut self, cx: &Ctx<'_>) {
+        if let (Completeness::Young { .. }, Some(due)) =
+            (self.completeness, self.deadlines.at(Timer::Complete))
+        {
+            let synced = cx.now + cx.config.membership.probe_interval * PERIODS_AFTER_CONTACT;
+            self.deadlines.arm(Timer::Complete, due.max(synced), cx.now);
+        }
+    }
+
     /// Takes the table for complete although no member has confirmed it, unless something was missing a moment ago, or a complete member
     /// can still be asked.
-    pub(super) fn on_complete_due(&mut self, cx: &Ctx<'_>) {
+    pub(super) fn on_complete_due(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if self.has_met_nobody() {
             // `follow` looks again at the end of each event.
             return;
+        }
+        if peers.others() == 0 && cx.now < self.lone_until {
+            return self.deadlines.arm(Timer::Complete, self.lone_until, cx.now);
         }
         let lately = cx.config.membership.probe_interval * PERIODS;
         let can_ask = self.question.heard.is_some_and(|at| cx.now.since(at) < lately);

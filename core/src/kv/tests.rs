@@ -231,6 +231,33 @@ fn who_is_told_of_others_later_takes_no_condition_until_it_has_met_them() {
 
 // Rule D16.
 #[test]
+fn a_member_that_has_met_nobody_waits_twelve_seconds_before_conditional_writes() {
+    let mut lan = Lan::with(1, &config());
+    let default = || Command::Kv(Vec::from([Write::put("k", "default").expect(Expect::Nothing)]));
+    lan.run(11_900);
+    assert_eq!(lan.refused(1, default()), Rejected::Incomplete);
+    lan.run(200);
+    lan.command(1, default());
+}
+
+// Rule D16.
+#[test]
+fn a_lone_member_that_is_contacted_late_syncs_before_it_is_complete() {
+    for contact in [8_497, 10_300, 11_997] {
+        let mut lan = lan(2);
+        lan.kv(1, [Write::put("k", "custom")]);
+        lan.start_with_seeds(3, boot(3, 1), &config(), &[]);
+        lan.run(contact);
+        lan.command(1, Command::AddPeer(crate::lan::addr(3)));
+        while !lan.nodes[&3].kv().is_complete() {
+            lan.run(1);
+        }
+        assert!(lan.all_have("k", Some("custom")), "first contact after {contact} ms");
+    }
+}
+
+// Rule D16.
+#[test]
 fn who_expects_others_and_has_met_none_is_not_the_first() {
     let mut lan = Lan::with(0, &config());
     let node = crate::Node::new(boot(1, 1), config(), lan.now).expect("good");
