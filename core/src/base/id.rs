@@ -126,11 +126,12 @@ impl fmt::Display for Incarnation {
 }
 
 /// The rank of a process among all processes that use its id. Of two that run, the one with the *smaller* rank stays
-/// (rule A2). Ordered as a triple; it never changes while the process keeps its boot number.
+/// (rule A2). Ordered as a triple; after the process's first contact it changes only with the boot number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Rank {
     /// The smaller, the longer this process or its predecessors have held the id: one less than the seniority of the
-    /// process that it took the id over from, or its first epoch if it found the id unused.
+    /// process that it took the id over from, or its first epoch if it found the id unused. A process that took the id
+    /// without any contact adds the time until its first contact.
     pub seniority: u64,
     /// How often the process has drawn a new boot number because it found a copy of itself.
     pub draws: u16,

@@ -5,6 +5,7 @@ mod group;
 mod hostile;
 mod leaves;
 mod name;
+mod namesakes;
 mod net;
 mod paths;
 mod places;

@@ -19,6 +19,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::Scenario("identity::halves_that_each_gave_out_one_id_keep_one_process"),
     },
     Mutant {
+        name: "time-alone-earns-seniority",
+        checks: &["A2b"],
+        patches: &[(IDENTITY, ".saturating_add(nanos(alone))", ".saturating_add(nanos(alone).min(1))")],
+        by: By::Model("membership::name::identity::model::a_process_that_was_alone_yields_to_the_serving_one"),
+    },
+    Mutant {
         name: "the-own-boot-above-stops",
         checks: &["A2c"],
         patches: &[(

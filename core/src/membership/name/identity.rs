@@ -23,7 +23,7 @@ use smallvec::SmallVec;
 
 use crate::api::boot::{EPOCH_BITS, EPOCH_CREDIBLE};
 use crate::base::id::{Incarnation, MemberState, Rank};
-use crate::base::time::Time;
+use crate::base::time::{Time, nanos};
 use crate::reconcile::Partner;
 
 #[cfg(test)]
@@ -154,6 +154,8 @@ struct Duplicate {
 pub(in crate::membership) struct Identity {
     incarnation: Incarnation,
     rank: Rank,
+    /// Whether the seniority can still change, because no other process can know it yet.
+    is_provisional: bool,
     /// The epoch at the start of the process. It does not move with jumps, so that forged epochs do not add up (rule A3).
     first_epoch: u64,
     doubt: Option<Doubt>,
@@ -168,6 +170,7 @@ impl Identity {
         Self {
             incarnation: Incarnation::first(epoch),
             rank: Rank { seniority: epoch, draws: 0, boot },
+            is_provisional: true,
             first_epoch: epoch,
             doubt: None,
             self_ask: None,
@@ -192,6 +195,21 @@ impl Identity {
     /// Fixes the seniority when the id is taken: one less than the least that was heard of the id, or the first epoch.
     pub(in crate::membership) fn take(&mut self, least: Option<u64>) {
         self.rank.seniority = least.map_or(self.incarnation.epoch, |least| least.saturating_sub(1));
+    }
+
+    /// Fixes the rank at the first contact with another process, and returns whether it changed (rule A2b).
+    ///
+    /// The time `alone` since the start earns no seniority. `holder` is the seniority of a live process that has
+    /// the id according to the contact: this process ranks below it, whatever their clocks.
+    pub(in crate::membership) fn meet(&mut self, alone: Duration, holder: Option<u64>) -> bool {
+        if !core::mem::take(&mut self.is_provisional) {
+            return false;
+        }
+        let before = self.rank.seniority;
+        let below_holder = holder.map_or(0, |holder| holder.saturating_add(1));
+        self.rank.seniority =
+            before.saturating_add(nanos(alone)).max(below_holder).min(Incarnation::EPOCH_END);
+        self.rank.seniority != before
     }
 
     /// Becomes a new process, for a rejoin after another process had the id.
@@ -359,6 +377,8 @@ impl Identity {
 
     /// Decides on a question for the own id. `addr` is the address of this process.
     pub(in crate::membership) fn on_ask(&mut self, nonce: u64, addr: SocketAddr, now: Time) -> Answer {
+        // A Claim publishes the rank, even to a copy of this process.
+        self.is_provisional = false;
         if self.is_self_ask(nonce, now) {
             return Answer::Own(Reaction::Nothing);
         }

@@ -6,7 +6,11 @@
 //! number of states. From every state a *fair* ending is run, in which all that run hear each other.
 //!
 //! - **Safe**: a process stops only if another one of the id has run beside it, and never do all of them stop.
+//! - **Stable**: all that a process has published under one boot number shows one rank.
+//! - **Established**: a newcomer that has been alone until after the old process's start never stops the old process.
 //! - **Live**: in the fair ending exactly one is left, within a few epochs.
+//!
+//! A process of 0.1.1 fixes its rank at its start, and is otherwise the same: it never calls [`Identity::meet`].
 //!
 //! `BRUIT_MODEL_STATES=2000000 cargo test --release -p bruit-core model -- --nocapture` explores deeper.
 
@@ -71,6 +75,16 @@ struct Place {
     status: Status,
     /// Whether another process of the id has run beside this one.
     met: bool,
+    ranking: Ranking,
+}
+
+/// How a process gets its final rank.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Ranking {
+    /// When it takes the id: it had a contact before, or it is a process of 0.1.1.
+    AtStart,
+    /// At its first contact, after this many nanoseconds alone. It publishes nothing before.
+    AtContact { alone: u64, holder: Option<u64> },
 }
 
 /// What may still happen.
@@ -92,6 +106,8 @@ struct World {
     saved: Option<Identity>,
     /// Whether a process crashed after it met another one: then all may be gone.
     late_crash: bool,
+    /// Whether the old process must outlive the newcomer.
+    protects_old: bool,
     boots: u64,
     nonces: u64,
     budget: Budget,
@@ -113,7 +129,7 @@ impl World {
         let place = |epoch, boot, status| {
             let mut identity = Identity::new(epoch, boot);
             identity.take(None);
-            Place { identity, status, met: false }
+            Place { identity, status, met: false, ranking: Ranking::AtStart }
         };
         let places = [
             place(old_epoch, boots[0], Status::Running),
@@ -121,9 +137,54 @@ impl World {
             place(0, 0, Status::Absent),
         ];
         let (wire, saved) = (BTreeSet::new(), None);
-        let mut world = Self { places, wire, saved, late_crash: false, boots: 100, nonces: 0, budget };
+        let mut world = Self {
+            places,
+            wire,
+            saved,
+            late_crash: false,
+            protects_old: false,
+            boots: 100,
+            nonces: 0,
+            budget,
+        };
         world.publish(OLD);
         world
+    }
+
+    /// Makes a world in which both processes run from the start, and get their ranks in these ways.
+    fn with_both(epochs: [u64; 2], rankings: [Ranking; 2], budget: Budget) -> Self {
+        let mut world = Self::new(epochs[OLD], epochs[NEW], [11, 22], budget);
+        world.wire.clear();
+        for place in [OLD, NEW] {
+            world.places[place].status = Status::Running;
+            world.places[place].ranking = rankings[place];
+            world.publish(place);
+        }
+        // The old process serves a cluster.
+        world.meet(OLD);
+        world.protects_old = rankings[NEW] != Ranking::AtStart;
+        world.note_meetings();
+        world
+    }
+
+    /// Gives a process its first contact, unless it has had one.
+    fn meet(&mut self, place: usize) {
+        let Place { identity, ranking, .. } = &mut self.places[place];
+        if let Ranking::AtContact { alone, holder } = core::mem::replace(ranking, Ranking::AtStart) {
+            identity.meet(Duration::from_nanos(alone), holder);
+            self.publish(place);
+        }
+    }
+
+    /// Whether no boot number appears on the wire with two ranks.
+    fn has_stable_ranks(&self) -> bool {
+        let ranks: BTreeSet<Rank> = (self.wire.iter())
+            .filter_map(|sent| match *sent {
+                Sent::Record { rank, .. } | Sent::Claim { rank, .. } => Some(rank),
+                Sent::Ask { .. } => None,
+            })
+            .collect();
+        ranks.iter().map(|rank| rank.boot).collect::<BTreeSet<u64>>().len() == ranks.len()
     }
 
     fn runs(&self, place: usize) -> bool {
@@ -142,8 +203,10 @@ impl World {
     }
 
     fn publish(&mut self, place: usize) {
-        let record = self.record(place);
-        self.wire.insert(record);
+        if self.places[place].ranking == Ranking::AtStart {
+            let record = self.record(place);
+            self.wire.insert(record);
+        }
     }
 
     fn own_addr(place: usize) -> SocketAddr {
@@ -190,6 +253,7 @@ impl World {
     }
 
     fn deliver(&mut self, place: usize, sent: Sent) {
+        self.meet(place);
         let own = Self::own_addr(place);
         let identity = &mut self.places[place].identity;
         let reaction = match sent {
@@ -292,7 +356,8 @@ impl World {
                 let mut identity = saved.clone();
                 // Its first event is late.
                 identity.void();
-                world.places[COPY] = Place { identity, status: Status::Running, met: false };
+                world.places[COPY] =
+                    Place { identity, status: Status::Running, met: false, ranking: Ranking::AtStart };
                 world.publish(COPY);
             });
         }
@@ -313,6 +378,7 @@ impl World {
                     world.wait(place);
                 });
             }
+            add(format!("{place} meets a member"), &|world| world.meet(place));
             add(format!("{place} asks itself"), &|world| world.ask_self(place));
             if self.budget.refutations > 0 {
                 add(format!("{place} refutes"), &|world| {
@@ -350,6 +416,7 @@ impl World {
     fn end_fairly(&self) -> (usize, u64) {
         let mut world = self.clone();
         let before = world.highest();
+        (0..3).for_each(|place| world.meet(place));
         world.wire.clear();
         for _ in 0..40 {
             for place in 0..3 {
@@ -369,6 +436,7 @@ impl World {
                 }
             }
         }
+        assert!(world.runs(OLD) || !world.protects_old, "a lone newcomer stops the old process: {self:#?}");
         (world.running().len(), world.highest() - before)
     }
 }
@@ -390,6 +458,7 @@ fn explore(start: World, states: usize) -> (usize, bool, u64) {
             }
             let mut trace = trace.clone();
             trace.push(what);
+            assert!(next.has_stable_ranks(), "a published rank has changed: {trace:#?}");
             let stopped = (0..3).find(|place| {
                 next.places[*place].status == Status::Stopped
                     && world.places[*place].status == Status::Running
@@ -409,12 +478,14 @@ fn explore(start: World, states: usize) -> (usize, bool, u64) {
     (seen.len(), true, epochs)
 }
 
+fn states_max() -> usize {
+    std::env::var("BRUIT_MODEL_STATES").ok().and_then(|states| states.parse().ok()).unwrap_or(3_000)
+}
+
 // Rule A2b.
 #[test]
 #[ignore = "long"]
 fn one_process_of_an_id_goes_on_and_none_stops_alone() {
-    let states =
-        std::env::var("BRUIT_MODEL_STATES").ok().and_then(|states| states.parse().ok()).unwrap_or(3_000);
     let budget =
         Budget { newcomer: true, copies: false, crashes: 0, refutations: 1, waits: 6, nonces: 3, epochs: 14 };
     let copies = Budget { newcomer: false, copies: true, refutations: 2, ..budget };
@@ -432,11 +503,40 @@ fn one_process_of_an_id_goes_on_and_none_stops_alone() {
         ),
     ];
     for (name, start) in starts {
-        let (states, whole, epochs) = explore(start, states);
+        let (states, whole, epochs) = explore(start, states_max());
         println!(
             "{name}: {states} states{}, fair endings within {epochs} epochs",
             if whole { ", all" } else { "" }
         );
+        assert!(epochs <= 4, "{name}: {epochs} epochs");
+    }
+}
+
+// Rule A2b.
+#[test]
+#[ignore = "long"]
+fn a_process_that_was_alone_yields_to_the_serving_one() {
+    let budget = Budget {
+        newcomer: false,
+        copies: false,
+        crashes: 0,
+        refutations: 1,
+        waits: 6,
+        nonces: 3,
+        epochs: 14,
+    };
+    let alone = |alone, holder| Ranking::AtContact { alone, holder };
+    let starts = [
+        ("a lone process that started first", [4, 2], [alone(1, None), alone(4, None)]),
+        ("the same, and a serving process of 0.1.1", [4, 2], [Ranking::AtStart, alone(3, None)]),
+        ("a lone process that started later", [4, 6], [alone(1, None), alone(1, None)]),
+        ("a lone process with its clock set back", [6, 1], [Ranking::AtStart, alone(1, Some(6))]),
+        // Only safety and liveness hold here: the earlier start wins.
+        ("a lone process of 0.1.1", [4, 2], [alone(1, None), Ranking::AtStart]),
+    ];
+    for (name, epochs, rankings) in starts {
+        let (states, _, epochs) = explore(World::with_both(epochs, rankings, budget), states_max());
+        println!("{name}: {states} states, fair endings within {epochs} epochs");
         assert!(epochs <= 4, "{name}: {epochs} epochs");
     }
 }
