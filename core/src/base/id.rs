@@ -229,6 +229,8 @@ pub enum Slot {
     KvRecent,
     /// Those that have changed since [`Slot::KvRecent`] was written: at most 64 KiB.
     KvLatest,
+    /// The ids and addresses of some members, which the next start tries in addition to its seeds (rule B25).
+    Members,
 }
 
 impl Slot {
@@ -243,6 +245,7 @@ impl Slot {
         Self::Kv,
         Self::KvRecent,
         Self::KvLatest,
+        Self::Members,
     ];
 
     /// The name of the file in which the drivers of this repository keep the slot.
@@ -258,6 +261,7 @@ impl Slot {
             Self::Kv => "kv.slot",
             Self::KvRecent => "kv-recent.slot",
             Self::KvLatest => "kv-latest.slot",
+            Self::Members => "members.slot",
         }
     }
 }

@@ -168,6 +168,7 @@ impl Membership {
         let delay = self.members.rng.jitter(cx.config.membership.probe_interval);
         self.members.deadlines.arm(Timer::Probe, cx.now + delay, cx.now);
         self.members.arm_heal(cx);
+        self.start_hints(cx);
         self.contact_seeds(cx);
     }
 

@@ -1,11 +1,13 @@
 //! The presence of this node among the others: how it comes, what it says of itself, and how it goes.
 //!
 //! Files: [`own`] (the own record and incarnation), [`contacts`] (the addresses to join through), [`join`], [`multicast`] (joining
-//! without an address), [`first_contact`], [`heal`] (finding those again who were lost) and [`leave`].
+//! without an address), [`hints`] (members remembered across restarts), [`first_contact`],
+//! [`heal`] (finding those again who were lost) and [`leave`].
 
 pub(super) mod contacts;
 mod first_contact;
 pub(super) mod heal;
+pub(super) mod hints;
 mod join;
 pub(super) mod leave;
 pub(super) mod multicast;

@@ -2,6 +2,7 @@
 
 mod forged;
 mod group;
+mod hints;
 mod hostile;
 mod leaves;
 mod name;

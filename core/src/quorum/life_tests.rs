@@ -98,7 +98,8 @@ fn old_disk(roster: &Roster) {
             .iter()
             .any(|(slot, bytes)| *slot == Slot::Roster && bytes.starts_with(&before.bits().to_le_bytes()))
     );
-    let written = prod.stored.iter().filter(|(id, slot, ..)| *id == 2 && *slot != Slot::Epoch);
+    let written =
+        prod.stored.iter().filter(|(id, slot, ..)| *id == 2 && !matches!(slot, Slot::Epoch | Slot::Members));
     let written: Vec<Slot> = written.map(|(_, slot, ..)| *slot).collect();
     assert_eq!(
         written,

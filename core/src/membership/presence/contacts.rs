@@ -38,6 +38,8 @@ pub(in crate::membership) struct Contacts {
     pub(in crate::membership) listed: Vec<Contact>,
     /// The members that have answered a Join to a multicast group.
     pub(in crate::membership) found: Found,
+    /// The remembered members that are still being tried (rule B25).
+    pub(in crate::membership) hinted: Vec<Contact>,
     /// The address that was sent the last Join.
     pub(in crate::membership) called: Option<SocketAddr>,
     /// The most recent joiners; the latest is the last.
@@ -122,6 +124,7 @@ impl Contacts {
             peers: Vec::new(),
             listed: Vec::new(),
             found: Found::default(),
+            hinted: Vec::new(),
             called: None,
             joiners: VecDeque::new(),
             secret,
@@ -202,14 +205,14 @@ impl Contacts {
         self.seeds.iter().chain(&self.peers).chain(&self.listed).copied()
     }
 
-    /// All addresses, and those that were found through a group.
+    /// All addresses, including those that were found through a group or remembered.
     pub(in crate::membership) fn all_and_found(&self) -> impl Iterator<Item = Contact> {
-        self.all().chain(self.found.contacts.iter().copied())
+        self.all().chain(self.found.contacts.iter().chain(&self.hinted).copied())
     }
 
     pub(in crate::membership) fn all_mut(&mut self) -> impl Iterator<Item = &mut Contact> {
         let given = self.seeds.iter_mut().chain(&mut self.peers).chain(&mut self.listed);
-        given.chain(&mut self.found.contacts)
+        given.chain(&mut self.found.contacts).chain(&mut self.hinted)
     }
 
     /// Replaces the addresses of the nodes that the roster names (rule E15).

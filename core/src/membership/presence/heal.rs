@@ -49,6 +49,7 @@ impl Membership {
     /// Contacts one Down member, and one seed that is not the address of a live member.
     pub(in crate::membership) fn heal(&mut self, cx: &mut Ctx<'_>) {
         self.members.arm_heal(cx);
+        self.store_hints(cx);
         if !self.members.own.identity.has_asked_self(cx.now) {
             self.ask_self(cx);
         }

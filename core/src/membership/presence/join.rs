@@ -106,7 +106,7 @@ impl Membership {
             let bytes = cx.link.datagram_apart(to, &join);
             return self.contacts.anew.push(FromNewPort { to, bytes, again: cookie != 0 });
         }
-        let mut datagram = cx.datagram(to, NodeId::NOBODY);
+        let mut datagram = cx.datagram(to, self.contacts.hinted_at(to).unwrap_or(NodeId::NOBODY));
         let fits = datagram.push(&join);
         debug_assert!(fits, "the longest join fits the least mtu");
         datagram.send_alone();
@@ -249,6 +249,7 @@ impl Membership {
     pub(in crate::membership) fn on_join_echo(&mut self, source: &Source, echo: JoinEcho, cx: &mut Ctx<'_>) {
         let JoinEcho { cookie, seen, name } = echo;
         let (runs, waits) = (self.members.phase == Phase::Running, self.members.phase == Phase::Waiting);
+        self.contacts.drop_hint_of_another(source);
         let from = self.asked_for(source);
         // What was sent from another port says nothing of the own one.
         let seen = match self.members.own.addr.port() {
@@ -383,6 +384,7 @@ impl Membership {
             return;
         }
         source.answers_join = true;
+        self.contacts.drop_hints_unless_at(from);
         self.contacts.update(from, |contact| (contact.member, contact.asked) = (source.sender, false));
         self.first_contact(source.sender, cx);
         if answer.members > 1 || self.members.group_size() > 2 {
@@ -407,6 +409,9 @@ impl Membership {
             let mut answer = cx.datagram(from, sender);
             answer.push(&JoinEcho { cookie: 0, seen: from, name: NameState::Unknown }.into());
             answer.send_alone();
+        } else if self.contacts.hinted_at(from).is_some() {
+            // An outdated hint is no mistake of the operator.
+            self.contacts.hinted.retain(|hint| hint.addr != from);
         } else if receiver == self.members.own.id && !self.contacts.joined && self.contacts.take_asked(from) {
             let was_known = self.contacts.all().any(|contact| contact.addr == from && contact.foreign);
             self.contacts.update(from, |contact| (contact.tries, contact.foreign) = (0, true));

@@ -1,0 +1,188 @@
+//! Members that are remembered across restarts, so that a node finds its cluster while its seeds are down (rule B25).
+//!
+//! A hint is weaker than a seed: it is tried a few times, only the remembered member can respond to it, and nothing
+//! waits for it.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::contacts::{Contact, Contacts};
+use crate::api::boot::{Boot, Phase};
+use crate::base::id::{NodeId, Slot, is_group, is_reachable};
+use crate::config::Config;
+use crate::context::Ctx;
+use crate::membership::table::Entry;
+use crate::membership::{Membership, Source, Timer};
+use crate::wire::{Put as _, Reader, cluster_tag};
+
+/// The maximum number of remembered members.
+const HINTS_MAX: usize = 16;
+/// How often each hint is tried. The delay starts at `join_interval` and doubles.
+const ATTEMPTS: u32 = 7;
+/// The delay between a new member and the write, so that one write covers a burst of joins.
+const STORE_DELAY: Duration = Duration::from_secs(1);
+
+/// A remembered member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Hint {
+    id: NodeId,
+    addr: SocketAddr,
+}
+
+impl Hint {
+    /// Returns the hint for a live member that this node can talk to.
+    fn of(entry: Entry<'_>) -> Option<Self> {
+        let addr = entry.addr().filter(|addr| is_reachable(*addr))?;
+        (entry.is_live() && !entry.is_foreign()).then_some(Self { id: entry.id(), addr })
+    }
+}
+
+/// The remembered members, and the progress of the attempts to reach them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::membership) struct Hints {
+    /// The content of [`Slot::Members`], sorted by id.
+    stored: Vec<Hint>,
+    serial: u64,
+    attempts: u32,
+}
+
+impl Hints {
+    /// Reads the stored hints. Content that is invalid or belongs to another cluster is ignored.
+    pub(in crate::membership) fn restore(boot: &Boot, config: &Config) -> Self {
+        let slot = boot.restored.iter().find(|(slot, _)| *slot == Slot::Members);
+        let stored = slot.and_then(|(_, bytes)| decode(bytes, &config.cluster)).unwrap_or_default();
+        Self { stored, serial: 0, attempts: 0 }
+    }
+
+    fn store(&mut self, mut hints: Vec<Hint>, cx: &mut Ctx<'_>) {
+        hints.sort_unstable();
+        if hints != self.stored {
+            self.stored = hints;
+            self.serial += 1;
+            cx.out.store(Slot::Members, self.serial, &encode(&self.stored, &cx.config.cluster));
+        }
+    }
+}
+
+fn encode(hints: &[Hint], cluster: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    bytes.put_u64(cluster_tag(cluster));
+    for hint in hints {
+        bytes.put_id(hint.id);
+        bytes.put_addr(hint.addr);
+    }
+    bytes
+}
+
+fn decode(bytes: &[u8], cluster: &str) -> Option<Vec<Hint>> {
+    let mut reader = Reader::new(bytes);
+    if reader.u64().ok()? != cluster_tag(cluster) {
+        return None;
+    }
+    let mut hints = Vec::new();
+    while reader.remaining() > 0 && hints.len() < HINTS_MAX {
+        hints.push(Hint { id: reader.id().ok()?, addr: reader.addr().ok()? });
+    }
+    hints.retain(|hint| hint.id != NodeId::NOBODY && is_reachable(hint.addr) && !is_group(hint.addr.ip()));
+    Some(hints)
+}
+
+impl Contacts {
+    /// Returns the member that is expected at an address which only a hint names. Joins are addressed to that
+    /// member, so that any other node drops them (rule A5).
+    pub(super) fn hinted_at(&self, addr: SocketAddr) -> Option<NodeId> {
+        let hint = self.hinted.iter().find(|hint| hint.addr == addr)?;
+        (!self.has(addr)).then_some(hint.member)
+    }
+
+    /// Drops a hint if a different member responds from its address.
+    pub(super) fn drop_hint_of_another(&mut self, source: &Source) {
+        self.hinted.retain(|hint| hint.addr != source.from || hint.member == source.sender);
+    }
+
+    /// Drops all hints after a join through `addr`, unless that is a hint: the operator's seeds take precedence.
+    pub(super) fn drop_hints_unless_at(&mut self, addr: SocketAddr) {
+        if self.hinted_at(addr).is_none() {
+            self.hinted.clear();
+        }
+    }
+}
+
+impl Membership {
+    /// Schedules the first attempt, after the seeds have had time to respond. Erases the hints if they are turned off.
+    pub(in crate::membership) fn start_hints(&mut self, cx: &mut Ctx<'_>) {
+        if !cx.config.membership.remember_members {
+            return self.hints.store(Vec::new(), cx);
+        }
+        let contact = |hint: &Hint| {
+            let mut contact = Contact::new(hint.addr);
+            contact.member = hint.id;
+            contact
+        };
+        self.contacts.hinted = self.hints.stored.iter().map(contact).collect();
+        self.hints.attempts = 0;
+        if !self.contacts.hinted.is_empty() {
+            self.members.deadlines.arm(Timer::TryHints, cx.now + cx.config.membership.join_interval, cx.now);
+        }
+    }
+
+    /// Sends a Join to each remembered member that is not in the table. Probing and healing cover the others.
+    pub(in crate::membership) fn try_hints(&mut self, cx: &mut Ctx<'_>) {
+        let mut hinted = core::mem::take(&mut self.contacts.hinted);
+        hinted.retain(|hint| {
+            let is_covered = self.members.table.get(hint.member).is_some() || self.contacts.has(hint.addr);
+            !is_covered && hint.addr != self.members.own.addr
+        });
+        if hinted.is_empty() || self.hints.attempts == ATTEMPTS || self.members.phase != Phase::Running {
+            return;
+        }
+        self.contacts.hinted.clone_from(&hinted);
+        hinted.iter().for_each(|hint| self.send_join(hint.addr, 0, cx));
+        self.hints.attempts += 1;
+        let delay = cx.config.membership.join_interval * (1 << self.hints.attempts);
+        self.members.deadlines.arm(Timer::TryHints, cx.now + delay, cx.now);
+    }
+
+    /// Schedules an update of the stored hints, because a member is new or has restarted.
+    pub(crate) fn store_hints_soon(&mut self, cx: &Ctx<'_>) {
+        if cx.config.membership.remember_members && self.members.phase == Phase::Running {
+            self.members.deadlines.arm_by(Timer::StoreHints, cx.now + STORE_DELAY, cx.now);
+        }
+    }
+
+    /// Updates the stored hints if they are outdated. A node without live peers keeps what it has.
+    pub(in crate::membership) fn store_hints(&mut self, cx: &mut Ctx<'_>) {
+        let (table, stored) = (&self.members.table, &self.hints.stored);
+        let is_current = stored.len() >= table.probed().min(HINTS_MAX)
+            && stored.iter().all(|hint| table.get(hint.id).and_then(Hint::of) == Some(*hint));
+        if cx.config.membership.remember_members && table.probed() > 0 && !is_current {
+            let hints = self.choose_hints();
+            self.hints.store(hints, cx);
+        }
+    }
+
+    /// Chooses live members, preferring the stored ones to avoid writes. Stored members that may return fill the
+    /// rest, so that the last member of a cluster to stop still remembers the others.
+    fn choose_hints(&self) -> Vec<Hint> {
+        let (table, stored) = (&self.members.table, &self.hints.stored);
+        let kept = stored.iter().filter_map(|hint| table.get(hint.id).and_then(Hint::of));
+        let may_return = |hint: &Hint| match table.get(hint.id) {
+            Some(entry) => !entry.is_removed(),
+            None => self.contacts.hinted.iter().any(|tried| tried.member == hint.id),
+        };
+        let absent = stored.iter().copied().filter(may_return);
+        let mut hints: Vec<Hint> = Vec::new();
+        for hint in kept.chain(table.iter().filter_map(Hint::of)).chain(absent) {
+            if hint.id != self.members.own.id && hints.iter().all(|chosen| chosen.id != hint.id) {
+                hints.push(hint);
+            }
+            if hints.len() == HINTS_MAX {
+                break;
+            }
+        }
+        hints
+    }
+}
