@@ -51,7 +51,7 @@ use member::agent;
 use unsupported::{agent, client};
 
 fn main() -> ExitCode {
-    #[cfg(target_os = "linux")]
+    #[cfg(unix)]
     if let Some(result) = ask::lock::run_internal() {
         return finish(result);
     }

@@ -198,7 +198,11 @@ pub(crate) enum Request {
     /// Accepts the grant that `Locked` has offered on this connection.
     AcceptLock {},
     /// Declares that the job has ended, and releases the lock of this connection. Answered by `Done`.
-    ReleaseLock {},
+    ReleaseLock {
+        /// Whether the job was never started, so that the minimum hold time does not apply.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        unused: bool,
+    },
     /// The group of processes that must end with the lock of a caller; none if it has ended.
     GuardLock {
         user: u64,

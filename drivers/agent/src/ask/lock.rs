@@ -9,19 +9,21 @@
 //! | `job` | the caller's | the command |
 //! | `witness` | the caller's | tells the wrapper whether a signal went to the whole group |
 //!
-//! Systems without a subreaper run the job in a process `group` of its own instead. `session` is the
-//! connection to the agent, and `timer` the clock of its deadlines.
+//! Without a subreaper or `/proc`, the job runs in a process group of its own, under the same supervisor.
+//! `group` is the wrapper for that case, `terminal` its job control, and `scope` the supervisor's two ways to
+//! find a job. `session` is the connection to the agent, and `timer` the clock of its deadlines.
 
 #[cfg(target_os = "linux")]
 mod descendants;
 mod group;
-#[cfg(target_os = "linux")]
 mod internal;
-#[cfg(target_os = "linux")]
 mod job;
+mod scope;
 mod session;
-#[cfg(target_os = "linux")]
+mod signals;
+mod stderr;
 mod supervisor;
+mod terminal;
 mod timer;
 #[cfg(target_os = "linux")]
 mod witness;
@@ -29,9 +31,7 @@ mod witness;
 mod wrapper;
 
 use std::ffi::{OsStr, OsString};
-use std::io::Read as _;
 use std::os::fd::AsFd as _;
-use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::process::ExitStatus;
@@ -46,12 +46,11 @@ use crate::base::duration::millis;
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
 use crate::base::output::{end_output, print};
-use crate::base::process::is_ignored;
 use crate::cli::{LOCK_REFUSED, LockArgs};
 use crate::protocol::locks::LockRequest;
-#[cfg(target_os = "linux")]
 pub(crate) use internal::run_internal;
 use session::Session;
+use signals::{InitSignals, SignalPipe, not_ignored};
 use timer::Timer;
 
 /// The exit codes that are not the command's own. They follow `timeout` and `env`.
@@ -75,6 +74,8 @@ struct Job {
 enum Outcome {
     /// It ended under the lock, with this wait status.
     Exited(i32),
+    /// It ended under the lock, with this wait status, and the processes that it left behind were stopped.
+    LeftProcesses(i32),
     /// It was stopped for this reason.
     Lost(String),
     NotStarted(String),
@@ -83,17 +84,15 @@ enum Outcome {
 /// Waits for a lock and runs the command. The failure carries the exit code.
 pub(crate) fn lock(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     run(args, control, json).map_err(|failure| {
-        if let Failure::Exit(..) = failure {
-            failure
-        } else {
-            Failure::Exit(LOCK_REFUSED, failure.to_string())
-        }
+        let code = if let Failure::Exit(code, _) = failure { code } else { LOCK_REFUSED };
+        stderr::exit_failure(code, failure.to_string())
     })
 }
 
 fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     #[cfg(target_os = "linux")]
     let inherited = internal::Inherited::list();
+    let init_signals = InitSignals::install().map_err(Failure::refused)?;
     let enclosing = env::var(ENCLOSING_TOKENS).unwrap_or_default();
     let request = LockRequest {
         name: args.name.clone(),
@@ -105,7 +104,7 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
     };
     let session = Session::acquire(request, control.clone())?;
     if args.command.is_empty() {
-        return hold(session, json);
+        return hold(session, init_signals, json);
     }
     let token = &session.grant().token;
     let tokens = format!("{enclosing} {token}");
@@ -117,48 +116,28 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
     if let Some(inherited) = inherited {
         return wrapper::run(session, job, inherited).exit();
     }
-    group::run(session, &job)?.exit()
+    group::run(session, job, init_signals).exit()
 }
 
 /// Prints the token, and holds the lock until a signal arrives.
-fn hold(mut session: Session, json: bool) -> Result<(), Failure> {
-    let signals = SignalPipe::new([SIGHUP, SIGINT, SIGTERM]).map_err(Failure::refused)?;
+fn hold(mut session: Session, init_signals: InitSignals, json: bool) -> Result<(), Failure> {
+    let signals = SignalPipe::new(not_ignored([SIGHUP, SIGINT, SIGTERM])).map_err(Failure::refused)?;
+    drop(init_signals);
     let timer = Timer::new().map_err(Failure::refused)?;
     print(if json { json!(session.grant()).to_string() } else { session.grant().token.clone() });
     end_output()?;
     while session.update() && !signals.take() {
-        timer.wait([session.source(), Some(signals.0.as_fd())], Some(session.deadline()));
+        timer.wait([session.source(), Some(signals.as_fd())], Some(session.deadline()));
     }
     let is_lost = !session.update();
     let reason = session.release();
     if is_lost { Err(Failure::Exit(LOST, reason)) } else { Ok(()) }
 }
 
-/// Becomes readable when one of some signals arrives. Signals that the caller ignores stay ignored.
-struct SignalPipe(UnixStream);
-
-impl SignalPipe {
-    fn new(signals: impl IntoIterator<Item = i32>) -> io::Result<Self> {
-        let (reader, writer) = UnixStream::pair()?;
-        reader.set_nonblocking(true)?;
-        for signal in signals.into_iter().filter(|signal| !is_ignored(*signal)) {
-            signal_hook::low_level::pipe::register(signal, writer.try_clone()?)?;
-        }
-        // If all signals are ignored, the reader must not see the end of the pipe.
-        std::mem::forget(writer);
-        Ok(Self(reader))
-    }
-
-    /// Returns whether a signal has arrived since the last call.
-    fn take(&self) -> bool {
-        (&self.0).read(&mut [0; 64]).is_ok()
-    }
-}
-
 /// The failure of a command that cannot be executed.
 fn not_runnable(program: &OsStr, error: &io::Error) -> Failure {
     let code = if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_RUNNABLE };
-    Failure::Exit(code, format!("{}: {error}", harmless(&program.to_string_lossy())))
+    stderr::exit_failure(code, format!("{}: {error}", harmless(&program.to_string_lossy())))
 }
 
 impl Outcome {
@@ -166,6 +145,13 @@ impl Outcome {
     fn exit(self) -> Result<(), Failure> {
         let status = match self {
             Self::Exited(status) => ExitStatus::from_raw(status),
+            Self::LeftProcesses(status) => {
+                stderr::warn_if_writable(
+                    "stopped background processes that the command left running; to let them finish, make the \
+                     command wait for them",
+                );
+                ExitStatus::from_raw(status)
+            }
             Self::Lost(reason) => {
                 return Err(Failure::Exit(LOST, format!("{reason}; the command was stopped")));
             }
@@ -173,7 +159,7 @@ impl Outcome {
                 return Err(Failure::Exit(LOCK_REFUSED, format!("{reason}; the command was not started")));
             }
         };
-        if let Some(signal) = status.signal() {
+        if let Some(signal) = status.signal().filter(|_| !signals::is_init()) {
             // A shell ends its script after Ctrl-C only if the command died of that signal.
             let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
             let _ = signal_hook::low_level::emulate_default_handler(signal);

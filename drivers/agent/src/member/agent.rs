@@ -457,7 +457,7 @@ fn end(bruit: &Bruit, ended: &Receiver<End>, locks: &Locks, printer: Printer) ->
             Ok(())
         }
         Ok(End::Stopped(reason)) => {
-            locks.stop_jobs();
+            locks.stop_jobs_after_failure(&reason);
             bruit.stop();
             Err(Failure::Refused(reason))
         }

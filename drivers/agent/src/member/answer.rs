@@ -131,7 +131,9 @@ impl Answerer {
             Request::Health {} => Ok(Reply::Health(self.health())),
             Request::Domains {} => Ok(Reply::Domains(bruit.read(DomainView::all))),
             Request::Lock(_) => unreachable!("the server passes these connections to the locks"),
-            Request::AcceptLock {} | Request::ReleaseLock {} => Err("this connection has no lock".to_owned()),
+            Request::AcceptLock {} | Request::ReleaseLock { .. } => {
+                Err("this connection has no lock".to_owned())
+            }
             Request::GuardLock { user, group } => {
                 self.locks.groups.register(user, group, caller.process())?;
                 Ok(Reply::Done {})

@@ -13,7 +13,7 @@ mod wait;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{future, io, thread};
 
@@ -22,6 +22,7 @@ use bruit_udp::{Bruit, DriverNotice};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 
 use crate::member::control::{CALLERS_MAX, Connection, Resume};
 use crate::member::log::Printer;
@@ -49,7 +50,11 @@ pub(crate) struct Locks {
     /// Wakes the tasks of each lock name.
     wakers: Mutex<HashMap<String, watch::Sender<()>>>,
     pub(crate) groups: Groups,
+    /// When `--min-hold` ends, for each lock that is kept after its job has ended.
+    min_holds: Mutex<HashMap<String, Instant>>,
     is_leaving: AtomicBool,
+    /// Why the node has stopped, if it did not leave on request.
+    failure: OnceLock<String>,
     /// The number of grants whose job may be running.
     grants: Mutex<usize>,
     grant_ended: Condvar,
@@ -81,7 +86,9 @@ impl Locks {
             clients_max,
             wakers: Mutex::default(),
             groups: Groups::default(),
+            min_holds: Mutex::default(),
             is_leaving: AtomicBool::new(false),
+            failure: OnceLock::new(),
             grants: Mutex::new(0),
             grant_ended: Condvar::new(),
         };
@@ -109,10 +116,14 @@ impl Locks {
     /// Wakes the tasks that a notice concerns.
     pub(crate) fn on_notice(&self, notice: &DriverNotice) {
         if let Some(Notice::Lock { name, .. }) = notice.node() {
-            locked(&self.wakers).get(&**name).into_iter().for_each(|waker| waker.send_replace(()));
+            self.wake(name);
         } else if matches!(notice, DriverNotice::Node(Notice::Leadership(_)) | DriverNotice::Lagged { .. }) {
             self.wake_all();
         }
+    }
+
+    fn wake(&self, name: &str) {
+        locked(&self.wakers).get(name).into_iter().for_each(|waker| waker.send_replace(()));
     }
 
     fn wake_all(&self) {
@@ -126,6 +137,17 @@ impl Locks {
         self.wake_all();
         let grants = locked(&self.grants);
         drop(self.grant_ended.wait_while(grants, |grants| *grants > 0));
+    }
+
+    /// Stops all jobs because the node has stopped, for example after `force-leave`. Waiters get this reason.
+    pub(crate) fn stop_jobs_after_failure(&self, reason: &str) {
+        self.failure.get_or_init(|| reason.to_owned());
+        self.stop_jobs();
+    }
+
+    /// Why nothing is granted after [`Self::stop_jobs`].
+    fn stop_reason(&self) -> &str {
+        self.failure.get().map_or("the agent is leaving the cluster", String::as_str)
     }
 
     /// Grants locks again, because the leave was rejected.

@@ -11,6 +11,8 @@ mod http;
 mod input;
 mod keyring;
 mod kv;
+#[cfg(target_os = "linux")]
+mod lock_client;
 mod locks;
 mod multicast;
 mod queries;

@@ -16,7 +16,7 @@ use crate::support::{Agent, Ended, bruit, command, signal, until};
 const LEASE: Duration = Duration::from_secs(1);
 
 /// A sole voter that grants locks.
-fn voter() -> (TempDir, Agent) {
+pub(crate) fn voter() -> (TempDir, Agent) {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = dir.path().join("short.toml");
     fs::write(&settings, "[election]\nlease = \"1s\"\n").expect("written");
@@ -26,7 +26,7 @@ fn voter() -> (TempDir, Agent) {
     (dir, agent)
 }
 
-fn code(agent: &Agent, words: &[&str]) -> Option<i32> {
+pub(crate) fn code(agent: &Agent, words: &[&str]) -> Option<i32> {
     lock(agent, words).status.code()
 }
 
@@ -46,7 +46,7 @@ fn stat(pid: &str) -> Option<Vec<String>> {
     Some(stat.rsplit(')').next()?.split_whitespace().take(3).map(str::to_owned).collect())
 }
 
-fn runs(pid: &str) -> bool {
+pub(crate) fn runs(pid: &str) -> bool {
     stat(pid).is_some_and(|stat| stat[0] != "Z")
 }
 

@@ -1,110 +1,91 @@
-//! Runs a job where there is no subreaper or no `/proc`. The job is a process group of its own, which can be
-//! signalled as a whole, and which gets the terminal if `bruit lock` has it.
+//! The wrapper where there is no subreaper or no `/proc`. The job is a process group of its own, which the
+//! supervisor can signal as a whole. This process forwards signals, manages the terminal, and ends the job if
+//! the supervisor is killed.
 
-use std::io::stdin;
-use std::os::unix::process::CommandExt as _;
-use std::process::Command;
+use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixStream;
+use std::process::Child;
 use std::time::Duration;
 
-use nix::poll::PollTimeout;
-use nix::sys::signal::{self, SigSet};
-use nix::unistd::{self, getpgrp, tcgetpgrp, tcsetpgrp};
-use rustix::io::Errno;
-use rustix::process::{self, Pid, Signal, WaitOptions, kill_process_group};
-use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
+use nix::sys::signal::SigSet;
+use rustix::process::{Pid, Signal};
 use signal_hook::iterator::Signals;
 
+use super::internal::Inherited;
+use super::scope::Scope;
 use super::session::Session;
+use super::signals::{FORWARDED, InitSignals, not_ignored};
+use super::supervisor::{self, Report};
+use super::terminal::Terminal;
 use super::timer::{self, now};
-use super::{Job, Outcome, not_runnable};
-use crate::base::failure::Failure;
-use crate::base::process::is_ignored;
+use super::{Job, Outcome};
 
-/// Nothing reports the end of a process group, so it is checked this often.
+/// How often pending signals, or the end of a killed process group, are checked.
 const CHECKS_EVERY_MS: u8 = 20;
 /// How long to wait for a group after SIGKILL. Zombies that nobody collects would keep it forever.
 const KILLS_FOR: Duration = Duration::from_secs(1);
 
-pub(super) fn run(mut session: Session, job: &Job) -> Result<Outcome, Failure> {
-    let forwarded =
-        [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2].into_iter().filter(|it| !is_ignored(*it));
-    // Without a handler, an ignored SIGCHLD would discard the job's exit status.
-    let mut signals = Signals::new(forwarded.chain([SIGCHLD])).map_err(Failure::refused)?;
-    if !session.update() {
-        return Ok(Outcome::NotStarted(session.release()));
-    }
-    let mut command = Command::new(&job.command[0]);
-    command.args(&job.command[1..]).envs(job.variables.iter().map(|(name, value)| (name, value)));
-    let group = match command.process_group(0).spawn() {
-        Ok(child) => Pid::from_child(&child),
+/// Runs the job under a supervisor, and returns once its process group is gone.
+pub(super) fn run(session: Session, job: Job, init_signals: InitSignals) -> Outcome {
+    let (socket, mut signals, mut child) = match start(&session, job, init_signals) {
+        Ok(started) => started,
         Err(error) => {
-            session.release();
-            return Err(not_runnable(&job.command[0], &error));
+            session.release_unused();
+            return supervisor::not_started(&error);
         }
     };
-    let mut group = Group { id: group, has_terminal: false };
-    group.take_terminal();
-    session.register_group(Some(group.id.as_raw_nonzero().get()));
-    let mut status = None;
-    while status.is_none() && session.update() {
-        let pending =
-            signals.pending().filter(|signal| *signal != SIGCHLD).filter_map(Signal::from_named_raw);
-        pending.for_each(|signal| _ = process::kill_process(group.id, signal));
-        timer::wait(session.source(), CHECKS_EVERY_MS.into());
-        status = group.reap();
-    }
-    group.end(session.kill_time());
-    group.return_terminal();
-    let reason = session.release();
-    Ok(status.map_or(Outcome::Lost(reason), Outcome::Exited))
-}
-
-struct Group {
-    id: Pid,
-    has_terminal: bool,
-}
-
-impl Group {
-    /// Gives the job the terminal if this process is in the foreground.
-    fn take_terminal(&mut self) {
-        self.has_terminal = tcgetpgrp(stdin()) == Ok(getpgrp());
-        if self.has_terminal {
-            let _ = tcsetpgrp(stdin(), unistd::Pid::from_raw(self.id.as_raw_nonzero().get()));
-        }
-        // It is stopped if it has read too early, and after Ctrl-Z.
-        let _ = kill_process_group(self.id, Signal::CONT);
-    }
-
-    fn return_terminal(&self) {
-        if self.has_terminal {
-            // A background process would be stopped for this call.
-            let _ = SigSet::from(signal::Signal::SIGTTOU).thread_block();
-            let _ = tcsetpgrp(stdin(), getpgrp());
-        }
-    }
-
-    /// Returns the wait status of the first process if it has exited. After Ctrl-Z, this process stops with it.
-    fn reap(&mut self) -> Option<i32> {
-        let (_, status) =
-            process::waitpid(Some(self.id), WaitOptions::NOHANG | WaitOptions::UNTRACED).ok()??;
-        if self.has_terminal && status.stopping_signal() == Some(Signal::TSTP.as_raw()) {
-            self.return_terminal();
-            let _ = process::kill_process(process::getpid(), Signal::STOP);
-            self.take_terminal();
-        }
-        (!status.stopped()).then(|| status.as_raw())
-    }
-
-    /// Ends what is left of the group: with SIGTERM, and with SIGKILL from `kill_at`.
-    fn end(&self, kill_at: Duration) {
-        let _ = (kill_process_group(self.id, Signal::TERM), kill_process_group(self.id, Signal::CONT));
-        let gives_up = kill_at.max(now()) + KILLS_FOR;
-        while process::test_kill_process_group(self.id) != Err(Errno::SRCH) && now() < gives_up {
-            if kill_at <= now() {
-                let _ = kill_process_group(self.id, Signal::KILL);
+    let outcome = match Report::read(&socket) {
+        Some(Report::Started(group)) => {
+            let terminal = Terminal::open(group);
+            Inherited::default().close();
+            let outcome = supervise(&socket, &mut signals, terminal.as_ref());
+            if let (None, Some(group)) = (&outcome, Pid::from_raw(group)) {
+                kill(group);
             }
-            timer::wait([], PollTimeout::from(CHECKS_EVERY_MS));
-            let _ = process::waitpid(Some(self.id), WaitOptions::NOHANG);
+            outcome
         }
+        Some(Report::Ended(outcome)) => Some(outcome),
+        Some(Report::Stopped(_)) | None => None,
+    };
+    let _ = child.wait();
+    outcome.unwrap_or_else(|| {
+        session.release();
+        supervisor::killed()
+    })
+}
+
+fn start(session: &Session, job: Job, init_signals: InitSignals) -> io::Result<(UnixStream, Signals, Child)> {
+    let signals = Signals::new(not_ignored(FORWARDED))?;
+    drop(init_signals);
+    let (socket, child) = supervisor::spawn(&job, Scope::Group)?;
+    supervisor::set_up(&socket, session, job, Scope::Group, &SigSet::thread_get_mask()?)?;
+    Ok((socket, signals, child))
+}
+
+/// Forwards signals until the job has ended. Returns `None` if the supervisor was killed.
+fn supervise(
+    mut supervisor: &UnixStream,
+    signals: &mut Signals,
+    terminal: Option<&Terminal>,
+) -> Option<Outcome> {
+    loop {
+        for signal in signals.pending().filter_map(|signal| u8::try_from(signal).ok()) {
+            let _ = supervisor.write_all(&[signal, 0]);
+        }
+        if timer::wait([supervisor.as_fd()], CHECKS_EVERY_MS.into()) {
+            match (Report::read(supervisor)?, terminal) {
+                (Report::Ended(outcome), _) => return Some(outcome),
+                (Report::Stopped(signal), Some(terminal)) => terminal.on_stop(signal),
+                (Report::Stopped(_) | Report::Started(_), _) => {}
+            }
+        }
+    }
+}
+
+fn kill(group: Pid) {
+    let deadline = now() + KILLS_FOR;
+    while Scope::Group.signal(group, &[Signal::KILL]) && now() < deadline {
+        timer::wait([], CHECKS_EVERY_MS.into());
     }
 }

@@ -1,36 +1,40 @@
 //! The internal processes of `bruit lock`. Each is this program again, with a hidden first argument, because
 //! running code between `fork` and `exec` would need `unsafe`.
 
+use std::env;
 use std::fs::{self, File};
 use std::io::{self, stdin};
 use std::os::fd::{AsFd as _, RawFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::{Child, Command};
 
-use nix::sys::signal::{SigSet, Signal};
-
-use super::{job, supervisor, witness};
+#[cfg(target_os = "linux")]
+use super::witness;
+use super::{job, supervisor};
 use crate::base::failure::Failure;
-
-/// The signals that the wrapper forwards to the job.
-const FORWARDED: [Signal; 6] =
-    [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGUSR1, Signal::SIGUSR2];
-
-pub(super) fn forwarded() -> SigSet {
-    FORWARDED.into_iter().collect()
-}
 
 /// The names do not contain "bruit", so that `pkill bruit` misses these processes.
 pub(super) const SUPERVISOR: &str = "lock-supervisor";
+#[cfg(target_os = "linux")]
 pub(super) const WITNESS: &str = "lock-witness";
 pub(super) const JOB: &str = "lock-job";
 const MARKER: &str = "--internal";
+const OWN_EXECUTABLE: &str = "/proc/self/exe";
 
 /// Returns a command that starts the internal process with this name.
 pub(super) fn command(name: &str) -> Command {
-    let mut command = Command::new("/proc/self/exe");
-    command.arg0(name).args([MARKER, name]);
+    let mut command;
+    if Path::new(OWN_EXECUTABLE).exists() {
+        command = Command::new(OWN_EXECUTABLE);
+        command.arg0(name);
+    } else {
+        // Without `/proc`, Linux has only the first argument. The child keeps it, to start the next process.
+        let first_argument = |_| env::args_os().next().unwrap_or_default().into();
+        command = Command::new(env::current_exe().unwrap_or_else(first_argument));
+    }
+    command.args([MARKER, name]);
     command
 }
 
@@ -43,11 +47,12 @@ pub(super) fn spawn(command: impl Fn() -> io::Result<Command>) -> io::Result<Chi
 
 /// Runs an internal process, if the arguments name one.
 pub(crate) fn run_internal() -> Option<Result<(), Failure>> {
-    let mut args = std::env::args_os().skip(1);
+    let mut args = env::args_os().skip(1);
     let name = args.next().filter(|marker| marker == MARKER).and(args.next())?.into_string().ok()?;
     let run = match name.as_str() {
         JOB => return Some(job::exec(args)),
         SUPERVISOR => supervisor::run,
+        #[cfg(target_os = "linux")]
         WITNESS => witness::run,
         _ => return None,
     };

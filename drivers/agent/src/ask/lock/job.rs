@@ -4,11 +4,16 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use nix::sys::signal::{SigSet, Signal};
-use rustix::process::{self, Pid, getppid, set_parent_process_death_signal};
+use nix::sys::signal::{self, SigSet, Signal};
+use nix::unistd;
+use rustix::process::{Pid, getppid};
 
 use super::{Job, LOCK_REFUSED, internal, not_runnable};
 use crate::base::failure::Failure;
+
+/// The signal that tells the supervisor that the command could not be executed. The exit codes 126 and 127
+/// are not enough, because a command that has run can return them too.
+pub(super) const EXEC_FAILED: Signal = Signal::SIGALRM;
 
 /// Returns the command that starts a job as a child of this process. `blocked` are the caller's blocked signals.
 pub(super) fn command(job: &Job, blocked: &[i32]) -> Command {
@@ -25,12 +30,18 @@ pub(super) fn exec(mut args: impl Iterator<Item = OsString>) -> Result<(), Failu
         list.to_string_lossy().split(',').filter_map(|number| number.parse().ok()).collect()
     };
     let (supervisor, blocked) = (numbers(), numbers());
-    set_parent_process_death_signal(Some(process::Signal::KILL)).map_err(Failure::refused)?;
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
+        .map_err(Failure::refused)?;
     // The supervisor may have died before that call.
     let program = args.next().filter(|_| supervisor == [Pid::as_raw(getppid())]);
     let program = program.ok_or(Failure::Exit(LOCK_REFUSED, String::new()))?;
     let unblocked: SigSet =
         Signal::iterator().filter(|signal| !blocked.contains(&(*signal as i32))).collect();
     unblocked.thread_unblock().map_err(Failure::refused)?;
-    Err(not_runnable(&program, &Command::new(&program).args(args).exec()))
+    let error = Command::new(&program).args(args).exec();
+    if supervisor == [Pid::as_raw(getppid())] {
+        let _ = signal::kill(unistd::getppid(), EXEC_FAILED);
+    }
+    Err(not_runnable(&program, &error))
 }

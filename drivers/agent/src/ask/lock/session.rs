@@ -5,23 +5,29 @@ use std::net::Shutdown;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
 
 use nix::poll::PollTimeout;
 use serde::{Deserialize, Serialize};
 
-use super::timer::{self, now};
+use super::stderr::warn_if_writable;
+use super::timer::{self, Timer, now};
 use super::{BUSY, LOCK_REFUSED};
-use crate::ask::connection::{ANSWER_WITHIN, Agent, connect, send};
+use crate::ask::connection::{Agent, connect, send};
 use crate::ask::query::earlier;
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
-use crate::base::output::warn;
 use crate::protocol::locks::{LockRequest, LockedView};
 use crate::protocol::{Reply, Request, Response};
 
-/// How long to wait for the agent to confirm a release.
-const RELEASES_WITHIN: Duration = Duration::from_secs(1);
+/// How long to wait for the agent to confirm a release or a process group.
+const CONFIRMS_WITHIN: Duration = Duration::from_secs(1);
+/// The agent ends `--wait` itself. The client gives up this much later.
+const WAIT_MARGIN: Duration = Duration::from_secs(1);
+/// When the client gives up `--try`. The agent waits up to three seconds for the leader.
+const TRIES_FOR: Duration = Duration::from_secs(5);
 /// A working agent confirms a lock more often than this.
 const SILENT_FOR: Duration = Duration::from_millis(1_500);
 
@@ -38,6 +44,8 @@ pub(super) struct State {
     control: Option<PathBuf>,
     /// Whether the agent is of release 0.1.1. It takes no `AcceptLock`, and closing the connection releases.
     is_legacy: bool,
+    /// With `--try` or `--wait`, the time from which the job must not start.
+    start_by: Option<Duration>,
     unread: Vec<u8>,
     grant: Option<LockedView>,
     /// When the grant was accepted. The agent counts its deadlines from then.
@@ -55,17 +63,18 @@ pub(super) struct State {
 impl Session {
     /// Waits until the lock is held and its deadline is known.
     pub(super) fn acquire(request: LockRequest, control: Option<PathBuf>) -> Result<Self, Failure> {
-        let state = State { control, ..State::default() };
-        let refusal = match Self::request(&request, state.clone()) {
+        let wait = request.wait_ms.map(|ms| Duration::from_millis(ms) + WAIT_MARGIN);
+        let start_by = if request.attempt { Some(TRIES_FOR) } else { wait }.map(|limit| now() + limit);
+        let state = State { control, start_by, ..State::default() };
+        match Self::request(&request, state.clone()) {
             Err(Failure::Refused(refusal))
-                if refusal.starts_with("cannot read the request: unknown field") =>
-            {
-                refusal
-            }
+                if refusal.starts_with("cannot read the request: unknown field") => {}
             result => return result.map_err(|failure| earlier(failure, "locks")),
-        };
+        }
         if request.min_hold_ms.is_some() {
-            return Err(earlier(Failure::Refused(refusal), "--min-hold"));
+            let text = "this agent is of an earlier version, without --min-hold; upgrade and restart the agent, \
+                        or omit --min-hold and end the command with a `sleep`";
+            return Err(Failure::Refused(text.to_owned()));
         }
         let variable = std::env::var_os;
         let is_same_agent = variable("BRUIT_CONTROL").map(PathBuf::from) == state.control;
@@ -80,20 +89,26 @@ impl Session {
     }
 
     fn request(request: &LockRequest, state: State) -> Result<Self, Failure> {
-        let stream = connect(state.control.clone())?;
+        let timer = Timer::new().map_err(Failure::refused)?;
+        let stream = connect_by(state.control.clone(), state.start_by).ok_or_else(|| overdue(request))??;
         send(&stream, &Request::Lock(request.clone()))?;
         stream.set_nonblocking(true).map_err(Failure::refused)?;
         let mut session = Self { stream, state };
         while session.update() {
+            if session.is_overdue() {
+                // The agent may be stopped, so its confirmation is not awaited.
+                session.send_release(&Request::ReleaseLock { unused: true });
+                return Err(overdue(request));
+            }
             if session.state.deadline.is_some() {
                 return Ok(session);
             }
-            timer::wait(session.source(), PollTimeout::NONE);
+            timer.wait([session.source()], session.state.start_by);
         }
         Err(match session.state.last.clone() {
             Some(Response::Ok(Reply::LockBusy { text })) => Failure::Exit(BUSY, text),
             Some(Response::Refused(text)) => Failure::Refused(text),
-            Some(Response::Ok(_)) | None => Failure::Exit(LOCK_REFUSED, session.release()),
+            Some(Response::Ok(_)) | None => Failure::Exit(LOCK_REFUSED, session.release_unused()),
         })
     }
 
@@ -115,6 +130,12 @@ impl Session {
         (!self.state.is_closed).then(|| self.stream.as_fd())
     }
 
+    /// Whether the time limit of `--try` or `--wait` has passed.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.state.start_by.is_some_and(|start_by| start_by <= now())
+    }
+
+    #[cfg(target_os = "linux")]
     pub(super) const fn is_legacy(&self) -> bool {
         self.state.is_legacy
     }
@@ -145,7 +166,7 @@ impl Session {
         let state = &mut self.state;
         state.last_heard = now();
         match response {
-            Response::Ok(Reply::LockWaits { text }) => warn(&text),
+            Response::Ok(Reply::LockWaits { text }) => warn_if_writable(&text),
             Response::Ok(Reply::Locked(grant)) => {
                 (state.grant, state.accepted) = (Some(grant), now());
                 if !state.is_legacy {
@@ -167,15 +188,32 @@ impl Session {
     pub(super) fn register_group(&self, group: Option<i32>) {
         let request = Request::GuardLock { user: self.grant().user, group };
         let _ = connect(self.state.control.clone())
-            .and_then(|stream| Agent::ask(&stream, &request)?.reply(Some(ANSWER_WITHIN)));
+            .and_then(|stream| Agent::ask(&stream, &request)?.reply(Some(CONFIRMS_WITHIN)));
     }
 
     /// Declares that no process of the job is left. Returns why the lock was lost, in case it was.
-    pub(super) fn release(mut self) -> String {
+    pub(super) fn release(self) -> String {
+        self.end(&Request::ReleaseLock { unused: false })
+    }
+
+    /// Declares that the command was not started, which cancels `--min-hold`. Returns the reason, in case the
+    /// lock was lost or came too late.
+    pub(super) fn release_unused(self) -> String {
+        let is_late = self.is_overdue();
+        let reason = self.end(&Request::ReleaseLock { unused: true });
+        if is_late { "the time limit of --try or --wait has passed".to_owned() } else { reason }
+    }
+
+    /// Returns whether the agent will confirm the release.
+    fn send_release(&self, release: &Request) -> bool {
+        !self.state.is_legacy && send(&self.stream, release).is_ok()
+    }
+
+    fn end(mut self, release: &Request) -> String {
         let was_silent = self.state.last_heard + SILENT_FOR < now().min(self.deadline());
         let was_closed = self.state.is_closed;
-        if !self.state.is_legacy && send(&self.stream, &Request::ReleaseLock {}).is_ok() {
-            let deadline = now() + RELEASES_WITHIN;
+        if self.send_release(release) {
+            let deadline = now() + CONFIRMS_WITHIN;
             while !self.state.is_released && !self.state.is_closed && now() < deadline {
                 timer::wait(
                     self.source(),
@@ -198,4 +236,30 @@ impl Session {
             .grant
             .map_or_else(|| cause.to_owned(), |it| format!("lost lock {}: {cause}", harmless(&it.lock)))
     }
+}
+
+/// Connects to the agent, or returns `None` at `deadline`. Connecting blocks once the backlog of a stopped
+/// agent is full.
+fn connect_by(control: Option<PathBuf>, deadline: Option<Duration>) -> Option<Result<UnixStream, Failure>> {
+    let Some(deadline) = deadline else { return Some(connect(control)) };
+    let (sender, receiver) = mpsc::channel();
+    let connecting = match thread::Builder::new().spawn(move || drop(sender.send(connect(control)))) {
+        Ok(connecting) => connecting,
+        Err(error) => return Some(Err(Failure::refused(error))),
+    };
+    let connected = receiver.recv_timeout(deadline.saturating_sub(now())).ok()?;
+    // A second thread would receive the signals that the wrapper blocks.
+    let _ = connecting.join();
+    Some(connected)
+}
+
+/// The failure of a request that was not decided within its time limit.
+fn overdue(request: &LockRequest) -> Failure {
+    let (code, option) = if request.attempt { (LOCK_REFUSED, "--try") } else { (BUSY, "--wait") };
+    let text = format!(
+        "cannot take lock {}: timed out ({option}); the agent or this process may be stopped or overloaded, so \
+         check `bruit health`",
+        harmless(&request.name)
+    );
+    Failure::Exit(code, text)
 }

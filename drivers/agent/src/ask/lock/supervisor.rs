@@ -1,20 +1,21 @@
 //! The supervisor: the job's parent and subreaper, which holds the connection of the lock.
 //!
-//! It ends all descendants when the lock is lost, when the wrapper or the agent goes away, or when the job's
-//! first process exits. It releases the lock only after `wait` has reported that no child is left.
+//! It ends the job when the lock is lost, when the wrapper or the agent goes away, or shortly after the job's
+//! first process has exited. It releases the lock only when no process of the job is left.
 
-use std::collections::BTreeSet;
 use std::io::{self, BufRead as _, BufReader, IoSlice, IoSliceMut, Read as _, Write as _};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::process::{Child, ExitStatus};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use nix::sys::signal::{self, SigSet};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd;
-use rustix::io::Errno;
+use rustix::io::{Errno, FdFlags, fcntl_setfd};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
     SendFlags, recvmsg, sendmsg,
@@ -23,28 +24,84 @@ use rustix::process::{self, Pid, Signal, WaitOptions};
 use serde::{Deserialize, Serialize};
 
 use super::internal::{self, Inherited};
+use super::scope::{Scope, group_exists};
 use super::session::{Session, State};
+use super::signals::SignalPipe;
 use super::timer::{Timer, now};
-use super::{Job, Outcome, descendants, job};
+use super::{Job, Outcome, job};
 
 /// How often descendants that survive SIGKILL are searched for again.
 const KILLS_EVERY: Duration = Duration::from_millis(200);
+/// Nothing reports the end of a process group, so it is checked this often after its first process has
+/// exited.
+const CHECKS_GROUP_EVERY: Duration = Duration::from_millis(20);
+/// How long the processes that a command leaves behind, such as that of `> >(tee log)`, may take to finish.
+const GRACE_AFTER_EXIT: Duration = Duration::from_secs(2);
+/// The same if a signal has killed the command. Its sender expects the job to end promptly.
+const GRACE_AFTER_SIGNAL: Duration = Duration::from_millis(200);
 
 /// What the wrapper sends first, after the descriptors of the connection and of standard input.
 #[derive(Debug, Serialize, Deserialize)]
 struct Setup {
     job: Job,
+    scope: Scope,
     state: State,
     /// The signals that the caller has blocked.
     blocked: Vec<i32>,
 }
 
-/// Sends the supervisor its task. It responds with one byte once the job runs, and with the [`Outcome`] as it
-/// exits. In between it takes two bytes for each signal: its number, and whether the group has received it.
+/// What the supervisor sends to the wrapper.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Report {
+    /// The job runs, and its first process has this id.
+    Started(i32),
+    /// This signal has stopped the first process. Sent only for [`Scope::Group`].
+    Stopped(i32),
+    Ended(Outcome),
+}
+
+impl Report {
+    /// Waits for the next report, and reads nothing beyond it. Returns `None` if the supervisor is gone.
+    pub(super) fn read(supervisor: &UnixStream) -> Option<Self> {
+        Self::deserialize(&mut serde_json::Deserializer::from_reader(supervisor)).ok()
+    }
+
+    /// Sends this report. The wrapper may be gone.
+    fn send(&self, mut wrapper: &UnixStream) {
+        let _ = wrapper.write_all(&serde_json::to_vec(self).expect("a report is JSON"));
+    }
+}
+
+pub(super) fn not_started(error: &io::Error) -> Outcome {
+    Outcome::NotStarted(format!("cannot start the lock supervisor: {error}"))
+}
+
+pub(super) fn killed() -> Outcome {
+    Outcome::Lost("the lock supervisor was killed".to_owned())
+}
+
+/// Starts a supervisor, which waits for [`set_up`] on the returned socket.
+pub(super) fn spawn(job: &Job, scope: Scope) -> io::Result<(UnixStream, Child)> {
+    let (socket, theirs) = UnixStream::pair()?;
+    let child = internal::spawn(|| {
+        let mut command = internal::command(internal::SUPERVISOR);
+        command.stdin(OwnedFd::from(theirs.try_clone()?)).envs(job.variables.iter().map(|(k, v)| (k, v)));
+        if scope == Scope::Group {
+            // It stays in the session. Otherwise the job's group would be orphaned, and could not be stopped.
+            command.process_group(0);
+        }
+        Ok(command)
+    })?;
+    Ok((socket, child))
+}
+
+/// Sends the supervisor its task. It responds with [`Report`]s. While the job runs, it takes two bytes for
+/// each signal: its number, and whether the caller's group has received it.
 pub(super) fn set_up(
     mut socket: &UnixStream,
     session: &Session,
     job: Job,
+    scope: Scope,
     blocked: &SigSet,
 ) -> io::Result<()> {
     let stdin = io::stdin();
@@ -54,7 +111,7 @@ pub(super) fn set_up(
     control.push(SendAncillaryMessage::ScmRights(&descriptors));
     sendmsg(socket, &[IoSlice::new(&[0])], &mut control, SendFlags::empty())?;
     let blocked = blocked.iter().map(|signal| signal as i32).collect();
-    let mut line = serde_json::to_vec(&Setup { job, state: session.state.clone(), blocked })?;
+    let mut line = serde_json::to_vec(&Setup { job, scope, state: session.state.clone(), blocked })?;
     line.push(b'\n');
     socket.write_all(&line)
 }
@@ -62,11 +119,13 @@ pub(super) fn set_up(
 fn receive_setup(wrapper: &UnixStream) -> io::Result<(Setup, [OwnedFd; 2])> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
-    recvmsg(wrapper, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)?;
+    recvmsg(wrapper, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::empty())?;
     let mut descriptors = Vec::new();
     if let Some(RecvAncillaryMessage::ScmRights(received)) = control.drain().next() {
         descriptors.extend(received);
     }
+    // macOS has no flag for this in `recvmsg`.
+    descriptors.iter().try_for_each(|descriptor| fcntl_setfd(descriptor, FdFlags::CLOEXEC))?;
     let descriptors =
         descriptors.try_into().map_err(|_| io::Error::other("the lock's connection is missing"))?;
     // The wrapper sends nothing more until the job runs, so the buffer holds only this line.
@@ -75,92 +134,156 @@ fn receive_setup(wrapper: &UnixStream) -> io::Result<(Setup, [OwnedFd; 2])> {
     Ok((serde_json::from_slice(&line)?, descriptors))
 }
 
-pub(super) fn run(mut wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
+pub(super) fn run(wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
     signal::Signal::iterator().collect::<SigSet>().thread_block()?;
     // Without a handler, an ignored SIGCHLD would discard the job's exit status.
-    signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default())?;
-    let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
-    let (exits, timer) = (SignalFd::with_flags(&signal::Signal::SIGCHLD.into(), flags)?, Timer::new()?);
+    let (exits, timer) = (SignalPipe::new([signal_hook::consts::SIGCHLD])?, Timer::new()?);
+    #[cfg(target_os = "linux")]
     process::set_child_subreaper(Some(process::getpid()))?;
-    let (Setup { job, state, blocked }, [stream, stdin]) = receive_setup(&wrapper)?;
+    let (Setup { job, scope, state, blocked }, [stream, stdin]) = receive_setup(&wrapper)?;
     let mut session = Session { stream: stream.into(), state };
     // The wrapper may have been stopped since the grant.
-    if !session.update() {
-        return report(&wrapper, b"\n", &Outcome::NotStarted(session.release()));
+    if session.is_overdue() || !session.update() {
+        Report::Ended(Outcome::NotStarted(session.release_unused())).send(&wrapper);
+        return Ok(());
     }
-    let child = internal::spawn(|| {
-        let mut command = job::command(&job, &blocked);
-        command.stdin(stdin.try_clone()?);
-        Ok(command)
-    })?;
-    drop(stdin);
     // rustix assumes a positive id, but a group from outside the PID namespace is 0.
     let group = unistd::getpgrp();
-    // Not `setpgid`: a parent in the same session would keep the caller's group from being orphaned.
-    process::setsid()?;
+    let job = start_job(&job, scope, &blocked, stdin)?;
     inherited.close_with_stderr();
-    let _ = wrapper.write_all(b"\n");
+    // The handler is installed after the start, so that the job inherits the caller's disposition.
+    let exec_failed = Arc::new(AtomicBool::new(false));
+    signal_hook::flag::register(job::EXEC_FAILED as i32, Arc::clone(&exec_failed))?;
+    (signal::Signal::SIGCHLD | job::EXEC_FAILED).thread_unblock()?;
+    Report::Started(job.as_raw_nonzero().get()).send(&wrapper);
     wrapper.set_nonblocking(true)?;
-    let mut supervisor =
-        Supervisor { job: Pid::from_child(&child), group, status: None, wrapper: Some(wrapper) };
-    let is_lost = supervisor.supervise(&mut session, &exits, &timer);
-    let reason = session.release();
-    let outcome = supervisor.status.filter(|_| !is_lost).map_or(Outcome::Lost(reason), Outcome::Exited);
-    supervisor.wrapper.map_or(Ok(()), |wrapper| report(&wrapper, b"", &outcome))
+    if scope == Scope::Group {
+        session.register_group(Some(job.as_raw_nonzero().get()));
+    }
+    let mut supervisor = Supervisor { job, scope, group, exit: None, wrapper: Some(wrapper) };
+    let ending = supervisor.supervise(&mut session, &exits, &timer);
+    let reason =
+        if exec_failed.load(Ordering::SeqCst) { session.release_unused() } else { session.release() };
+    supervisor.report(&Report::Ended(match (ending, supervisor.exit) {
+        (Ending::Complete, Some(exit)) => Outcome::Exited(exit.status),
+        (Ending::LeftProcesses, Some(exit)) => Outcome::LeftProcesses(exit.status),
+        (Ending::Lost, _) | (_, None) => Outcome::Lost(reason),
+    }));
+    Ok(())
 }
 
-fn report(mut wrapper: &UnixStream, prefix: &[u8], outcome: &Outcome) -> io::Result<()> {
-    wrapper.write_all(&[prefix, &serde_json::to_vec(outcome)?].concat())
+/// Starts the job, and returns its first process. Afterwards the supervisor is outside the caller's group.
+fn start_job(job: &Job, scope: Scope, blocked: &[i32], stdin: OwnedFd) -> io::Result<Pid> {
+    let child = internal::spawn(move || {
+        let mut command = job::command(job, blocked);
+        command.stdin(stdin.try_clone()?);
+        if scope == Scope::Group {
+            command.process_group(0);
+        }
+        Ok(command)
+    })?;
+    if scope != Scope::Group {
+        // Not `setpgid`: a parent in the same session would keep the caller's group from being orphaned.
+        process::setsid()?;
+    }
+    Ok(Pid::from_child(&child))
+}
+
+/// How the supervision of a job ended.
+#[derive(Clone, Copy)]
+enum Ending {
+    Complete,
+    /// Processes had to be stopped after the first one had exited.
+    LeftProcesses,
+    /// The lock was lost while the first process ran.
+    Lost,
+}
+
+/// The exit of the job's first process.
+#[derive(Clone, Copy)]
+struct Exit {
+    status: i32,
+    /// When the remaining processes are stopped.
+    grace_ends: Duration,
+}
+
+impl Exit {
+    fn new(status: i32) -> Self {
+        let has_code = ExitStatus::from_raw(status).code().is_some();
+        Self { status, grace_ends: now() + if has_code { GRACE_AFTER_EXIT } else { GRACE_AFTER_SIGNAL } }
+    }
 }
 
 struct Supervisor {
-    /// The job's first process, and the caller's process group.
+    /// The job's first process.
     job: Pid,
+    scope: Scope,
+    /// The process group in which the supervisor was started: the caller's, except for [`Scope::Group`].
     group: unistd::Pid,
-    /// The wait status of the first process, once it has exited.
-    status: Option<i32>,
+    exit: Option<Exit>,
     /// `None` once the wrapper is gone.
     wrapper: Option<UnixStream>,
 }
 
 impl Supervisor {
-    /// Returns when no descendant is left, and whether the lock was lost while the job ran.
-    fn supervise(&mut self, session: &mut Session, exits: &SignalFd, timer: &Timer) -> bool {
-        let (mut is_lost, mut kill_at, nobody) = (false, None, BTreeSet::new());
+    /// Returns when no process of the job is left.
+    fn supervise(&mut self, session: &mut Session, exits: &SignalPipe, timer: &Timer) -> Ending {
+        let (mut ending, mut kill_at) = (Ending::Complete, None);
         loop {
-            while let Ok(Some(_)) = exits.read_signal() {}
+            exits.take();
             let is_held = session.update();
             if !self.reap() {
-                return is_lost;
+                return ending;
             }
             self.forward_signals();
-            is_lost |= !is_held && self.status.is_none();
-            if kill_at.is_none() && (!is_held || self.status.is_some() || self.wrapper.is_none()) {
-                kill_at = Some(session.kill_time());
-                descendants::signal(&[Signal::TERM, Signal::CONT], &nobody);
+            if !is_held && self.exit.is_none() {
+                ending = Ending::Lost;
             }
-            let mut wake_at = kill_at.unwrap_or_else(|| session.deadline());
+            let grace_ends = self.exit.map_or(Duration::MAX, |exit| exit.grace_ends);
+            if kill_at.is_none() && (!is_held || grace_ends <= now() || self.wrapper.is_none()) {
+                kill_at = Some(session.kill_time());
+                if self.scope.signal(self.job, &[Signal::TERM, Signal::CONT]) && self.exit.is_some() {
+                    ending = Ending::LeftProcesses;
+                }
+            }
+            let mut wake_at = kill_at.unwrap_or_else(|| session.deadline().min(grace_ends));
             if kill_at.is_some_and(|at| at <= now()) {
                 // Each exit wakes this loop for another round.
-                descendants::signal(&[Signal::KILL], &nobody);
+                self.scope.signal(self.job, &[Signal::KILL]);
                 wake_at = now() + KILLS_EVERY;
+            }
+            if self.scope == Scope::Group && self.exit.is_some() {
+                wake_at = wake_at.min(now() + CHECKS_GROUP_EVERY);
             }
             let wrapper = self.wrapper.as_ref().map(UnixStream::as_fd);
             timer.wait([Some(exits.as_fd()), wrapper, session.source()], Some(wake_at));
         }
     }
 
-    /// Collects the children that have exited. Returns whether any child is left.
+    /// Collects the children that have exited. Returns whether any process of the job is left.
     fn reap(&mut self) -> bool {
-        loop {
-            match process::wait(WaitOptions::NOHANG) {
-                Ok(Some((pid, status))) if pid == self.job => {
-                    self.status = self.status.or(Some(status.as_raw()))
+        let is_group = self.scope == Scope::Group;
+        let options =
+            if is_group { WaitOptions::NOHANG | WaitOptions::UNTRACED } else { WaitOptions::NOHANG };
+        let has_children = loop {
+            match process::wait(options) {
+                Ok(Some((pid, status))) if pid == self.job && self.exit.is_none() => {
+                    match status.stopping_signal() {
+                        Some(signal) => self.report(&Report::Stopped(signal)),
+                        None => self.exit = Some(Exit::new(status.as_raw())),
+                    }
                 }
                 Ok(Some(_)) => {}
-                Err(Errno::CHILD) => return false,
-                Ok(None) | Err(_) => return true,
+                Err(Errno::CHILD) => break false,
+                Ok(None) | Err(_) => break true,
             }
+        };
+        if is_group { self.exit.is_none() || group_exists(self.job) } else { has_children }
+    }
+
+    fn report(&self, report: &Report) {
+        if let Some(wrapper) = &self.wrapper {
+            report.send(wrapper);
         }
     }
 
@@ -176,9 +299,14 @@ impl Supervisor {
                     let group = unistd::getpgid(Some(unistd::Pid::from_raw(self.job.as_raw_nonzero().get())));
                     let has_arrived = went_to_group != 0 && group == Ok(self.group);
                     let signal = Signal::from_named_raw(signal.into());
-                    if let Some(signal) = signal.filter(|_| !has_arrived && self.status.is_none()) {
-                        let _ = process::kill_process(self.job, signal);
-                    }
+                    let _ = match signal.filter(|_| !has_arrived && self.exit.is_none()) {
+                        // These usually come from the terminal, which signals a whole group.
+                        Some(signal @ (Signal::INT | Signal::QUIT)) if self.scope == Scope::Group => {
+                            process::kill_process_group(self.job, signal)
+                        }
+                        Some(signal) => process::kill_process(self.job, signal),
+                        None => Ok(()),
+                    };
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Deadlines on a clock that counts suspend. On Linux, all processes of `bruit lock` share this clock.
+//! Deadlines on a clock that counts suspend. All processes of `bruit lock` share this clock.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -13,11 +13,17 @@ pub(super) fn now() -> Duration {
     Duration::try_from(time::clock_gettime(ClockId::Boottime)).expect("the time since boot is positive")
 }
 
-#[cfg(not(target_os = "linux"))]
+/// `CLOCK_MONOTONIC` of Apple systems would step with the wall clock.
+#[cfg(target_vendor = "apple")]
 pub(super) fn now() -> Duration {
-    static CLOCK: std::sync::LazyLock<bruit_driver::Clock> =
-        std::sync::LazyLock::new(bruit_driver::Clock::start);
-    Duration::from_nanos(CLOCK.now().as_nanos())
+    let clock = nix::time::ClockId::from_raw(nix::libc::CLOCK_MONOTONIC_RAW);
+    clock.now().expect("all Apple systems have this clock").into()
+}
+
+#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
+pub(super) fn now() -> Duration {
+    let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
+    Duration::try_from(now).expect("the time since boot is positive")
 }
 
 /// Waits for descriptors, or for a deadline.

@@ -2,23 +2,26 @@
 //! supervisor is killed. It installs no handlers for forwarded signals, so `nohup` works.
 
 use std::collections::BTreeSet;
-use std::io::{self, Read as _, Write as _};
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::process::Child;
 use std::thread;
 use std::time::Duration;
 
 use nix::poll::PollTimeout;
-use nix::sys::signal::SigmaskHow;
+use nix::sys::signal::{self, SigSet, SigmaskHow};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use rustix::io::Errno;
 use rustix::process::{self, Signal, WaitId, WaitIdOptions};
 
-use super::internal::{self, Inherited, SUPERVISOR};
+use super::internal::Inherited;
+use super::scope::Scope;
 use super::session::Session;
+use super::signals::FORWARDED;
+use super::supervisor::{self, Report};
 use super::witness::Witness;
-use super::{Job, Outcome, descendants, supervisor, timer};
+use super::{Job, Outcome, descendants, timer};
 
 const KILLS_EVERY: Duration = Duration::from_millis(10);
 
@@ -27,7 +30,7 @@ pub(super) fn run(session: Session, job: Job, inherited: Inherited) -> Outcome {
     let spared = earlier_descendants();
     let (supervised, mut child) = match start(&session, job) {
         Ok((socket, signals, child)) => (supervise(socket, &signals, inherited), Some(child)),
-        Err(error) => (Err(Outcome::NotStarted(format!("cannot start the lock supervisor: {error}"))), None),
+        Err(error) => (Err(supervisor::not_started(&error)), None),
     };
     let _ = child.as_mut().map(Child::wait);
     supervised.unwrap_or_else(|outcome| {
@@ -35,7 +38,11 @@ pub(super) fn run(session: Session, job: Job, inherited: Inherited) -> Outcome {
         while !descendants::signal(&[Signal::KILL], &spared).is_empty() {
             thread::sleep(KILLS_EVERY);
         }
-        session.release();
+        if child.is_some() {
+            session.release()
+        } else {
+            session.release_unused()
+        };
         outcome
     })
 }
@@ -49,21 +56,15 @@ fn earlier_descendants() -> BTreeSet<i32> {
 
 fn start(session: &Session, job: Job) -> io::Result<(UnixStream, SignalFd, Child)> {
     process::set_child_subreaper(Some(process::getpid()))?;
-    let blocked = internal::forwarded().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
-    let signals =
-        SignalFd::with_flags(&internal::forwarded(), SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
-    let (socket, theirs) = UnixStream::pair()?;
-    let child = internal::spawn(|| {
-        let mut command = internal::command(SUPERVISOR);
-        command.stdin(OwnedFd::from(theirs.try_clone()?)).envs(job.variables.iter().map(|(k, v)| (k, v)));
-        Ok(command)
-    })?;
-    drop(theirs);
+    let forwarded: SigSet = FORWARDED.into_iter().flat_map(signal::Signal::try_from).collect();
+    let blocked = forwarded.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+    let signals = SignalFd::with_flags(&forwarded, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+    let (socket, child) = supervisor::spawn(&job, Scope::Descendants)?;
     if session.is_legacy() {
         // An agent of release 0.1.1 waits only for a registered group before it leaves.
         session.register_group(Some(child.id().cast_signed()));
     }
-    supervisor::set_up(&socket, session, job, &blocked)?;
+    supervisor::set_up(&socket, session, job, Scope::Descendants, &blocked)?;
     Ok((socket, signals, child))
 }
 
@@ -73,8 +74,14 @@ fn supervise(
     signals: &SignalFd,
     inherited: Inherited,
 ) -> Result<Outcome, Outcome> {
-    let killed = || "the lock supervisor was killed".to_owned();
-    supervisor.read_exact(&mut [0]).map_err(|_| Outcome::Lost(killed()))?;
+    let outcome = |report| match report {
+        Some(Report::Ended(outcome)) => Ok(outcome),
+        Some(Report::Started(_) | Report::Stopped(_)) | None => Err(supervisor::killed()),
+    };
+    let first = Report::read(&supervisor);
+    if !matches!(first, Some(Report::Started(_))) {
+        return outcome(first);
+    }
     // The witness starts after the job, so the job has received whatever the witness has.
     let mut witness = Witness::start().ok();
     inherited.close();
@@ -86,8 +93,5 @@ fn supervise(
             let _ = supervisor.write_all(&[signal, went_to_group.into()]);
         }
     }
-    // A supervisor that exits with unread signals causes an error after its report.
-    let mut report = Vec::new();
-    let _ = supervisor.read_to_end(&mut report);
-    serde_json::from_slice(&report).map_err(|_| Outcome::Lost(killed()))
+    outcome(Report::read(&supervisor))
 }

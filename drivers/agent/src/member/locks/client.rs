@@ -20,6 +20,8 @@ const REQUEST_BYTES_MAX: usize = 4_096;
 pub(super) enum Event {
     Accept,
     Release,
+    /// A release by a client that has not started its job.
+    ReleaseUnused,
     /// The connection is closed. This is reported once.
     Closed,
     /// The lock may have changed, or the task's timer has fired.
@@ -106,7 +108,8 @@ impl Client {
                 let line: Vec<u8> = self.unread.drain(..=end).collect();
                 match serde_json::from_slice(&line) {
                     Ok(Request::AcceptLock {}) => return Poll::Ready(Event::Accept),
-                    Ok(Request::ReleaseLock {}) => return Poll::Ready(Event::Release),
+                    Ok(Request::ReleaseLock { unused: false }) => return Poll::Ready(Event::Release),
+                    Ok(Request::ReleaseLock { unused: true }) => return Poll::Ready(Event::ReleaseUnused),
                     // Clients of release 0.1.1 may end their lock by sending any other request.
                     Ok(_) | Err(_) => {}
                 }

@@ -1,5 +1,5 @@
-//! The process groups that clients without a supervisor register: those of release 0.1.1, and those on systems
-//! without a subreaper. The agent keeps the lock of such a client while its group exists.
+//! The process groups that clients register: those of release 0.1.1, and those on systems without a subreaper
+//! or `/proc`. If such a client disappears, the agent keeps its lock while the group exists.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -11,7 +11,7 @@ use tracing::Level;
 
 use super::client::Event;
 use super::groups::Job;
-use super::{CountedGrant, Locks, Task};
+use super::{CountedGrant, Locks, Task, locked};
 use crate::base::duration::{millis, span};
 use crate::base::label::harmless;
 use crate::member::line::Line;
@@ -79,7 +79,7 @@ impl<'a> Grant<'a> {
             _ if phase != Phase::Running => {
                 Err("this member was removed from the cluster or has stopped".to_owned())
             }
-            _ if self.locks.is_leaving() => Err("the agent is leaving the cluster".to_owned()),
+            _ if self.locks.is_leaving() => Err(self.locks.stop_reason().to_owned()),
             Some(left) => {
                 self.deadline = now + left;
                 Ok(left)
@@ -103,7 +103,7 @@ impl Task<'_> {
         if ending == Ok(Event::Closed) {
             ending = self.outlast_job(&mut grant).await.map(|()| Event::Closed);
         }
-        let mut is_released = ending == Ok(Event::Release);
+        let mut is_released = matches!(ending, Ok(Event::Release | Event::ReleaseUnused));
         if let Err(reason) = &ending {
             let text = format!("lost lock {}: {reason}", harmless(&self.request.name));
             self.client.send(&Response::Ok(Reply::LockLost { text }));
@@ -112,13 +112,18 @@ impl Task<'_> {
         let min_hold = Duration::from_millis(self.request.min_hold_ms.unwrap_or(0));
         let left = (grant.started + min_hold).since(self.locks.bruit.clock().now());
         // The lock is free before the client is told, so that its next `--try` finds it free.
-        let kept = Some(grant).filter(|_| ending.is_ok() && !left.is_zero());
+        let kept =
+            Some(grant).filter(|_| matches!(ending, Ok(Event::Release | Event::Closed)) && !left.is_zero());
         if is_released {
             self.client.send(&Response::Ok(Reply::Done {}));
         }
         if let Some(mut grant) = kept {
             self.client.finish();
+            let ends = Instant::now().checked_add(left).map(|ends| (self.request.name.clone(), ends));
+            locked(&self.locks.min_holds).extend(ends);
+            self.locks.wake(&self.request.name);
             drop(self.keep_for(left, &mut grant).await);
+            locked(&self.locks.min_holds).remove(&self.request.name);
         }
     }
 
@@ -132,7 +137,9 @@ impl Task<'_> {
                 let deadline_ms = self.request.accept.then(|| millis(grant.deadline.since(grant.started)));
                 self.client.inform(Reply::LockHolds { left_ms: millis(left), deadline_ms });
             }
-            if let event @ (Event::Release | Event::Closed) = self.client.next(Some(due)).await {
+            if let event @ (Event::Release | Event::ReleaseUnused | Event::Closed) =
+                self.client.next(Some(due)).await
+            {
                 return Ok(event);
             }
         }
@@ -185,7 +192,7 @@ impl Task<'_> {
                 job.signal(Signal::KILL);
             }
             let timer = if job == Job::Unknown { deadline } else { Instant::now() + CHECKS_GROUP_EVERY };
-            if self.client.next(Some(timer)).await == Event::Release {
+            if matches!(self.client.next(Some(timer)).await, Event::Release | Event::ReleaseUnused) {
                 return true;
             }
         }

@@ -6,9 +6,9 @@ use bruit_udp::core::{Node, Rejected};
 use bruit_udp::{Leadership, Lock, LockState};
 use tokio::time::Instant;
 
-use super::Task;
 use super::client::Event;
 use super::hold::Grant;
+use super::{Task, locked};
 use crate::base::duration::{millis, span};
 use crate::base::label::{harmless, node_label};
 use crate::member::refusals;
@@ -22,7 +22,6 @@ const RESPONDS_WITHIN: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The longest time in which a client must accept a grant.
 const ACCEPTS_WITHIN: Duration = Duration::from_secs(1);
-const LEAVING: &str = "the agent is leaving the cluster";
 
 /// Why a request has not been granted yet.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,6 +30,8 @@ enum Obstacle {
     NoResponse(String),
     /// The lock has a holder.
     Held(String),
+    /// This agent keeps the lock for `--min-hold` until this time.
+    MinHold(Instant),
     /// It is not known whether the lock has a holder.
     Unknown(String),
     /// The node does not take the request yet.
@@ -43,7 +44,7 @@ struct Wait {
     deadline: Option<Instant>,
     /// Since when the leader has not responded.
     unanswered: Option<Instant>,
-    reported: String,
+    reported: Option<Obstacle>,
 }
 
 impl<'a> Task<'a> {
@@ -52,10 +53,11 @@ impl<'a> Task<'a> {
         self.refuse_nested()?;
         let started = Instant::now();
         let deadline = self.request.wait_ms.and_then(|ms| started.checked_add(Duration::from_millis(ms)));
-        let mut wait = Wait { started, deadline, unanswered: None, reported: String::new() };
+        let mut wait = Wait { started, deadline, unanswered: None, reported: None };
         loop {
             let (lock, token) = self.wait_for_grant(&mut wait).await?;
-            let grant = Grant::new(self.locks, lock, token).ok_or_else(|| self.refusal(LEAVING))?;
+            let grant =
+                Grant::new(self.locks, lock, token).ok_or_else(|| self.refusal(self.locks.stop_reason()))?;
             if let Some(grant) = self.offer(grant).await? {
                 return Ok(grant);
             }
@@ -80,7 +82,7 @@ impl<'a> Task<'a> {
         let mut queued = None;
         loop {
             if self.locks.is_leaving() {
-                return Err(self.refusal(LEAVING));
+                return Err(self.refusal(self.locks.stop_reason()));
             }
             let requested =
                 queued.take().map_or_else(|| self.locks.bruit.lock(self.request.name.clone()), Ok);
@@ -95,13 +97,18 @@ impl<'a> Task<'a> {
             };
             let timer = self.on_obstacle(obstacle, wait)?;
             match self.client.next(timer).await {
-                Event::Release | Event::Closed => return Err(Response::Ok(Reply::Done {})),
+                Event::Release | Event::ReleaseUnused | Event::Closed => {
+                    return Err(Response::Ok(Reply::Done {}));
+                }
                 Event::Accept | Event::Check => {}
             }
         }
     }
 
     fn obstacle(&self, lock: &Lock) -> Obstacle {
+        if let Some(ends) = locked(&self.locks.min_holds).get(lock.name()) {
+            return Obstacle::MinHold(*ends);
+        }
         let state = lock.state();
         self.locks.bruit.read(|node| obstacle(node, lock.name(), state))
     }
@@ -142,19 +149,20 @@ impl<'a> Task<'a> {
         let name = harmless(&self.request.name);
         if self.request.attempt && !is_pending || wait.deadline.is_some_and(|deadline| deadline <= now) {
             return Err(match (&obstacle, self.request.attempt) {
-                (Obstacle::Held(_), _) | (Obstacle::NoResponse(_) | Obstacle::Unknown(_), false) => {
+                (Obstacle::Held(_) | Obstacle::MinHold(_), _)
+                | (Obstacle::NoResponse(_) | Obstacle::Unknown(_), false) => {
                     Response::Ok(Reply::LockBusy { text: format!("{name}: {text}") })
                 }
                 (_, true) => self.refusal(&format!("{text}; use --wait to wait for it")),
                 (Obstacle::Rejected(_), false) => self.refusal(&text),
             });
         }
-        let quiet_until = wait.started + QUIET_FOR;
-        if !is_pending && quiet_until <= now && text != wait.reported {
-            self.client.inform(Reply::LockWaits { text: format!("waiting for {name}: {text}") });
-            wait.reported = text;
-        }
         let retry = matches!(obstacle, Obstacle::Rejected(_)).then(|| now + RETRY_AFTER);
+        let quiet_until = wait.started + QUIET_FOR;
+        if !is_pending && quiet_until <= now && wait.reported.as_ref() != Some(&obstacle) {
+            self.client.inform(Reply::LockWaits { text: format!("waiting for {name}: {text}") });
+            wait.reported = Some(obstacle);
+        }
         Ok([wait.deadline, overdue, retry, Some(quiet_until)]
             .into_iter()
             .flatten()
@@ -195,6 +203,10 @@ impl Obstacle {
                 "no response from the leader {leader}: check the link with `bruit ping {leader}`, and its release \
                  with `bruit info` on that host (0.1.0 has no locks)"
             ),
+            Self::MinHold(ends) => {
+                let left = span(millis(ends.saturating_duration_since(Instant::now())));
+                format!("the --min-hold of an earlier command keeps it for another {left}")
+            }
             Self::Held(text) | Self::Unknown(text) | Self::Rejected(text) => text.clone(),
         }
     }

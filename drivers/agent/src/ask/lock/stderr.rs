@@ -1,0 +1,30 @@
+//! Messages of `bruit lock`. They are dropped if standard error is full, so that it never blocks the client.
+
+use std::io::stderr;
+use std::os::fd::AsFd as _;
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+use crate::base::failure::Failure;
+use crate::base::output::warn;
+
+/// How long the last message of a process waits for a slow reader.
+const LAST_MESSAGE_WITHIN_MS: u16 = 1_000;
+
+/// Prints a message unless that would block.
+pub(super) fn warn_if_writable(text: &str) {
+    if is_writable(PollTimeout::ZERO) {
+        warn(text);
+    }
+}
+
+/// Returns the failure that exits with `code`. It omits the message if printing it would block.
+pub(super) fn exit_failure(code: u8, text: String) -> Failure {
+    let is_printable = !text.is_empty() && is_writable(LAST_MESSAGE_WITHIN_MS.into());
+    Failure::Exit(code, if is_printable { text } else { String::new() })
+}
+
+fn is_writable(within: PollTimeout) -> bool {
+    let stderr = stderr();
+    poll(&mut [PollFd::new(stderr.as_fd(), PollFlags::POLLOUT)], within).is_ok_and(|ready| ready > 0)
+}

@@ -1,0 +1,192 @@
+//! `bruit lock` in difficult surroundings: without `/proc`, as PID 1, with a stopped agent or a full pipe.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+
+use crate::locks::lock;
+use crate::supervisor::{code, runs, voter};
+use crate::support::{Agent, Ended, command, signal, until};
+
+/// Prefixes of a command line.
+const WITHOUT_PROC: &str = "unshare -Urm sh -c 'mount -t tmpfs none /proc && exec \"$@\"' sh";
+const AS_PID_1: &str = "unshare -Urpf --kill-child --mount-proc";
+
+/// A shell in `dir`, in which `$BRUIT` is the binary and finds the agent.
+fn shell(agent: &Agent, dir: &Path, script: &str) -> Command {
+    let mut shell = command("sh");
+    shell.args(["-c", script]).current_dir(dir).stdin(Stdio::null());
+    shell.env("BRUIT", env!("CARGO_BIN_EXE_bruit")).env("BRUIT_CONTROL", &agent.control);
+    shell
+}
+
+fn spawn(command: &mut Command) -> Ended {
+    Ended(command.spawn().expect("it runs"))
+}
+
+fn exit_code(process: Ended) -> Option<i32> {
+    let process = Mutex::new(process);
+    until("its exit", || process.lock().expect("not poisoned").0.try_wait().expect("a child")).code()
+}
+
+/// Waits for a complete line in a file, and removes the file.
+fn take_line(path: &Path) -> String {
+    let line = until("a line", || fs::read_to_string(path).ok().filter(|line| line.ends_with('\n')));
+    fs::remove_file(path).expect("removed");
+    line.trim().to_owned()
+}
+
+/// Starts a holder of the lock `job` that runs until it is dropped.
+fn holder(agent: &Agent, dir: &Path) -> Ended {
+    let holder = spawn(&mut shell(agent, dir, "exec $BRUIT lock job -- sh -c 'echo > held; exec sleep 600'"));
+    take_line(&dir.join("held"));
+    holder
+}
+
+/// Starts a client, and returns once it has printed that it waits. Its messages go to the file `log`.
+fn waiter(agent: &Agent, dir: &Path, line: &str) -> Ended {
+    let waiter = spawn(&mut shell(agent, dir, &format!("exec {line} 2> log")));
+    until("a wait", || fs::read_to_string(dir.join("log")).ok().filter(|log| log.contains("waiting for")));
+    waiter
+}
+
+#[test]
+#[ignore = "needs user namespaces"]
+fn without_proc_a_job_outlives_neither_the_wrapper_nor_the_supervisor() {
+    let (dir, one) = voter();
+    let job = "trap \"\" TERM; sleep 60 & echo $PPID > parent; echo $! > pid; wait";
+    let start = || {
+        let script = format!("exec {WITHOUT_PROC} $BRUIT lock job -- sh -c '{job}'");
+        (spawn(&mut shell(&one, dir.path(), &script)), take_line(&dir.path().join("pid")))
+    };
+    let (wrapper, sleep) = start();
+    drop(wrapper);
+    assert_eq!((code(&one, &["job", "--wait", "20s", "--", "true"]), runs(&sleep)), (Some(0), false));
+
+    let (wrapper, sleep) = start();
+    assert!(shell(&one, dir.path(), "kill -KILL $(cat parent)").status().expect("it runs").success());
+    assert_eq!((exit_code(wrapper), runs(&sleep)), (Some(143), false));
+}
+
+#[test]
+#[ignore = "needs user namespaces and script(1)"]
+fn without_proc_a_job_in_a_pipeline_can_read_the_terminal() {
+    let (dir, one) = voter();
+    let line =
+        format!("true | {WITHOUT_PROC} $BRUIT lock job -- sh -c 'read word < /dev/tty; echo $word > got'");
+    let mut terminal = shell(&one, dir.path(), "exec script -qec \"$LINE\" /dev/null");
+    terminal.env("LINE", line).env("SHELL", "/bin/sh").stdin(Stdio::piped()).stdout(Stdio::null());
+    let mut terminal = spawn(&mut terminal);
+    writeln!(terminal.0.stdin.as_mut().expect("a pipe"), "typed").expect("written");
+    assert_eq!(take_line(&dir.path().join("got")), "typed");
+    assert_eq!(exit_code(terminal), Some(0));
+}
+
+#[test]
+#[ignore = "needs user namespaces"]
+fn pid_1_exits_with_128_plus_the_signal() {
+    let (dir, one) = voter();
+    let killed = format!("exec {AS_PID_1} $BRUIT lock job -- sh -c 'kill -TERM $$'");
+    assert_eq!(exit_code(spawn(&mut shell(&one, dir.path(), &killed))), Some(143));
+
+    let _holder = holder(&one, dir.path());
+    let waiter = waiter(&one, dir.path(), &format!("{AS_PID_1} $BRUIT lock job -- true"));
+    let terminate = format!("pkill -TERM -P {}", waiter.0.id());
+    assert!(shell(&one, dir.path(), &terminate).status().expect("it runs").success());
+    assert_eq!(exit_code(waiter), Some(143));
+}
+
+#[test]
+fn remaining_processes_may_finish_and_are_reported_if_they_are_stopped() {
+    let (_dir, one) = voter();
+    let finished = lock(&one, &["job", "--", "sh", "-c", "(sleep 0.2; echo late) &"]);
+    assert_eq!(finished.stdout, b"late\n");
+    assert!(!String::from_utf8_lossy(&finished.stderr).contains("stopped"), "{finished:?}");
+
+    let stopped = lock(&one, &["job", "--", "sh", "-c", "sleep 60 & exit 3"]);
+    assert_eq!(stopped.status.code(), Some(3));
+    assert!(String::from_utf8_lossy(&stopped.stderr).contains("stopped background processes"), "{stopped:?}");
+}
+
+#[test]
+fn try_and_wait_time_out_on_a_stopped_agent() {
+    let (dir, one) = voter();
+    one.signal("STOP");
+    let clients = ["--try", "--wait 100ms"]
+        .map(|option| spawn(&mut shell(&one, dir.path(), &format!("exec $BRUIT lock job {option} -- true"))));
+    assert_eq!(clients.map(exit_code), [Some(125), Some(124)]);
+}
+
+#[test]
+fn a_stopped_waiter_does_not_start_its_command_after_its_time_limit() {
+    let (dir, one) = voter();
+    let holder = holder(&one, dir.path());
+    let waiter = waiter(&one, dir.path(), "$BRUIT lock job --wait 3s -- true");
+    signal(&waiter.0, "STOP");
+    drop(holder);
+    std::thread::sleep(std::time::Duration::from_secs(4));
+    signal(&waiter.0, "CONT");
+    assert_eq!(exit_code(waiter), Some(124));
+}
+
+#[test]
+fn a_full_standard_error_does_not_block_the_client() {
+    let (dir, one) = voter();
+    let _holder = holder(&one, dir.path());
+    let (mut full, _unread) = UnixStream::pair().expect("a socket pair");
+    full.set_nonblocking(true).expect("set");
+    while full.write(&[0; 4_096]).is_ok() {}
+    full.set_nonblocking(false).expect("set");
+    let mut client = shell(&one, dir.path(), "exec $BRUIT lock job --wait 1s -- true");
+    assert_eq!(exit_code(spawn(client.stderr(OwnedFd::from(full)))), Some(124));
+}
+
+#[test]
+fn min_hold_applies_only_to_a_command_that_was_started() {
+    let (_dir, one) = voter();
+    assert_eq!(code(&one, &["job", "--min-hold", "1h", "--", "/no/such/command"]), Some(127));
+    assert_eq!(code(&one, &["job", "--try", "--min-hold", "1h", "--", "/"]), Some(126));
+    assert_eq!(code(&one, &["job", "--try", "--min-hold", "1h", "--", "sh", "-c", "exit 127"]), Some(127));
+    assert_eq!(code(&one, &["job", "--try", "--", "true"]), Some(124));
+}
+
+#[test]
+fn a_refusal_names_min_hold_and_its_remaining_time() {
+    let (_dir, one) = voter();
+    assert_eq!(code(&one, &["job", "--min-hold", "1h", "--", "true"]), Some(0));
+    let refused = lock(&one, &["job", "--try", "--", "true"]);
+    let message = String::from_utf8_lossy(&refused.stderr);
+    assert!(message.contains("--min-hold of an earlier command keeps it for another 59m"), "{message}");
+}
+
+#[test]
+fn a_waiter_learns_that_its_member_was_removed() {
+    let (dir, one) = voter();
+    let two = Agent::start_as(dir.path(), "two", &[&one.addr], &["--voters", "one"]);
+    one.wait_member("up", "two");
+    let _holder = holder(&two, dir.path());
+    let waiter = waiter(&two, dir.path(), "$BRUIT lock job -- true");
+    one.ask_ok(&["force-leave", "two", "--yes"]);
+    assert_eq!(exit_code(waiter), Some(125));
+    let log = fs::read_to_string(dir.path().join("log")).expect("written");
+    assert!(log.contains("force-leave"), "{log}");
+}
+
+#[test]
+fn the_refusal_of_min_hold_by_an_earlier_agent_has_a_remedy() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let control = dir.path().join("old.sock");
+    let listener = UnixListener::bind(&control).expect("bound");
+    let mut client = crate::support::bruit();
+    client.args(["lock", "job", "--min-hold", "1m", "--control"]).arg(&control).stderr(Stdio::piped());
+    let client = client.spawn().expect("it runs");
+    let (mut stream, _) = listener.accept().expect("a client");
+    BufReader::new(&stream).read_line(&mut String::new()).expect("a request");
+    writeln!(stream, r#"{{"refused":"cannot read the request: unknown field `accept`"}}"#).expect("sent");
+    let output = client.wait_with_output().expect("it exits");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("upgrade and restart the agent"), "{output:?}");
+}
