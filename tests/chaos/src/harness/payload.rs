@@ -1,0 +1,16 @@
+//! The content of KV values and broadcasts. It follows from a number, so a reader can verify it.
+
+/// Returns the payload of a number. Most are short; one in 16 needs several datagrams.
+pub(super) fn encode(number: u64) -> String {
+    let repeats = match number % 16 {
+        0 => 800,
+        4 | 8 | 12 => 64,
+        _ => 2,
+    };
+    format!("{number:015} ").repeat(repeats)
+}
+
+/// Returns the number of an intact payload.
+pub(super) fn decode(payload: &str) -> Option<u64> {
+    payload.split(' ').next()?.parse().ok().filter(|&number| encode(number) == payload)
+}

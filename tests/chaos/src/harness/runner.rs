@@ -1,0 +1,259 @@
+//! The main thread of a run: it executes the schedule and polls the oracle.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use std::{io, thread};
+
+use serde_json::json;
+
+use super::agent::Agent;
+use super::context::{Context, lock};
+use super::job::JobLog;
+use super::network::Network;
+use super::schedule::{Fault, Schedule, Step};
+use super::{control, load};
+use crate::oracle::{AgentId, Change, Event, Links, Scope, Time, VOTERS};
+
+const TICK: Duration = Duration::from_millis(200);
+/// A tick that is later than this counts as a stall of the machine.
+const STALL: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
+/// More than the default broadcast cache of 4 MiB.
+const FLOOD_BYTES: usize = 4608 * 1024;
+
+#[derive(Debug)]
+pub(super) struct Runner {
+    context: Arc<Context>,
+    network: Network,
+    agents: Vec<Agent>,
+    jobs: JobLog,
+    /// No fault starts after this time.
+    end: Time,
+    /// When the network fault ends, if there is one.
+    heal_at: Option<Time>,
+    next_progress_line: Time,
+    printed_findings: usize,
+}
+
+impl Runner {
+    pub(super) fn new(context: Arc<Context>, network: Network, duration: Duration) -> io::Result<Self> {
+        Ok(Self {
+            agents: context.agent_ids().map(|id| Agent::new(Arc::clone(&context), id)).collect(),
+            jobs: JobLog::create(&context)?,
+            context,
+            network,
+            end: duration,
+            heal_at: None,
+            next_progress_line: PROGRESS_INTERVAL,
+            printed_findings: 0,
+        })
+    }
+
+    pub(super) fn run(mut self) -> io::Result<()> {
+        let mut schedule = Schedule::new(self.context.seed, self.context.agents, self.context.limits);
+        if self.network.supports_faults() {
+            schedule.add_network_faults();
+        }
+        load::start(&self.context);
+        if !self.wait_until_healthy()? {
+            return Err(io::Error::other("the cluster did not become healthy; see the agents' logs"));
+        }
+        while self.context.now() < self.end {
+            self.steady_phase(&mut schedule)?;
+            self.storm(&schedule.storm())?;
+        }
+        self.final_check(schedule.steady_duration())
+    }
+
+    fn steady_phase(&mut self, schedule: &mut Schedule) -> io::Result<()> {
+        self.context.log("steady phase");
+        // Restarts have emptied some caches. They must be full before the time limits start.
+        *lock(&self.context.flood_bytes) = FLOOD_BYTES;
+        let flooded =
+            |runner: &Self| *lock(&runner.context.flood_bytes) == 0 || runner.context.now() >= runner.end;
+        let settled = self.context.now() + self.context.limits.settle;
+        self.wait_until(self.context.limits.progress, flooded)?;
+        let Some(step) = schedule.steady() else { return self.wait(schedule.steady_duration()) };
+        if matches!(step.fault, Fault::Network(fault) if fault.is_single_link()) {
+            // In a settled cluster, the oracle also checks that breaking the link loses nothing.
+            self.wait(settled.saturating_sub(self.context.now()))?;
+        }
+        self.execute(&step)
+    }
+
+    fn storm(&mut self, steps: &[Step]) -> io::Result<()> {
+        if self.context.now() < self.end {
+            self.context.log("storm");
+        }
+        steps.iter().try_for_each(|step| self.execute(step))?;
+        self.wait_for_recovery()
+    }
+
+    fn final_check(&mut self, limit: Duration) -> io::Result<()> {
+        self.context.log("final check");
+        let since = self.context.now();
+        self.wait_until(limit, |runner| runner.context.oracle().has_progressed(since))?;
+        self.context.writes_enabled.store(false, Ordering::Relaxed);
+        // Writes that are in flight must complete before the final listings.
+        let since = self.context.now() + self.context.limits.lease;
+        self.context.record(Event::WritesEnded);
+        self.wait_until(limit, |runner| runner.context.oracle().has_converged(since))?;
+        self.context.oracle().finish(self.context.now());
+        Ok(())
+    }
+
+    fn execute(&mut self, step: &Step) -> io::Result<()> {
+        if self.context.now() >= self.end {
+            return Ok(());
+        }
+        if matches!(step.fault, Fault::Wipe | Fault::WipeMajority | Fault::RollingRestart) {
+            // Wiped voters that meet no member with the roster would start a new cluster generation, and the
+            // documented procedure for a rolling restart begins with a healthy cluster.
+            self.wait_for_recovery()?;
+            self.wait_until_healthy()?;
+        }
+        if step.awaits_jobs {
+            self.wait_for_jobs()?;
+        }
+        let mut order = step.order.clone();
+        let leader = self.leader();
+        order.sort_by_key(|agent| !self.agents[agent.0].is_running());
+        if step.targets_leader {
+            order.sort_by_key(|&agent| Some(agent) != leader);
+        }
+        let names: Vec<_> = order.iter().map(ToString::to_string).collect();
+        let leader = leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
+        let (fault, duration, names) = (step.fault, step.duration, names.join(" "));
+        self.context
+            .log(&format!("fault {fault:?} for {duration:.1?}, targets in order: {names}, leader: {leader}"));
+        self.context.oracle().report.count("faults");
+        self.inject(fault, &order, duration)?;
+        self.wait(step.gap)
+    }
+
+    fn inject(&mut self, fault: Fault, order: &[AgentId], duration: Duration) -> io::Result<()> {
+        let first = &mut self.agents[order[0].0];
+        match fault {
+            Fault::Kill(scope) => first.kill(scope, duration)?,
+            Fault::Stop => first.stop(duration),
+            Fault::Pause(scope) => first.pause(scope, duration),
+            Fault::Wipe => first.wipe(duration)?,
+            Fault::KillAll => {
+                self.agents.iter_mut().try_for_each(|agent| agent.kill(Scope::Agent, duration))?
+            }
+            Fault::StopAll => self.agents.iter_mut().for_each(|agent| agent.stop(duration)),
+            Fault::WipeMajority => {
+                for voter in order.iter().filter(|agent| agent.0 < VOTERS).take(VOTERS / 2 + 1) {
+                    self.agents[voter.0].wipe(duration)?;
+                }
+                self.wait_until_healthy()?;
+            }
+            Fault::RollingRestart => {
+                for agent in order {
+                    self.agents[agent.0].stop(Duration::ZERO);
+                    self.agents[agent.0].switch_binary();
+                    self.wait_until_healthy()?;
+                }
+            }
+            Fault::Network(fault) => {
+                self.set_links(fault.links(order))?;
+                self.heal_at = Some(self.context.now() + duration);
+            }
+        }
+        Ok(())
+    }
+
+    fn set_links(&self, links: Links) -> io::Result<()> {
+        self.context.record(Event::Changed(Change::Network(links.clone())));
+        self.network.apply(&self.context, &links)
+    }
+
+    /// Sends a request to an agent that runs, without delaying the schedule for long.
+    fn ask(&self, agent: AgentId, request: &str) -> Option<serde_json::Value> {
+        let call =
+            || control::call(&self.context, agent, &json!({"do": request}), Duration::from_secs(1)).ok();
+        self.agents[agent.0].is_running().then(call)?.map(|mut response| response[request].take())
+    }
+
+    fn leader(&self) -> Option<AgentId> {
+        let leads = |agent: &AgentId| {
+            self.ask(*agent, "leader").is_some_and(|view| view["leader"] == agent.to_string())
+        };
+        self.context.agent_ids().find(leads)
+    }
+
+    /// Waits for a limited time until all agents are healthy. The oracle reports an agent that never is.
+    fn wait_until_healthy(&mut self) -> io::Result<bool> {
+        self.wait_until(self.context.limits.progress * 2, |runner| {
+            let is_healthy = |agent| runner.ask(agent, "health").is_some_and(|view| view["healthy"] == true);
+            runner.agents.iter().all(Agent::is_running) && runner.context.agent_ids().all(is_healthy)
+        })
+    }
+
+    /// Waits for a limited time until a few more jobs have started.
+    fn wait_for_jobs(&mut self) -> io::Result<()> {
+        let jobs = |runner: &Self| runner.context.oracle().report.counted("jobs");
+        let enough = jobs(self) + 3;
+        self.wait_until(self.context.limits.settle, |runner| jobs(runner) >= enough).map(drop)
+    }
+
+    /// Heals the network, and waits until the other faults have ended.
+    fn wait_for_recovery(&mut self) -> io::Result<()> {
+        self.heal_at = self.heal_at.map(|_| Time::ZERO);
+        let limit = self.context.limits.progress * 2;
+        self.wait_until(limit, |runner| runner.agents.iter().all(Agent::is_running)).map(drop)
+    }
+
+    /// Waits for `duration`, or until the end of the schedule.
+    fn wait(&mut self, duration: Duration) -> io::Result<()> {
+        self.wait_until(duration, |runner| runner.context.now() >= runner.end).map(drop)
+    }
+
+    /// Keeps the test running until `is_done` holds or `limit` has passed, and returns whether it holds.
+    fn wait_until(&mut self, limit: Duration, is_done: impl Fn(&Self) -> bool) -> io::Result<bool> {
+        let deadline = self.context.now() + limit;
+        loop {
+            self.tick()?;
+            let done = is_done(self);
+            if done || self.context.now() >= deadline {
+                return Ok(done);
+            }
+        }
+    }
+
+    fn tick(&mut self) -> io::Result<()> {
+        let due = self.context.now() + TICK;
+        thread::sleep(TICK);
+        if self.context.is_interrupted() {
+            return Err(io::ErrorKind::Interrupted.into());
+        }
+        let now = self.context.now();
+        if now > due + STALL {
+            self.context.log(&format!("the machine stalled for {:.1?}", now - due));
+            self.context.record(Event::Changed(Change::Stalled));
+        }
+        if self.heal_at.take_if(|&mut at| now >= at).is_some() {
+            self.set_links(Links::default())?;
+        }
+        self.agents.iter_mut().try_for_each(|agent| agent.poll(&self.network))?;
+        self.jobs.poll(&self.context)?;
+        self.context.oracle().check_deadlines(now);
+        self.print_updates(now);
+        Ok(())
+    }
+
+    fn print_updates(&mut self, now: Time) {
+        let findings = self.context.oracle().report.descriptions()[self.printed_findings..].to_vec();
+        self.printed_findings += findings.len();
+        for finding in findings {
+            self.context.log(&format!("FINDING {finding}"));
+        }
+        if now >= self.next_progress_line {
+            self.next_progress_line = now + PROGRESS_INTERVAL;
+            let line = self.context.oracle().report.progress_line();
+            self.context.log(&line);
+            self.context.children.reap_orphans();
+        }
+    }
+}

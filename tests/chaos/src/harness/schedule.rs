@@ -1,0 +1,208 @@
+//! The seeded schedule of faults.
+//!
+//! The schedule alternates between two phases. A *storm* injects an overlapping fault every few seconds, and
+//! tests safety. A *steady phase* keeps at most one network fault for longer than the time limit for
+//! progress. Faults are dealt from shuffled decks, so that a short run has many kinds of them.
+
+use std::time::Duration;
+
+use super::random::Random;
+use crate::oracle::{AgentId, Limits, Links, Scope};
+
+/// A network fault. It applies to the first agents of a [`Step`]'s order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NetworkFault {
+    /// This many agents are separated from the others.
+    Partition(usize),
+    /// Two agents reach the others only through the third.
+    Bridge,
+    /// The first two agents cannot exchange packets.
+    BrokenLink,
+    /// The first agent's packets do not reach the second.
+    OneWayOut,
+    /// The second agent's packets do not reach the first.
+    OneWayIn,
+    /// Every agent drops this percentage of the packets that it receives.
+    Loss(u8),
+}
+
+impl NetworkFault {
+    pub(super) fn links(self, order: &[AgentId]) -> Links {
+        let between = |left: &[AgentId], right: &[AgentId]| {
+            left.iter().flat_map(|&a| right.iter().flat_map(move |&b| [(a, b), (b, a)])).collect()
+        };
+        let blocked = match self {
+            Self::Partition(size) => between(&order[..size], &order[size..]),
+            Self::Bridge => between(&order[..2], &order[3..]),
+            Self::BrokenLink => between(&order[..1], &order[1..2]),
+            Self::OneWayOut => [(order[0], order[1])].into(),
+            Self::OneWayIn => [(order[1], order[0])].into(),
+            Self::Loss(loss_percent) => return Links { loss_percent, ..Links::default() },
+        };
+        Links { blocked, loss_percent: 0 }
+    }
+
+    pub(super) fn is_single_link(self) -> bool {
+        matches!(self, Self::BrokenLink | Self::OneWayOut | Self::OneWayIn)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Kill(Scope),
+    KillAll,
+    Stop,
+    StopAll,
+    RollingRestart,
+    Pause(Scope),
+    Wipe,
+    WipeMajority,
+    Network(NetworkFault),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) fault: Fault,
+    /// The fault affects the first agents in this order.
+    pub(super) order: Vec<AgentId>,
+    /// Whether the present leader moves to the front of the order.
+    pub(super) targets_leader: bool,
+    /// Whether the fault first waits until locks are granted. Otherwise frequent failovers would leave most
+    /// faults without a job to disturb.
+    pub(super) awaits_jobs: bool,
+    pub(super) duration: Duration,
+    /// The time until the next step.
+    pub(super) gap: Duration,
+}
+
+const PROCESS_FAULTS: [Fault; 15] = [
+    Fault::Kill(Scope::Agent),
+    Fault::Kill(Scope::Agent),
+    Fault::Kill(Scope::Host),
+    Fault::KillAll,
+    Fault::Stop,
+    Fault::Stop,
+    Fault::Stop,
+    Fault::StopAll,
+    Fault::RollingRestart,
+    Fault::Pause(Scope::Agent),
+    Fault::Pause(Scope::Agent),
+    Fault::Pause(Scope::Host),
+    Fault::Pause(Scope::Host),
+    Fault::Wipe,
+    Fault::WipeMajority,
+];
+
+const NETWORK_FAULTS: [NetworkFault; 7] = [
+    NetworkFault::Partition(1),
+    NetworkFault::Partition(2),
+    NetworkFault::Bridge,
+    NetworkFault::BrokenLink,
+    NetworkFault::OneWayOut,
+    NetworkFault::OneWayIn,
+    NetworkFault::Loss(20),
+];
+
+const STORM_STEPS: usize = 12;
+
+#[derive(Debug)]
+pub(super) struct Schedule {
+    random: Random,
+    agents: usize,
+    limits: Limits,
+    network_faults: Vec<Fault>,
+    storm_deck: Vec<Fault>,
+    steady_deck: Vec<Fault>,
+}
+
+impl Schedule {
+    /// Returns a schedule with process faults only.
+    pub(super) fn new(seed: u64, agents: usize, limits: Limits) -> Self {
+        let random = Random::new(seed, 0);
+        Self {
+            random,
+            agents,
+            limits,
+            network_faults: Vec::new(),
+            storm_deck: Vec::new(),
+            steady_deck: Vec::new(),
+        }
+    }
+
+    pub(super) fn add_network_faults(&mut self) {
+        self.network_faults = NETWORK_FAULTS.map(Fault::Network).to_vec();
+    }
+
+    pub(super) fn storm(&mut self) -> Vec<Step> {
+        (0..STORM_STEPS).map(|_| self.storm_step()).collect()
+    }
+
+    fn storm_step(&mut self) -> Step {
+        if self.storm_deck.is_empty() {
+            self.storm_deck = self.random.shuffled([&PROCESS_FAULTS[..], &self.network_faults].concat());
+        }
+        let lease = self.limits.lease;
+        let fault = self.storm_deck.pop().expect("the deck has been refilled");
+        // A lock expires after about four leases, so pauses and network faults must often last longer.
+        let longest =
+            if matches!(fault, Fault::Pause(_) | Fault::Network(_)) { lease * 8 } else { lease * 3 };
+        Step {
+            fault,
+            order: self.order(),
+            targets_leader: self.random.one_in(3),
+            awaits_jobs: !self.random.one_in(3),
+            duration: self.random.duration(longest / 10..longest),
+            gap: self.random.duration(lease / 2..lease * 3),
+        }
+    }
+
+    /// Returns the fault of the next steady phase. On loopback there is none.
+    pub(super) fn steady(&mut self) -> Option<Step> {
+        if self.steady_deck.is_empty() {
+            self.steady_deck = self.random.shuffled(self.network_faults.clone());
+        }
+        let duration = self.steady_duration();
+        Some(Step {
+            fault: self.steady_deck.pop()?,
+            order: self.order(),
+            targets_leader: true,
+            awaits_jobs: true,
+            duration,
+            gap: duration,
+        })
+    }
+
+    /// Returns a time in which an overdue task is certain to be noticed.
+    pub(super) fn steady_duration(&self) -> Duration {
+        self.limits.progress + Duration::from_secs(8)
+    }
+
+    fn order(&mut self) -> Vec<AgentId> {
+        self.random.shuffled((0..self.agents).map(AgentId).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn storms(seed: u64) -> Vec<Step> {
+        let mut schedule = Schedule::new(seed, 6, Limits::new(Duration::from_secs(2)));
+        schedule.add_network_faults();
+        [schedule.storm(), schedule.storm()].concat()
+    }
+
+    #[test]
+    fn the_seed_determines_the_schedule() {
+        assert_eq!(storms(1), storms(1));
+        assert_ne!(storms(1), storms(2));
+    }
+
+    #[test]
+    fn two_storms_contain_every_fault() {
+        let faults: Vec<_> = storms(1).iter().map(|step| step.fault).collect();
+        for fault in PROCESS_FAULTS.into_iter().chain(NETWORK_FAULTS.map(Fault::Network)) {
+            assert!(faults.contains(&fault), "{fault:?} is missing");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The command line.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Parser, Subcommand, ValueEnum};
+
+/// Run bruit agents under load and a seeded schedule of faults.
+///
+/// The load is broadcasts, queries, KV writes and contended locks. The faults
+/// are kills, graceful and rolling restarts, pauses and wiped disks. As root,
+/// each agent runs in its own network namespace, which adds partitions,
+/// bridges, broken links and packet loss. That needs ip, nft, nsenter and
+/// unshare.
+///
+/// Exit codes: 0 nothing was found; 1 something was found; 2 the test could
+/// not run; 130 it was interrupted before it found anything.
+#[derive(Debug, Parser)]
+#[command(name = "bruit-chaos", verbatim_doc_comment)]
+pub(crate) struct Options {
+    /// The seed of the fault schedule [default: from the wall clock]
+    #[arg(long)]
+    pub(crate) seed: Option<u64>,
+    /// How long to inject faults, such as 90s or 30m. A final check follows
+    #[arg(long, default_value = "10m", value_parser = humantime::parse_duration)]
+    pub(crate) duration: Duration,
+    /// The number of agents, 5 to 7. The first five are voters
+    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u8).range(5..=7))]
+    pub(crate) agents: u8,
+    /// The binary under test [default: bruit in this program's directory]
+    #[arg(long, value_name = "PATH")]
+    pub(crate) bruit: Option<PathBuf>,
+    /// Start every second agent from this binary. Each rolling restart switches
+    /// those agents between the two binaries
+    #[arg(long, value_name = "PATH", verbatim_doc_comment)]
+    pub(crate) other: Option<PathBuf>,
+    /// The agents' preset. The time limits scale with its lease duration
+    #[arg(long, value_enum, default_value_t = Preset::Local)]
+    pub(crate) preset: Preset,
+    /// Run on loopback without network faults, even as root
+    #[arg(long)]
+    pub(crate) loopback: bool,
+    /// Keep the logs and state directories even if nothing was found
+    #[arg(long)]
+    pub(crate) keep: bool,
+    #[command(subcommand)]
+    pub(crate) internal: Option<Internal>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Preset {
+    Local,
+    Lan,
+}
+
+impl Preset {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Lan => "lan",
+        }
+    }
+
+    /// Returns the documented `election.lease` of the preset.
+    pub(crate) fn lease(self) -> Duration {
+        match self {
+            Self::Local => Duration::from_secs(2),
+            Self::Lan => Duration::from_secs(5),
+        }
+    }
+}
+
+/// The roles in which the test runs its own binary.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Internal {
+    /// Run as the command of `bruit lock`.
+    #[command(hide = true)]
+    Job(JobOptions),
+    /// Execute a command that the kernel kills when the test exits.
+    #[command(hide = true)]
+    Exec {
+        program: OsString,
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<OsString>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct JobOptions {
+    pub(crate) dir: PathBuf,
+    pub(crate) agent: usize,
+    pub(crate) hold_ms: u64,
+    #[arg(long)]
+    pub(crate) ignore_sigterm: bool,
+}

@@ -1,0 +1,153 @@
+//! Checks a history of events against bruit's documented guarantees. It does no I/O and reads no clock.
+
+mod broadcasts;
+mod event;
+mod ledger;
+mod locks;
+mod progress;
+mod report;
+#[cfg(test)]
+mod tests;
+mod world;
+
+use std::time::Duration;
+
+use self::broadcasts::Broadcasts;
+pub(crate) use self::event::{AgentId, Change, Event, Job, Links, Scope, Table, Time, WriteKind};
+use self::ledger::Ledger;
+use self::locks::Locks;
+use self::progress::{Progress, Task};
+pub(crate) use self::report::{Check, Report};
+use self::world::World;
+
+/// The agents with an index below this number are the voters.
+pub(crate) const VOTERS: usize = 5;
+
+/// The locks for which all agents contend.
+pub(crate) const SHARED_LOCKS: [&str; 2] = ["shared-1", "shared-2"];
+
+/// The time limits. Each is a multiple of the documented time, so that a busy machine causes no findings.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) lease: Duration,
+    /// Every task must succeed this long after the last fault began or ended.
+    pub(crate) progress: Duration,
+    /// After this time with at most one broken link, no lock and no query response may be lost.
+    pub(crate) settle: Duration,
+    /// A write must be on an agent's disk after the agent has run with it for this long.
+    pub(crate) persist: Duration,
+    /// A job that was paused must have ended this long after its host resumed.
+    pub(crate) resume: Duration,
+}
+
+impl Limits {
+    pub(crate) fn new(lease: Duration) -> Self {
+        Self {
+            lease,
+            progress: lease * 15 + Duration::from_secs(10),
+            settle: lease * 10,
+            persist: Duration::from_secs(10),
+            resume: lease + Duration::from_secs(3),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Oracle {
+    world: World,
+    locks: Locks,
+    broadcasts: Broadcasts,
+    progress: Progress,
+    pub(crate) ledger: Ledger,
+    pub(crate) report: Report,
+}
+
+impl Oracle {
+    pub(crate) fn new(agents: usize, limits: Limits) -> Self {
+        Self {
+            world: World::new(agents, limits),
+            locks: Locks::default(),
+            broadcasts: Broadcasts::default(),
+            progress: Progress::default(),
+            ledger: Ledger::default(),
+            report: Report::default(),
+        }
+    }
+
+    /// Checks one event. Only the events of jobs may be recorded later than they happened.
+    pub(crate) fn record(&mut self, at: Time, event: Event) {
+        let (world, report) = (&self.world, &mut self.report);
+        match event {
+            Event::Changed(change) => self.on_change(at, change),
+            Event::JobStarted(job) => {
+                self.progress.succeeded(at, Task::Lock(job.agent, job.lock.clone()));
+                self.locks.on_start(world, report, job);
+            }
+            Event::Overlap { job, holder } => locks::on_overlap(world, report, at, &job, holder.as_ref()),
+            Event::LockLost { agent, lock } => locks::on_lost(world, report, at, agent, &lock),
+            Event::WriteStarted { key, write, kind } => self.ledger.on_start(key, write, kind),
+            Event::WriteConfirmed { agent, key, write, started } => {
+                report.count("confirmed writes");
+                self.progress.succeeded(at, Task::Write(agent));
+                self.ledger.on_confirm(world, agent, key, write, started..at);
+            }
+            Event::Listed { agent, table, started } => {
+                self.progress.succeeded(at, Task::Read(agent));
+                self.ledger.on_list(world, report, agent, table, started..at);
+            }
+            Event::WritesEnded => self.progress.end_writes(),
+            Event::Healthy(agent) => self.progress.succeeded(at, Task::Health(agent)),
+            Event::Listening(agent) => self.broadcasts.reset_receiver(agent),
+            Event::Sent { sender, message } => {
+                report.count("broadcasts");
+                self.broadcasts.on_send(world, sender, message);
+            }
+            Event::Delivered { sender, receiver, message } => {
+                self.progress.succeeded(at, Task::Broadcast { sender, receiver });
+                self.broadcasts.on_delivery(world, report, at, sender, receiver, message);
+            }
+            Event::QueryEnded { asker, responders, started } => {
+                self.progress.on_query(world, report, asker, &responders, started..at);
+            }
+        }
+    }
+
+    fn on_change(&mut self, at: Time, change: Change) {
+        self.world.apply(at, &change);
+        match change {
+            Change::Killed(agent) => {
+                self.ledger.forget_after(agent, self.world.durable_until(agent));
+                self.broadcasts.on_stop(agent);
+            }
+            Change::Wiped(agent) => self.ledger.forget_after(agent, Time::ZERO),
+            Change::Stopping(agent) => self.broadcasts.on_stop(agent),
+            Change::Started(_)
+            | Change::Stopped(_)
+            | Change::Paused(..)
+            | Change::Resumed(_)
+            | Change::Network(_) => {}
+            Change::Stalled => self.report.count("machine stalls (they restart the time limits)"),
+        }
+    }
+
+    /// Checks the time limits. Call it regularly while the load runs.
+    pub(crate) fn check_deadlines(&mut self, now: Time) {
+        self.progress.check(&self.world, &mut self.report, now);
+        self.broadcasts.check(&self.world, &mut self.report, now);
+    }
+
+    /// Returns whether every task has succeeded since `since`, and all earlier broadcasts have arrived.
+    pub(crate) fn has_progressed(&self, since: Time) -> bool {
+        self.progress.all_succeeded_since(&self.world, since) && self.broadcasts.all_delivered(since)
+    }
+
+    /// Returns whether all agents have listed the same KV table since `since`.
+    pub(crate) fn has_converged(&self, since: Time) -> bool {
+        self.ledger.has_converged(&self.world, since)
+    }
+
+    /// Runs the final checks. All faults and writes must have ended, and the agents had time to converge.
+    pub(crate) fn finish(&mut self, now: Time) {
+        self.ledger.finish(&mut self.report, now);
+    }
+}

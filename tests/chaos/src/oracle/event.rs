@@ -1,0 +1,129 @@
+//! The events of a history: what the test did to the agents, and what it observed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+/// The time since the start of the test.
+pub(crate) type Time = Duration;
+
+/// The content of an agent's KV store: for each key, the number of the write that set its value.
+pub(crate) type Table = BTreeMap<u64, u64>;
+
+/// An agent's index. It is displayed as the agent's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AgentId(pub(crate) usize);
+
+impl fmt::Display for AgentId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a{}", self.0)
+    }
+}
+
+/// The processes that a fault affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Agent,
+    /// The agent, its `bruit lock` clients and their jobs.
+    Host,
+}
+
+/// The state of the network. The default has no fault.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Links {
+    /// The pairs of sender and receiver between which all packets are dropped.
+    pub(crate) blocked: BTreeSet<(AgentId, AgentId)>,
+    pub(crate) loss_percent: u8,
+}
+
+/// One run of a command under a lock.
+#[derive(Clone, Debug)]
+pub(crate) struct Job {
+    pub(crate) lock: String,
+    pub(crate) agent: AgentId,
+    pub(crate) token: u64,
+    pub(crate) started: Time,
+}
+
+impl fmt::Display for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the job on {} (token {}, started at {:.2?})", self.agent, self.token, self.started)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WriteKind {
+    Put,
+    Delete,
+}
+
+/// The start or end of a fault.
+#[derive(Clone, Debug)]
+pub(crate) enum Change {
+    Started(AgentId),
+    /// The agent is about to receive SIGTERM.
+    Stopping(AgentId),
+    /// The agent has exited gracefully.
+    Stopped(AgentId),
+    /// The agent has died.
+    Killed(AgentId),
+    Wiped(AgentId),
+    Paused(AgentId, Scope),
+    Resumed(AgentId),
+    Network(Links),
+    /// The machine did not run the test for a while, so it probably did not run the agents either.
+    Stalled,
+}
+
+/// In all variants, `started` is the time just before the request was sent.
+#[derive(Clone, Debug)]
+pub(crate) enum Event {
+    Changed(Change),
+    JobStarted(Job),
+    /// The kernel refused `job` the `flock` of its lock.
+    Overlap {
+        job: Job,
+        holder: Option<Job>,
+    },
+    /// `bruit lock` stopped a job because the lock was lost.
+    LockLost {
+        agent: AgentId,
+        lock: String,
+    },
+    WriteStarted {
+        key: u64,
+        write: u64,
+        kind: WriteKind,
+    },
+    WriteConfirmed {
+        agent: AgentId,
+        key: u64,
+        write: u64,
+        started: Time,
+    },
+    /// The load starts no more writes.
+    WritesEnded,
+    Listed {
+        agent: AgentId,
+        table: Table,
+        started: Time,
+    },
+    Healthy(AgentId),
+    /// The test has subscribed to the agent's broadcasts, and may have missed earlier ones.
+    Listening(AgentId),
+    /// A message is identified by its sender and the time just before it was sent.
+    Sent {
+        sender: AgentId,
+        message: Time,
+    },
+    Delivered {
+        sender: AgentId,
+        receiver: AgentId,
+        message: Time,
+    },
+    QueryEnded {
+        asker: AgentId,
+        responders: BTreeSet<AgentId>,
+        started: Time,
+    },
+}

@@ -1,0 +1,103 @@
+//! The result of a run: findings, excuses, and how much there was to check.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::Time;
+
+/// The number of findings of each check that are described. Later ones are only counted.
+const DESCRIBED_MAX: u64 = 5;
+
+/// A check that can fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Check {
+    OverlappingJobs,
+    TokenOrder,
+    LockLost,
+    LockProgress,
+    WriteLost,
+    WriteNotReplicated,
+    TablesDiffer,
+    CorruptData,
+    DuplicateBroadcast,
+    BroadcastNotDelivered,
+    QueryUnanswered,
+    AgentUnavailable,
+    AgentExit,
+}
+
+/// A documented limit that explains what would otherwise be a finding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Excuse {
+    PausedJob,
+    UnreplicatedWrite,
+    MajorityWiped,
+}
+
+const EXCUSES: [(Excuse, &str); 3] = [
+    (Excuse::PausedJob, "overlaps and stale tokens of a paused job with the smaller token"),
+    (Excuse::UnreplicatedWrite, "lost writes that only killed or wiped members had"),
+    (Excuse::MajorityWiped, "tokens that decreased after a majority of the voters was wiped"),
+];
+
+#[derive(Debug, Default)]
+pub(crate) struct Report {
+    pub(super) findings: BTreeMap<Check, u64>,
+    pub(super) excuses: BTreeMap<Excuse, u64>,
+    counts: BTreeMap<&'static str, u64>,
+    descriptions: Vec<String>,
+}
+
+impl Report {
+    pub(crate) fn find(&mut self, at: Time, check: Check, evidence: String) {
+        let count = self.findings.entry(check).or_default();
+        *count += 1;
+        if *count <= DESCRIBED_MAX {
+            self.descriptions.push(format!("{check:?} at {at:.2?}: {evidence}"));
+        }
+    }
+
+    pub(super) fn excuse(&mut self, excuse: Excuse) {
+        *self.excuses.entry(excuse).or_default() += 1;
+    }
+
+    pub(crate) fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    pub(crate) fn counted(&self, what: &str) -> u64 {
+        self.counts.get(what).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn total_findings(&self) -> u64 {
+        self.findings.values().sum()
+    }
+
+    pub(crate) fn descriptions(&self) -> &[String] {
+        &self.descriptions
+    }
+
+    pub(crate) fn progress_line(&self) -> String {
+        let counts = ["faults", "jobs", "confirmed writes", "broadcasts", "queries"]
+            .map(|what| format!("{} {what}", self.counted(what)));
+        format!("{}, {} findings", counts.join(", "), self.total_findings())
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "Activity:")?;
+        for (what, count) in &self.counts {
+            writeln!(f, "{count:8}  {what}")?;
+        }
+        writeln!(f, "Excused:")?;
+        for (excuse, text) in EXCUSES {
+            writeln!(f, "{:8}  {text}", self.excuses.get(&excuse).unwrap_or(&0))?;
+        }
+        writeln!(f, "Findings: {}", self.total_findings())?;
+        for (check, count) in &self.findings {
+            writeln!(f, "{count:8}  {check:?}")?;
+        }
+        self.descriptions.iter().try_for_each(|description| writeln!(f, "  {description}"))
+    }
+}

@@ -1,0 +1,165 @@
+//! The faults that are in force, and what the checks may therefore demand.
+
+use std::ops::Range;
+
+use super::{AgentId, Change, Limits, Links, Scope, Time, VOTERS};
+
+#[derive(Debug, Default)]
+struct Host {
+    /// Since when the agent has run without interruption, if it runs.
+    running_since: Option<Time>,
+    /// When the agent's process started, unless it has since been killed or asked to stop.
+    booted: Option<Time>,
+    /// The last time that the agent lost its memory or its disk.
+    lost_state: Time,
+    /// The agent's disk contains everything that the agent had at this time.
+    durable_until: Time,
+    /// The pauses that included jobs. One that is in force ends at `Time::MAX`.
+    job_pauses: Vec<Range<Time>>,
+    wipes: Vec<Time>,
+}
+
+#[derive(Debug)]
+pub(super) struct World {
+    pub(super) limits: Limits,
+    hosts: Vec<Host>,
+    links: Links,
+    last_change: Time,
+    /// Since when all agents have run, without loss and with at most one broken link.
+    intact_since: Option<Time>,
+}
+
+impl World {
+    pub(super) fn new(agents: usize, limits: Limits) -> Self {
+        let hosts = (0..agents).map(|_| Host::default()).collect();
+        Self { limits, hosts, links: Links::default(), last_change: Time::ZERO, intact_since: None }
+    }
+
+    pub(super) fn apply(&mut self, at: Time, change: &Change) {
+        let persisted = at.saturating_sub(self.limits.persist);
+        for host in &mut self.hosts {
+            if host.running_since.is_some_and(|since| since <= persisted) {
+                host.durable_until = persisted;
+            }
+        }
+        self.update(at, change);
+        self.last_change = at;
+        self.intact_since = self.is_intact().then(|| self.intact_since.unwrap_or(at));
+    }
+
+    fn update(&mut self, at: Time, change: &Change) {
+        match *change {
+            Change::Started(agent) => {
+                self.hosts[agent.0].running_since = Some(at);
+                self.hosts[agent.0].booted = Some(at);
+            }
+            Change::Stopping(agent) => self.stop(agent),
+            Change::Stopped(agent) => self.hosts[agent.0].durable_until = at,
+            Change::Killed(agent) => {
+                self.stop(agent);
+                self.hosts[agent.0].lost_state = at;
+            }
+            Change::Wiped(agent) => {
+                self.hosts[agent.0].wipes.push(at);
+                self.hosts[agent.0].lost_state = at;
+            }
+            Change::Paused(agent, scope) => {
+                self.hosts[agent.0].running_since = None;
+                if scope == Scope::Host {
+                    self.hosts[agent.0].job_pauses.push(at..Time::MAX);
+                }
+            }
+            Change::Resumed(agent) => {
+                self.hosts[agent.0].running_since = Some(at);
+                if let Some(pause) = self.hosts[agent.0].job_pauses.last_mut() {
+                    pause.end = pause.end.min(at);
+                }
+            }
+            Change::Network(ref links) => self.links = links.clone(),
+            Change::Stalled => {
+                self.intact_since = None;
+                for host in &mut self.hosts {
+                    host.running_since = host.running_since.map(|_| at);
+                }
+            }
+        }
+    }
+
+    fn stop(&mut self, agent: AgentId) {
+        self.hosts[agent.0].running_since = None;
+        self.hosts[agent.0].booted = None;
+    }
+
+    fn is_intact(&self) -> bool {
+        let broken = self.pairs().filter(|&(a, b)| a < b && !self.are_linked(a, b)).count();
+        self.agents().all(|agent| self.is_running(agent)) && self.links.loss_percent == 0 && broken <= 1
+    }
+
+    pub(super) fn agents(&self) -> impl Iterator<Item = AgentId> + use<> {
+        (0..self.hosts.len()).map(AgentId)
+    }
+
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (AgentId, AgentId)> {
+        self.agents().flat_map(|a| self.agents().map(move |b| (a, b)))
+    }
+
+    fn is_running(&self, agent: AgentId) -> bool {
+        self.hosts[agent.0].running_since.is_some()
+    }
+
+    fn are_linked(&self, a: AgentId, b: AgentId) -> bool {
+        let open = !self.links.blocked.contains(&(a, b)) && !self.links.blocked.contains(&(b, a));
+        open && self.is_running(a) && self.is_running(b)
+    }
+
+    /// Returns whether two agents can communicate, directly or through one other agent.
+    pub(super) fn are_connected(&self, a: AgentId, b: AgentId) -> bool {
+        self.agents().any(|via| self.are_linked(a, via) && self.are_linked(via, b))
+    }
+
+    pub(super) fn has_quorum(&self, agent: AgentId) -> bool {
+        (0..VOTERS).filter(|&voter| self.are_connected(agent, AgentId(voter))).count() > VOTERS / 2
+    }
+
+    /// Returns whether work that has been due since `since` has exceeded the time limit for progress.
+    pub(super) fn is_overdue(&self, since: Time, now: Time) -> bool {
+        now > since.max(self.last_change) + self.limits.progress
+    }
+
+    /// Returns whether the cluster had settled by `at`, and has had at most one broken link since.
+    pub(super) fn is_settled(&self, at: Time) -> bool {
+        self.intact_since.is_some_and(|since| at >= since + self.limits.settle)
+    }
+
+    /// Returns whether the agent has been the same process since `since`. A pause does not end a process.
+    pub(super) fn is_same_boot(&self, agent: AgentId, since: Time) -> bool {
+        self.hosts[agent.0].booted.is_some_and(|booted| booted <= since)
+    }
+
+    pub(super) fn has_lost_state_since(&self, agent: AgentId, since: Time) -> bool {
+        self.hosts[agent.0].lost_state > since
+    }
+
+    pub(super) fn durable_until(&self, agent: AgentId) -> Time {
+        self.hosts[agent.0].durable_until
+    }
+
+    /// Returns whether the agent's jobs were paused at `at`, or had only just been resumed.
+    pub(super) fn were_jobs_paused(&self, agent: AgentId, at: Time) -> bool {
+        let covers =
+            |pause: &Range<Time>| pause.start <= at && at <= pause.end.saturating_add(self.limits.resume);
+        self.hosts[agent.0].job_pauses.iter().any(covers)
+    }
+
+    pub(super) fn was_majority_wiped(&self, period: &Range<Time>) -> bool {
+        let wiped = |host: &&Host| host.wipes.iter().any(|at| period.contains(at));
+        self.hosts[..VOTERS].iter().filter(wiped).count() > VOTERS / 2
+    }
+
+    /// Describes the network faults for a finding.
+    pub(super) fn describe(&self) -> String {
+        let blocked: Vec<_> = self.links.blocked.iter().map(|(from, to)| format!("{from}>{to}")).collect();
+        let (blocked, loss) = (blocked.join(" "), self.links.loss_percent);
+        format!("last fault change at {:.2?}, blocked links [{blocked}], {loss}% loss", self.last_change)
+    }
+}
