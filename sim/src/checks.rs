@@ -25,6 +25,7 @@ mod quorum;
 mod scene;
 mod seal;
 mod simulator;
+mod steady;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -38,8 +39,8 @@ use bruit_core::{Config, Time};
 
 use crate::kernel::{Check, Happening, Violation};
 use broadcast::{Delivery, Holes, Integrity, Latency, Limits, Once, Queries, Quiet, Reports};
-use election::{Exclusion, Holders, Leaders, Line, LockTokens, Tokens};
-use kv::{KvWatched, LastWrite, Shared};
+use election::{Exclusion, Holders, Leaders, Line, LockProgress, LockTokens, TimeToStop, Tokens};
+use kv::{Durability, KvWatched, LastWrite, Shared, WriteProgress};
 use membership::{
     Accuracy, Agreement, Budget, Completeness, Contact, Doubts, Farewell, Incarnations, Joining, Lattice,
     NoResurrection, Order, Reflection, Refutation, Stability, Stopping, Theft, Twins,
@@ -64,7 +65,7 @@ type BoxedCheck = Box<dyn for<'a> Check<Scene<'a>>>;
 
 /// All checks in the order in which they run. Those of the simulator come first, because an error of the simulator
 /// explains every other violation.
-const TABLE: [Row; 54] = [
+const TABLE: [Row; 58] = [
     ("CS2", "every datagram is accounted for", new::<Conservation>),
     ("CS3", "no datagram arrives too early", new::<Causality>),
     ("CS5", "a process that is down does nothing", new::<Silence>),
@@ -104,6 +105,8 @@ const TABLE: [Row; 54] = [
     ("CK4", "members show the same cluster keys", new::<Shared>),
     ("CK5", "the last write of a key stays", new::<LastWrite>),
     ("CK6", "a watcher misses no cluster key", new::<KvWatched>),
+    ("CK7", "KV writes reach the disk in time", new::<Durability>),
+    ("CK8", "KV writes replicate under load", new::<WriteProgress>),
     ("CQ1", "a standing follows from the votes", new::<Votes>),
     ("CQ2", "only a majority is up", new::<Sides>),
     ("CQ3", "an old disk changes nobody", new::<Lives>),
@@ -114,6 +117,8 @@ const TABLE: [Row; 54] = [
     ("CE4", "one member at a time holds a lock", new::<Holders>),
     ("CE5", "the tokens of a lock rise", new::<LockTokens>),
     ("CE6", "whoever waits for a lock gets it", new::<Line>),
+    ("CE7", "a lock holder has time to stop", new::<TimeToStop>),
+    ("CE8", "leases and locks work under load", new::<LockProgress>),
     ("CF1", "who has only keys encrypts everything", new::<Sealed>),
     ("CF2", "no key leaves the key files", new::<Secret>),
     ("CF3", "a new key comes to all members", new::<OneRing>),

@@ -9,11 +9,15 @@ pub(crate) mod app;
 pub mod coverage;
 mod draw;
 mod effect;
+mod generator;
 mod given_up;
 mod keys;
 mod kind;
 mod kv;
+mod limits;
 mod locks;
+mod mixed;
+pub(crate) mod overrides;
 mod preset;
 mod queries;
 mod renewal;
@@ -37,11 +41,12 @@ use crate::network::{Delay, Link, NETWORKS_MAX, NetworkConfig};
 use crate::process::host::INBOX_BYTES;
 use crate::process::{Epochs, Process};
 
+pub use generator::Generator;
 pub use kind::Kind;
 pub use preset::{BroadcastPreset, Preset};
 pub use settings::{Field, Setting};
 
-/// The ways to draw a plan from a seed.
+/// The ways to generate a plan that focuses on one feature. [`Generator::Mixed`] combines all features.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Plans {
     /// Faults of the network, of processes and of clocks, with the settings of a preset. The plan of a seed never changes,
@@ -73,8 +78,8 @@ impl FromStr for Plans {
             "basic" => Ok(Self::Basic),
             "wide" => Ok(Self::Wide),
             "elections" => Ok(Self::Elections),
-            "lives" => Ok(Self::Lives),
-            "roads" => Ok(Self::Roads),
+            "lives" | "generations" => Ok(Self::Lives),
+            "roads" | "topology" => Ok(Self::Roads),
             "store" => Ok(Self::Store),
             "locks" => Ok(Self::Locks),
             _ => Err(format!(
@@ -159,6 +164,51 @@ pub struct Act {
     pub op: Op,
 }
 
+impl Act {
+    /// Checks the operations that have rules about their time or their content.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few operations have such rules")]
+    pub(crate) fn validate(&self) -> Result<(), &'static str> {
+        let is_repeatable = |op: &Op| {
+            op.births() == 0
+                && !matches!(op, Op::Every { .. } | Op::Set { .. } | Op::TinyLimits | Op::Former { .. })
+        };
+        match &self.op {
+            Op::Set { .. } | Op::TinyLimits if !self.at.is_zero() => {
+                Err("`at` must be 0s, because it applies to the whole run")
+            }
+            Op::Every { period, .. } if *period < Op::PERIOD_MIN => Err("`period` must be at least 1ms"),
+            Op::Every { ops, .. } if ops.is_empty() => Err("`do` must contain an operation"),
+            Op::Every { ops, .. } if !ops.iter().all(is_repeatable) => {
+                Err("`do` must not start processes, change settings or contain `every`")
+            }
+            Op::Every { until, .. } | Op::BreakLink { until, .. } if *until <= self.at => {
+                Err("`until` must be after `at`")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the end of a load or of a broken link, which may outlast the safety phase.
+    const fn lasts_until(&self) -> Option<Duration> {
+        if let Op::Every { until, .. } | Op::BreakLink { until, .. } = self.op { Some(until) } else { None }
+    }
+
+    /// Returns the payload bytes that the act broadcasts or writes to a member map.
+    fn bytes(&self) -> u64 {
+        let bytes = |(bytes, count): (u32, u32)| {
+            u64::from(bytes).max(crate::kernel::payload::STAMP_BYTES as u64) * u64::from(count)
+        };
+        let Op::Every { period, until, ops } = &self.op else { return broadcast(&self.op).map_or(0, bytes) };
+        let round = period.as_nanos() * ops.len() as u128;
+        let rounds = until.saturating_sub(self.at).as_nanos().div_ceil(round.max(1));
+        ops.iter()
+            .filter_map(broadcast)
+            .map(bytes)
+            .sum::<u64>()
+            .saturating_mul(rounds.try_into().unwrap_or(u64::MAX))
+    }
+}
+
 impl<P: Process> Sim<P> {
     /// Schedules the acts of a plan or scenario. What decides how processes start is done now if its time is
     /// zero.
@@ -178,9 +228,19 @@ impl Plan {
     /// The configuration of the members.
     #[must_use]
     pub fn config(&self) -> Config {
+        self.checked_config().0
+    }
+
+    fn checked_config(&self) -> (Config, Result<(), String>) {
         let mut config = Config { broadcast: self.broadcast.clone(), ..self.preset.config("sim") };
         self.settings.iter().for_each(|setting| setting.apply(&mut config));
-        config
+        let result = overrides::apply(&self.acts, &mut config);
+        (config, result)
+    }
+
+    /// Returns for how long load and broken links continue after healing.
+    pub(crate) fn load_after_healing(&self) -> Duration {
+        self.acts.iter().filter_map(Act::lasts_until).max().unwrap_or_default().saturating_sub(self.safety)
     }
 
     /// The zone of a member; empty if there are no zones.
@@ -211,6 +271,7 @@ impl Plan {
             return Err("`nodes` is 0, and must be at least 1".into());
         }
         for (number, act) in (1..).zip(&self.acts) {
+            act.validate().map_err(|error| format!("act {number} ({}): {error}", act.op.name()))?;
             if let Op::Face { network, .. } = act.op
                 && network > NETWORKS_MAX
             {
@@ -228,16 +289,13 @@ impl Plan {
         if let Some(node) = self.stay_down.iter().find(|node| node.0 >= processes) {
             return Err(format!("`stay_down` is {node}, and must be n1 to n{processes}"));
         }
-        self.config().validate().map_err(|error| error.to_string())
+        self.checked_config().1
     }
 
     /// The bytes of all payloads that the members broadcast, or write to the store.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        let bytes = |(bytes, count): (u32, u32)| {
-            u64::from(bytes).max(crate::kernel::payload::STAMP_BYTES as u64) * u64::from(count)
-        };
-        self.acts.iter().filter_map(|act| broadcast(&act.op)).map(bytes).sum()
+        self.acts.iter().map(Act::bytes).sum()
     }
 
     /// The share of datagrams that are lost or damaged at random, in parts per million.
@@ -251,7 +309,7 @@ impl Plan {
         lost + link.corrupt_ppm
     }
 
-    /// The operations that end the safety phase: they undo everything that the plan did.
+    /// The operations that end the safety phase: they undo every fault except broken links.
     #[must_use]
     pub fn healing(&self) -> Vec<Op> {
         let mut ops =
@@ -272,6 +330,8 @@ impl Plan {
         let back = touched(crashed).into_iter().filter(|node| !self.stay_down.contains(node));
         ops.extend(back.map(|node| Op::Restart { node, memory: Memory::Disk }));
         ops.extend(self.introductions());
+        let stays_broken = |op: &&Op| matches!(op, Op::BreakLink { until, .. } if *until > self.safety);
+        ops.extend(self.acts.iter().map(|act| &act.op).filter(stays_broken).cloned());
         ops
     }
 

@@ -5,6 +5,7 @@
 
 mod applied;
 mod apply;
+mod assertion;
 mod check;
 mod cluster;
 mod encryption;
@@ -12,6 +13,7 @@ mod happening;
 mod identity;
 mod keys;
 mod lifecycle;
+mod load;
 mod op;
 mod operator;
 pub(crate) mod payload;
@@ -24,6 +26,7 @@ mod step;
 mod tests;
 
 pub use applied::Applied;
+pub use assertion::Assertion;
 pub use check::{Check, Violation};
 pub use cluster::Cluster;
 pub(crate) use cluster::{have_equal_keys, held_alive};

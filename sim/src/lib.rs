@@ -82,7 +82,7 @@ pub use checks::{Bounds, BroadcastBounds};
 pub use faults::{BroadcastPreset, Preset};
 pub use kernel::payload::payload;
 pub use kernel::{
-    Answers, Applied, Check, Cluster, Happening, LeaderFault, Memory, Op, Release, Sim, Violation,
+    Answers, Applied, Assertion, Check, Cluster, Happening, LeaderFault, Memory, Op, Release, Sim, Violation,
 };
 pub use network::{
     BRUIT_PORT, Counters, Cut, CutId, Delay, DropReason, Family, Fate, Filter, Flap, Gray, InFlight, Link,

@@ -294,8 +294,16 @@ impl Scenario {
                 let key = format!("step {number}: network");
                 return limit(&key, network, format_args!("at most {NETWORKS_MAX}"));
             }
+            if let Op::Expect { within, .. } = step.op
+                && step.at.saturating_add(within) > self.lasts
+            {
+                let (key, end) = (format!("step {number}: at + within"), step.at.saturating_add(within));
+                return limit(&key, span(end), format_args!("at most `for`, {}", span(self.lasts)));
+            }
+            step.validate().map_err(|error| ScenarioError(format!("step {number}: {error}")))?;
             self.validate_nodes(&format!("step {number}"), step.op.subjects())?;
         }
+        run::checked_config(self).1.map_err(ScenarioError)?;
         self.validate_nodes("harmed", self.harmed.clone())?;
         let links = self.network.links.iter().flat_map(|pair| [pair.from, pair.to]);
         self.validate_nodes("network.links", links.collect())?;

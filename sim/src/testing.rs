@@ -85,6 +85,7 @@ pub fn check<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Test<A> {
         seeds: 0..100,
         config: Config::lan("test"),
         voters: 0,
+        is_stressed: false,
         faults: FAULTS.to_vec(),
         within: Duration::from_secs(60),
         shrinks_for: Duration::from_secs(30),
@@ -106,6 +107,7 @@ pub struct Test<A> {
     seeds: Range<u64>,
     config: Config,
     voters: u32,
+    is_stressed: bool,
     faults: Vec<Kind>,
     within: Duration,
     shrinks_for: Duration,
@@ -122,6 +124,7 @@ impl<A> Clone for Test<A> {
             seeds: self.seeds.clone(),
             config: self.config.clone(),
             voters: self.voters,
+            is_stressed: self.is_stressed,
             faults: self.faults.clone(),
             within: self.within,
             shrinks_for: self.shrinks_for,
@@ -172,6 +175,16 @@ impl<A: App> Test<A> {
     /// Lets so many members from `n1` on vote, or all of a smaller cluster. They grant leases and locks, as with `voters` of the drivers.
     pub fn voters(mut self, count: u32) -> Self {
         self.voters = count;
+        self
+    }
+
+    /// Adds the conditions of a cluster that has run for a long time: full caches and long pauses.
+    ///
+    /// Half of the runs start with a broadcast cache of 256 KiB, which messages that the application does not
+    /// receive fill in the first seconds. If [`Kind::Pauses`] is enabled, half of the runs also pause the leader
+    /// (or `n1`) for up to six leases, which outlasts its lease, its locks and the failure detector.
+    pub const fn stress(mut self) -> Self {
+        self.is_stressed = true;
         self
     }
 

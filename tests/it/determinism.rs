@@ -9,8 +9,8 @@ use std::path::Path;
 
 use bruit_core::broadcast::{Order, PersistSeen};
 use bruit_core::{BroadcastConfig, Config, Node, Time};
-use bruit_sim::faults::Plans;
 use bruit_sim::faults::trial::{self, Verdict};
+use bruit_sim::faults::{Generator, Plans};
 use bruit_sim::{Cut, Index, Memory, NetworkConfig, Random, Release, Sim, Violation};
 
 use crate::support::{Checked, Notices, indices, link, millis, secs};
@@ -145,9 +145,11 @@ fn golden_hashes_of_fault_plans() {
     use Plans::{Basic, Elections, Lives, Locks, Roads, Store, Wide};
 
     let (mut hashes, mut exercised) = (String::new(), BTreeSet::new());
-    for plans in [Basic, Wide, Elections, Lives, Roads, Store, Locks] {
-        for seed in 0..4 {
-            let outcome = trial::run(&plans.draw(seed), Vec::new());
+    let focused =
+        [Basic, Wide, Elections, Lives, Roads, Store, Locks].map(|plans| (Generator::Only(plans), 2));
+    for (plans, seeds) in focused.into_iter().chain([(Generator::Mixed, 12)]) {
+        for seed in 0..seeds {
+            let outcome = trial::run(&plans.plan(seed), Vec::new());
             if let Verdict::Violated(violation) = outcome.verdict {
                 panic!("check violated in `bruit-sim replay {seed} --plans {plans}`: {violation}");
             }
@@ -155,7 +157,9 @@ fn golden_hashes_of_fault_plans() {
             hashes += &format!("{plans} {seed} {:016x}\n", outcome.trace.value());
         }
     }
-    for (check, feature) in [("CK5", "the KV store"), ("CE1", "the election"), ("CE4", "locks")] {
+    for (check, feature) in
+        [("CK5", "the KV store"), ("CE1", "the election"), ("CE4", "locks"), ("CE8", "load")]
+    {
         assert!(exercised.contains(check), "no pinned plan exercises {feature} ({check}); pin more seeds");
     }
     compare_or_write("golden-plans.txt", &hashes);

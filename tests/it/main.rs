@@ -18,6 +18,7 @@ mod multicast;
 mod order;
 mod own_app;
 mod partitions;
+mod progress;
 mod quorum;
 mod regressions;
 mod released;

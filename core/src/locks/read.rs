@@ -12,6 +12,13 @@ pub struct View<'a> {
 }
 
 impl<'a> View<'a> {
+    /// Returns whether the node has the limits of `Node::with_tiny_limits`.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_tiny_limits(self) -> bool {
+        self.locks.places.limits.names < crate::base::limits::LOCKS_MAX
+    }
+
     /// The fencing token under which this node holds a name at the time `now` of its clock. Ask before each step of the work: the answer is right
     /// also after a pause in which the node handled nothing.
     #[must_use]

@@ -34,6 +34,7 @@ pub(crate) enum Purpose {
     Entropy = 17,
     Keys = 18,
     Recorder = 19,
+    Mixed = 20,
     App = 900_000,
     Request = 900_001,
     Requests = 900_002,

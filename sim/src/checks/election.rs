@@ -1,13 +1,17 @@
-//! The checks of the election and of named locks: CE1 to CE6.
+//! The checks of the election and of named locks: CE1 to CE8.
 
 mod exclusion;
 mod leaders;
 mod locks;
+mod progress;
+mod stop;
 mod tokens;
 
 pub(super) use exclusion::Exclusion;
 pub(super) use leaders::Leaders;
 pub(super) use locks::{Holders, Line, LockTokens};
+pub(super) use progress::LockProgress;
+pub(super) use stop::TimeToStop;
 pub(super) use tokens::Tokens;
 
 use bruit_core::Life;

@@ -91,6 +91,10 @@ impl Nodes for Stage {
         self.traffic
     }
 
+    fn disk(&self, _: Index) -> Option<Vec<(bruit_core::Slot, Vec<u8>)>> {
+        Some(Vec::new())
+    }
+
     fn is_member(&self, index: Index) -> bool {
         self.node(index).is_some() && !self.stopped.contains(&index.get())
     }

@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use bruit_core::{
-    Member, MemberState, MessageId, Node, NodeId, Phase, Time,
+    Member, MemberState, MessageId, Node, NodeId, Phase, Slot, Time,
     broadcast::{Mark, Pending, Usage},
 };
 
@@ -66,6 +66,11 @@ pub trait Nodes {
     }
     /// The datagrams of the simulated network; `None` if the network is not simulated.
     fn traffic(&self) -> Option<Traffic> {
+        None
+    }
+    /// Returns the durable content of each slot of a process; `None` if disks are not simulated.
+    fn disk(&self, index: Index) -> Option<Vec<(Slot, Vec<u8>)>> {
+        let _ = index;
         None
     }
     /// Whether the node has joined, and has neither left nor been stopped.
@@ -204,6 +209,10 @@ impl<P: Process> Nodes for Cluster<P> {
 
     fn is_translated(&self) -> bool {
         self.network.roads().is_some_and(Roads::has_translators)
+    }
+
+    fn disk(&self, index: Index) -> Option<Vec<(Slot, Vec<u8>)>> {
+        Some(self.places[index.get()].host.disk.latest())
     }
 
     fn traffic(&self) -> Option<Traffic> {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{Admission, Command, Node, NodeId, Notice, Phase, Time};
 
 use super::nodes::Nodes;
+use super::steady::Changes;
 use crate::base::Index;
 use crate::kernel::{Happening, Memory};
 use admissions::Admissions;
@@ -92,6 +93,7 @@ pub(crate) struct World {
     removals: BTreeMap<NodeId, Time>,
     /// For each process that has moved, those whose datagrams have reached it since either has moved.
     reached: BTreeMap<Index, BTreeSet<Index>>,
+    pub(super) changes: Changes,
 }
 
 impl World {
@@ -111,11 +113,13 @@ impl World {
             unbearable: noise(declared_loss_ppm.max(BEARABLE_LOSS_PPM)),
             removals: BTreeMap::new(),
             reached: BTreeMap::new(),
+            changes: Changes::default(),
         }
     }
 
     /// Records a happening.
     pub(crate) fn observe(&mut self, at: Time, happening: &Happening<'_>, nodes: &dyn Nodes) {
+        self.changes.observe(at, happening, nodes);
         match *happening {
             Happening::Started { node } => {
                 self.learn(at, node, nodes);

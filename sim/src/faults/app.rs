@@ -3,8 +3,10 @@
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
+use bruit_core::Config;
+
 use super::draw::{Drawing, QUIET, likelihood};
-use super::{Act, Kind, Plan, Preset};
+use super::{Act, Kind, Plan, Preset, mixed};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 use crate::network::NetworkConfig;
@@ -54,6 +56,31 @@ pub(crate) fn draw(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], has_
         stay_down: Vec::new(),
         acts,
     }
+}
+
+/// The topic of the broadcasts that fill the caches. Applications do not receive them.
+pub(crate) const FILLER_TOPIC: &str = "simulator-filler";
+
+/// Adds full caches and a long pause of the leader, each to half of the plans.
+pub(crate) fn stress(plan: &mut Plan, config: &Config, may_pause: bool) {
+    let mut random = Random::of(plan.seed, Purpose::Mixed, 1);
+    let (setting, act) = mixed::full_cache(Index(0), FILLER_TOPIC, QUIET / 2, Duration::from_millis(30));
+    let mut smaller = config.clone();
+    setting.apply(&mut smaller);
+    if random.chance(500_000) && smaller.validate().is_ok() {
+        plan.settings.push(setting);
+        plan.acts.push(act);
+    }
+    if random.chance(500_000) && may_pause {
+        // The first leader grants locks five leases after the start.
+        let lease = config.election.lease;
+        let at = lease * 6 + Duration::from_millis(random.below(10_000));
+        let lasts = lease / 100 * u32::try_from(random.between(100, 600)).expect("it is small");
+        let op = Op::PauseLeader { lasts, release: mixed::release(&mut random), isolated: None };
+        plan.acts.push(Act { at, op });
+        plan.safety = plan.safety.max(at + lasts + lease);
+    }
+    plan.acts.sort_by_key(|act| act.at);
 }
 
 /// From a few requests to many. Each has a number, which decides its own random choices.

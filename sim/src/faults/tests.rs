@@ -7,7 +7,8 @@ fn a_serialized_plan_parses_to_itself_and_is_valid() {
     let lives = (0..200).map(|seed| Plans::Lives.draw(seed));
     let roads = (0..200).map(|seed| Plans::Roads.draw(seed));
     let wide = (0..600).map(|seed| Plans::Wide.draw(seed));
-    for plan in (0..200).map(Plan::draw).chain(wide).chain(lives).chain(roads) {
+    let mixed = (0..400).map(|seed| Generator::Mixed.plan(seed));
+    for plan in (0..200).map(Plan::draw).chain(wide).chain(lives).chain(roads).chain(mixed) {
         let seed = plan.seed;
         let text = serde_json::to_string(&plan).expect("a plan can be serialized");
         assert_eq!(serde_json::from_str::<Plan>(&text).expect("and parsed"), plan);

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::base::{Index, TraceHash, panics};
 use crate::checks::{Bounds, Checks, rests};
+use crate::faults::limits::LimitProbe;
 use crate::faults::{Kind, Plan, renewal};
 use crate::kernel::{Applied, Check, Cluster, Op, Sim, Violation, held_alive};
 use crate::network::{Counters, Lost};
@@ -116,12 +117,18 @@ pub fn nodes(seed: u64, config: Config) -> Sim<Node> {
 }
 
 /// The same for these operations: some may name members of a former version.
-pub(crate) fn nodes_for<'a>(seed: u64, config: Config, ops: impl Iterator<Item = &'a Op>) -> Sim<Node> {
+pub(crate) fn nodes_for<'a>(
+    seed: u64,
+    config: Config,
+    ops: impl Iterator<Item = &'a Op> + Clone,
+) -> Sim<Node> {
+    let is_tiny = ops.clone().any(|op| *op == Op::TinyLimits);
     let named = ops.flat_map(|op| if let Op::Former { nodes } = op { &nodes[..] } else { &[] });
     let former: Vec<NodeId> = named.map(|index| NodeId(u64::from(index.0) + 1)).collect();
     Sim::new(seed, move |boot: Boot| {
         let is_former = former.contains(&boot.id);
         let node = Node::new(boot, config.clone(), Time::ZERO).expect("the configuration was validated");
+        let node = if is_tiny { node.with_tiny_limits() } else { node };
         if is_former { node.without_lives().without_kv() } else { node }
     })
 }
@@ -168,11 +175,13 @@ fn run_in(sim: &mut Sim<Node>, plan: &Plan, more: Vec<Box<dyn Check<Cluster<Node
     let checks = Checks::new(&config, ROUND_TRIP, 0);
     let audit = checks.audit();
     sim.check(checks);
+    let limits = LimitProbe::default();
+    sim.check(limits.clone());
     sim.check_purity(499);
     // A panic of a node is the failure of this plan, and must not end the runs of others.
     let result = panics::catch(|| phases(sim, plan, &config));
     let result = result.unwrap_or_else(|text| Err(Violation::new("panic", sim.now(), text)));
-    let applied = sim.applied();
+    let applied = limits.add_to(sim.applied());
     let (healed_in, verdict) = match result {
         Err(violation) => (None, Verdict::Violated(violation)),
         Ok(healed_in) => match plan.idle_kinds(&applied) {
@@ -209,6 +218,8 @@ fn phases(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<Duration,
     begin(sim, plan)?;
     sim.run_for(plan.safety)?;
     plan.healing().into_iter().try_for_each(|op| sim.apply(op))?;
+    // Members cannot agree while writes continue.
+    sim.run_for(plan.load_after_healing())?;
     let members = u32::try_from(sim.cluster().len()).expect("a few");
     let bounds = Bounds::new(config, members, ROUND_TRIP, 0);
     let within = bounds.agreement;

@@ -107,6 +107,18 @@ pub(super) fn store(seed: u64) -> Plan {
 
 /// Draws the wide plan of a seed, which has at least these kinds of fault.
 pub(super) fn plan(seed: u64, always: &[Kind]) -> Plan {
+    plan_without(seed, always, &[])
+}
+
+/// Turns each group of faults that needs a plan of its own on or off independently.
+pub(super) fn optional_kinds(seed: u64, random: &mut Random) -> Vec<Kind> {
+    let groups =
+        [(150_000, lives::kinds(random)), (150_000, roads::kinds(random)), (150_000, store::kinds(seed))];
+    groups.into_iter().filter(|(ppm, _)| random.chance(*ppm)).flat_map(|(_, kinds)| kinds).collect()
+}
+
+/// Generates a wide plan that has the kinds of fault in `always`, and none of those in `never`.
+pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     let mut random = Random::of(seed, Purpose::Wide, 0);
     // A third of the plans has no other faults, so that what happens is easy to understand.
     let keep = [0, 350_000, 700_000][random.position(3)];
@@ -116,7 +128,10 @@ pub(super) fn plan(seed: u64, always: &[Kind]) -> Plan {
     let is_alone = |kind: &Kind| Kind::ROADS.contains(kind) || Kind::STORE.contains(kind);
     let alone: Vec<Kind> = always.iter().copied().filter(is_alone).collect();
     let fits = |kind: Kind| {
-        (lives.is_empty() || !FORGETFUL.contains(&kind)) && (alone.is_empty() || roads::keeps(seed, kind))
+        always.contains(&kind)
+            || !never.contains(&kind)
+                && (lives.is_empty() || !FORGETFUL.contains(&kind))
+                && (alone.is_empty() || roads::keeps(seed, kind))
     };
     let (plan, drawing) = draw::plan(seed, |kind| random.chance(keep) && fits(kind));
     let mut kinds = Kind::WIDE.to_vec();
@@ -139,7 +154,7 @@ pub(super) fn plan(seed: u64, always: &[Kind]) -> Plan {
     // It has a random stream of its own, so that the rest of each plan stays as it is.
     let mut random = Random::of(seed, Purpose::Wide, 1);
     let forgets = |kind: &Kind| FORGETFUL.contains(kind);
-    let is_plain = wide.lives.is_empty() && alone.is_empty();
+    let is_plain = wide.lives.is_empty() && alone.is_empty() && !never.contains(&Kind::ForeignDisks);
     if is_plain && random.chance(150_000) && !kinds.iter().chain(&wide.plan.kinds).any(forgets) {
         wide.lives.push(Kind::ForeignDisks);
     }

@@ -73,6 +73,16 @@ counters! {
     forged
     replayed
     rotations
+    kv_writes
+    limit_cache_bytes
+    limit_pending_bytes
+    limit_quota
+    limit_quota_after_merge
+    limit_kv_latest_slot
+    limit_member_locks
+    limit_leader_locks
+    limit_lock_tokens
+    limit_queries
 }
 
 impl Applied {

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use bruit_core::quorum::{Roster, RosterChange, Rule, Seat};
-use bruit_core::{Broadcast, Command, Expect, Query, Write};
+use bruit_core::{Broadcast, Command, Expect, Query, Time, Write};
 
 use super::check::Violation;
 use super::happening::Memory;
@@ -110,8 +110,8 @@ impl<P: Process> Sim<P> {
                 let roster = self.roster(first, voters, 0, 0);
                 self.command(node, Command::ChangeRoster(change(roster)))
             }
-            // Whoever makes the nodes has read it.
-            Op::Former { .. } => Ok(()),
+            // These were read when the nodes were created.
+            Op::Former { .. } | Op::Set { .. } | Op::TinyLimits => Ok(()),
             Op::KeyFile { node, keys, unsealed } => self.set_key_file(node, &keys, unsealed),
             Op::Rotate { node, now } => self.rotate_keys(node, now),
             Op::Replay { count } => self.replay(count),
@@ -135,13 +135,46 @@ impl<P: Process> Sim<P> {
                 self.cluster.network.lose(&datagrams);
                 Ok(())
             }
+            Op::Every { period, until, ops } => self.repeat(period, until, ops),
+            Op::ToggleLock { node, name } => self.toggle_lock(node, name),
+            Op::PauseLeader { lasts, release, isolated } => self.pause_leader(lasts, release, isolated),
+            Op::BreakLink { from, to, one_way, until } => {
+                let cut = if one_way {
+                    Cut::OneWay { from: vec![from], to: vec![to] }
+                } else {
+                    Cut::Pair { a: from, b: to }
+                };
+                self.cut_for(cut, (Time::ZERO + until).since(self.cluster.now))
+            }
+            Op::Expect { that, within } => self.expect(that, within),
         }
     }
 
-    fn hit_leader(&mut self, fault: LeaderFault, lasts: Duration) -> Result<(), Violation> {
+    fn cut_for(&mut self, cut: Cut, lasts: Duration) -> Result<(), Violation> {
+        self.apply(Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None })
+    }
+
+    /// Returns the target of a leader fault: the leader, or the first process if there is none.
+    fn target_leader(&mut self) -> Index {
         let leader = self.cluster.leaders().next();
         self.applied.leaders_hit += u64::from(leader.is_some());
-        let node = leader.unwrap_or(Index(0));
+        leader.unwrap_or(Index(0))
+    }
+
+    fn pause_leader(
+        &mut self,
+        lasts: Duration,
+        release: Release,
+        isolated: Option<Duration>,
+    ) -> Result<(), Violation> {
+        let node = self.target_leader();
+        isolated.map_or(Ok(()), |lasts| self.cut_for(Cut::Isolate { nodes: vec![node] }, lasts))?;
+        self.schedule(self.cluster.now + lasts, Op::Resume { node, release });
+        self.pause(node)
+    }
+
+    fn hit_leader(&mut self, fault: LeaderFault, lasts: Duration) -> Result<(), Violation> {
+        let node = self.target_leader();
         if fault == LeaderFault::RestartOthers {
             let others: Vec<Index> = self.cluster.running().filter(|other| *other != node).collect();
             for other in others {
@@ -151,9 +184,7 @@ impl<P: Process> Sim<P> {
         }
         let (now, then) = match fault {
             LeaderFault::Isolate | LeaderFault::RestartOthers => {
-                let cut = Cut::Isolate { nodes: vec![node] };
-                let (in_flight, flap, gray) = (InFlight::Drop, None, None);
-                return self.apply(Op::Cut { cut, in_flight, flap, lasts: Some(lasts), gray });
+                return self.cut_for(Cut::Isolate { nodes: vec![node] }, lasts);
             }
             LeaderFault::Pause => (Op::Pause { node }, Op::Resume { node, release: Release::InboxFirst }),
             LeaderFault::Crash => (Op::Crash { node }, Op::Restart { node, memory: Memory::Disk }),

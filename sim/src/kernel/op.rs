@@ -7,6 +7,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
+use super::assertion::Assertion;
 use super::happening::Memory;
 use crate::base::Index;
 use crate::network::{Cut, CutId, Family, Flap, Gray, InFlight, Lost, NetworkConfig, Translation};
@@ -419,6 +420,68 @@ pub enum Op {
         /// The datagrams.
         datagrams: Vec<Lost>,
     },
+    /// Sustains a load: applies one operation per period, and starts over at the end of the list.
+    Every {
+        /// The time between two operations; at least 1 ms.
+        #[serde(with = "crate::base::span")]
+        period: Duration,
+        /// The time since the start of the run at which the load stops. In a plan, it may be after healing.
+        #[serde(with = "crate::base::span")]
+        until: Duration,
+        /// The operations. They must not start processes.
+        #[serde(rename = "do")]
+        ops: Vec<Op>,
+    },
+    /// Releases a lock if the member holds it, and otherwise requests it. A waiting member keeps waiting.
+    ToggleLock {
+        /// The member.
+        node: Index,
+        /// The name of the lock.
+        name: String,
+    },
+    /// Pauses the leader, or the first process if there is no leader.
+    PauseLeader {
+        /// The length of the pause.
+        #[serde(with = "crate::base::span")]
+        lasts: Duration,
+        /// The order in which the process handles its inbox and its timers when it resumes.
+        #[serde(default)]
+        release: Release,
+        /// For how long the process is also isolated, from the start of the pause.
+        #[serde(default, with = "crate::base::span::option", skip_serializing_if = "Option::is_none")]
+        isolated: Option<Duration>,
+    },
+    /// Drops all datagrams from one process to another. In a plan, healing does not repair the link.
+    BreakLink {
+        /// The sender.
+        from: Index,
+        /// The receiver.
+        to: Index,
+        /// Whether the opposite direction still works.
+        #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+        one_way: bool,
+        /// The time since the start of the run at which the link works again.
+        #[serde(with = "crate::base::span")]
+        until: Duration,
+    },
+    /// Changes one setting of all members for the whole run. Its time must be zero.
+    Set {
+        /// The path of the setting in [`Config`](bruit_core::Config), such as `election.mode`.
+        setting: String,
+        /// The value. A duration is a string such as `2s`.
+        value: Value,
+    },
+    /// Gives all members tiny limits for locks, queries and the smallest KV slot, so that a run reaches them.
+    /// Its time must be zero.
+    TinyLimits,
+    /// Fails the run unless an assertion becomes true in time.
+    Expect {
+        /// The assertion.
+        that: Assertion,
+        /// The time that it has. Without it, the assertion must be true immediately.
+        #[serde(default, with = "crate::base::span")]
+        within: Duration,
+    },
 }
 
 const fn first_network() -> u8 {
@@ -519,7 +582,7 @@ impl Op {
     ];
 
     /// The names of the other operations that plans draw.
-    pub(crate) const MORE_NAMES: [&'static str; 12] = [
+    pub(crate) const MORE_NAMES: [&'static str; 17] = [
         "kv",
         "voters",
         "former",
@@ -532,6 +595,11 @@ impl Op {
         "service",
         "thief",
         "learn",
+        "every",
+        "pause-leader",
+        "break-link",
+        "set",
+        "tiny-limits",
     ];
 
     /// The name of the operation, as scenarios and plans write it.
@@ -585,6 +653,13 @@ impl Op {
             Self::Learn { .. } => "learn",
             Self::Request { .. } => "request",
             Self::Lose { .. } => "lose",
+            Self::Every { .. } => "every",
+            Self::ToggleLock { .. } => "toggle-lock",
+            Self::PauseLeader { .. } => "pause-leader",
+            Self::BreakLink { .. } => "break-link",
+            Self::Set { .. } => "set",
+            Self::TinyLimits => "tiny-limits",
+            Self::Expect { .. } => "expect",
         }
     }
 
@@ -620,7 +695,11 @@ impl Op {
             | Self::Rotate { node, .. }
             | Self::Translate { node, .. }
             | Self::Request { node, .. }
+            | Self::ToggleLock { node, .. }
             | Self::Thief { node, .. } => vec![*node],
+            Self::BreakLink { from, to, .. } => vec![*from, *to],
+            Self::Every { ops, .. } => ops.iter().flat_map(Self::subjects).collect(),
+            Self::Expect { that, .. } => that.subject().into_iter().collect(),
             Self::AddPeer { node, peer }
             | Self::RemovePeer { node, peer }
             | Self::Admit { node, peer, .. } => {
@@ -636,7 +715,13 @@ impl Op {
             Self::Cut { cut, .. } => cut.subjects(),
             Self::Lose { datagrams } => datagrams.iter().flat_map(|lost| [lost.from, lost.to]).collect(),
             Self::Network { network } => network.links.iter().flat_map(|pair| [pair.from, pair.to]).collect(),
-            Self::Heal { .. } | Self::HealAll | Self::Leader { .. } | Self::Replay { .. } => Vec::new(),
+            Self::Heal { .. }
+            | Self::HealAll
+            | Self::Leader { .. }
+            | Self::Replay { .. }
+            | Self::PauseLeader { .. }
+            | Self::Set { .. }
+            | Self::TinyLimits => Vec::new(),
         }
     }
 

@@ -9,6 +9,7 @@ use bruit_core::{Config, MemberChange, MemberState, Node, Notice, Phase, Time};
 use super::{Condition, Expectation, Scenario};
 use crate::base::{Index, panics, span};
 use crate::checks::Checks;
+use crate::faults::overrides;
 use crate::faults::trial::{self, Outcome, Verdict};
 use crate::kernel::{Check, Cluster, Happening, Sim, Violation};
 use crate::network::{Delay, Link, Loss, Lost};
@@ -33,10 +34,15 @@ pub(crate) fn run_listed(
 }
 
 fn config(scenario: &Scenario) -> Config {
+    checked_config(scenario).0
+}
+
+pub(super) fn checked_config(scenario: &Scenario) -> (Config, Result<(), String>) {
     let mut config = scenario.preset.config(scenario.cluster());
     scenario.broadcast.apply(&mut config);
     config.broadcast.history = scenario.history.unwrap_or(config.broadcast.history);
-    config
+    let result = overrides::apply(&scenario.steps, &mut config);
+    (config, result)
 }
 
 fn simulation(scenario: &Scenario, seed: u64) -> Sim<Node> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::base::Index;
 use crate::faults::Act;
-use crate::kernel::Op;
+use crate::kernel::{Assertion, Op};
 use crate::network::{Cut, CutId, Lost};
 
 /// The new number of each process that is left.
@@ -100,6 +100,8 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::Translate { node, .. }
         | Op::Request { node, .. }
         | Op::Thief { node, .. }
+        | Op::ToggleLock { node, .. }
+        | Op::Expect { that: Assertion::Holds { node, .. } | Assertion::Leads(node), .. }
         | Op::Replace { former: node }
         | Op::Spawn { through: Some(node), .. }
         | Op::KeyFile { node: Some(node), .. } => one(node),
@@ -107,6 +109,7 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::RemovePeer { node, peer: other }
         | Op::Admit { node, peer: other, .. }
         | Op::TakeOver { node, former: other }
+        | Op::BreakLink { from: node, to: other, .. }
         | Op::Voters { node, first: other, .. } => one(node) && one(other),
         Op::Former { nodes } | Op::Face { nodes, .. } | Op::Service { nodes } | Op::Learn { nodes } => {
             some(nodes)
@@ -121,7 +124,15 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
             datagrams.retain_mut(|Lost { from, to, .. }| one(from) && one(to));
             true
         }
+        Op::Every { ops, .. } => {
+            *ops = ops.iter().filter_map(|op| renumber(op, map, cuts)).collect();
+            !ops.is_empty()
+        }
         Op::Spawn { through: None, .. }
+        | Op::PauseLeader { .. }
+        | Op::Set { .. }
+        | Op::TinyLimits
+        | Op::Expect { .. }
         | Op::KeyFile { node: None, .. }
         | Op::HealAll
         | Op::Leader { .. }

@@ -105,6 +105,9 @@ pub(super) fn op(op: &Op) -> Vec<Op> {
             all.push(make(cut, InFlight::Drop, *flap, *gray));
             all.extend(smaller_cuts(cut).iter().map(|cut| make(cut, *in_flight, *flap, *gray)));
         }
+        Op::Every { period, until, ops } if *period < Duration::from_secs(10) => {
+            all.push(Op::Every { period: *period * 4, until: *until, ops: ops.clone() });
+        }
         Op::Restart { node, memory } if *memory != Memory::Disk => {
             all.push(Op::Restart { node: *node, memory: Memory::Disk });
         }
@@ -182,9 +185,10 @@ fn smaller_cuts(cut: &Cut) -> Vec<Cut> {
 pub(super) fn faster(op: &Op) -> Op {
     let mut op = op.clone();
     match &mut op {
-        Op::Cut { lasts: Some(lasts), .. } | Op::Leader { lasts, .. } | Op::Thief { lasts, .. } => {
-            *lasts /= 2
-        }
+        Op::Cut { lasts: Some(lasts), .. }
+        | Op::Leader { lasts, .. }
+        | Op::PauseLeader { lasts, .. }
+        | Op::Thief { lasts, .. } => *lasts /= 2,
         _ => {}
     }
     op

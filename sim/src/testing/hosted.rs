@@ -11,6 +11,7 @@ use bruit_core::{Event, Node, Time};
 use super::app::{App, Context};
 use super::voters::Voters;
 use crate::base::{Index, Purpose, Random};
+use crate::faults::app::FILLER_TOPIC;
 use crate::kernel::Cluster;
 use crate::process::{Heard, Input, Io, Process};
 
@@ -77,7 +78,9 @@ impl<A: App> Hosted<A> {
         let mut cx = Context { node, io: io.reborrow(), now, heard, wake };
         f(app, &mut cx);
         while let Some(notice) = cx.heard.notices.pop_front() {
-            app.notice(notice, &mut cx);
+            if !matches!(&notice, bruit_core::Notice::Delivered { topic, .. } if topic == FILLER_TOPIC) {
+                app.notice(notice, &mut cx);
+            }
         }
     }
 

@@ -68,6 +68,9 @@ impl<A: App> Test<A> {
     pub(super) fn plan(&self, seed: u64) -> Plan {
         let mut plan = app::draw(seed, &self.nodes, &self.faults, self.workload.is_some());
         plan.broadcast = self.config.broadcast.clone();
+        if self.is_stressed {
+            app::stress(&mut plan, &self.config, self.faults.contains(&crate::faults::Kind::Pauses));
+        }
         plan
     }
 
@@ -93,6 +96,7 @@ impl<A: App> Test<A> {
         more: Vec<Box<dyn Check<Cluster<Hosted<A>>>>>,
     ) -> (u64, Option<Failed>) {
         let (new, mut config, workload) = (self.new.clone(), self.config.clone(), self.workload.clone());
+        plan.settings.iter().for_each(|setting| setting.apply(&mut config));
         let voters = self.voters.min(plan.nodes);
         if voters > 0 {
             config.election.mode = ElectionMode::Lease;

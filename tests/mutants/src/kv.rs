@@ -57,4 +57,27 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(KV, "Taken::Newer => was_shown || is_visible", "Taken::Newer => is_visible")],
         by: By::WideSweep,
     },
+    Mutant {
+        name: "a-full-cache-drops-store-payloads",
+        checks: &["CK4", "CK8", "CM7"],
+        patches: &[(
+            "core/src/broadcast/parcel.rs",
+            "if to.is_some_and(|to| is_full ||",
+            "if self.log.cache.bytes() + bytes.len() + 130 > cx.config.broadcast.cache_bytes_max as usize || to.is_some_and(|to| is_full ||",
+        )],
+        by: By::MixedSweep,
+    },
+    Mutant {
+        name: "the-kv-file-is-truncated-at-the-quota",
+        checks: &["CK7"],
+        patches: &[(
+            "core/src/kv/disk.rs",
+            "for (key, entry) in values.chain(self.table.remembered()) {",
+            "let mut bytes = 0;
+            for (key, entry) in values.chain(self.table.remembered()) {
+                bytes += entry.bytes(key);
+                if bytes > cx.config.store.quota_bytes as usize { break; }",
+        )],
+        by: By::MixedSweep,
+    },
 ];

@@ -7,6 +7,8 @@ const OWN: &str = "core/src/locks/own.rs";
 const PLACES: &str = "core/src/locks/places.rs";
 const PROPOSER: &str = "core/src/election/proposer.rs";
 
+const EXPIRED_LEASE: &str = "if self.places.lease != 0 && Some(self.places.lease) != lease {";
+
 /// The exhaustive search.
 const MODEL: By = By::Model("locks::model::one_member_at_a_time_holds_a_name_under_tokens_that_rise");
 
@@ -44,5 +46,31 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.heard += 1;",
         )],
         by: By::LocksSweep,
+    },
+    Mutant {
+        name: "a-resumed-leader-grants-on-its-expired-lease",
+        checks: &["CE4", "CE5", "CE7"],
+        patches: &[(LOCKS, EXPIRED_LEASE, "if Some(self.places.lease) != lease && false {")],
+        by: By::MixedSweep,
+    },
+    Mutant {
+        name: "a-resumed-leader-renews-on-its-expired-lease",
+        checks: &["CE4", "CE7"],
+        patches: &[(
+            LOCKS,
+            EXPIRED_LEASE,
+            "if self.places.lease != 0 && Some(self.places.lease) != lease && !self.own.values().any(|own| own.token(cx.now).is_some()) {",
+        )],
+        by: By::MixedSweep,
+    },
+    Mutant {
+        name: "lock-requests-postpone-renewals",
+        checks: &["CE8"],
+        patches: &[(
+            LOCKS,
+            "self.deadlines.arm_by(Timer::Ask, cx.now + cx.config.election.lease / 5",
+            "self.deadlines.arm(Timer::Ask, cx.now + cx.config.election.lease / 5",
+        )],
+        by: By::MixedSweep,
     },
 ];

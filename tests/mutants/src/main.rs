@@ -42,6 +42,8 @@ enum By {
     StoreSweep,
     /// The same with plans of elections in which members hold named locks.
     LocksSweep,
+    /// The same with mixed plans.
+    MixedSweep,
     /// A test of `tests/it`.
     Scenario(&'static str),
     /// An exhaustive check in the core, which takes too long without optimisation.

@@ -26,8 +26,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[
             (
                 RELAY,
-                "        if let Some(sent) = self.parcels.remove(&place) {\n            self.took = tools.cx.now.since(sent);\n        }\n",
-                "",
+                "(self.parcels.remove(&place), task.counted.take());",
+                "(None::<Time>, task.counted.take());",
             ),
             (
                 RELAY,

@@ -88,6 +88,7 @@ impl Workshop {
             By::RoadsSweep => self.sweep_in_slices("roads", mutant),
             By::StoreSweep => self.sweep_in_slices("store", mutant),
             By::LocksSweep => self.sweep_in_slices("locks", mutant),
+            By::MixedSweep => self.sweep_in_slices("mixed", mutant),
             By::Scenario(name) => {
                 self.test(&["--profile", "long", "-p", "bruit-tests", "--test", "it"], name)
             }

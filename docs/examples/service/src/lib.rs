@@ -76,6 +76,7 @@ mod tests {
         bruit_sim::check(Member::default)
             .config(Config::local("orders"))
             .voters(3)
+            .stress()
             .within(Duration::from_secs(20))
             .finally("orders are sent, and none is left out", |cluster| {
                 let sent: BTreeSet<u64> =

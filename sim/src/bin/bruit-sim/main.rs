@@ -22,7 +22,7 @@ use std::process::ExitCode;
 use std::thread::available_parallelism;
 
 use anstream::AutoStream;
-use bruit_sim::faults::Plans;
+use bruit_sim::faults::Generator;
 use clap::{Parser, Subcommand};
 
 /// Simulates bruit clusters in one process. The seed decides everything that happens.
@@ -172,8 +172,8 @@ impl FromStr for Seeds {
 }
 
 /// The option that chooses these plans, behind a space; empty if they are chosen without it.
-fn option(plans: Plans) -> String {
-    if plans == Plans::default() { String::new() } else { format!(" --plans {plans}") }
+fn option(plans: Generator) -> String {
+    if plans == Generator::default() { String::new() } else { format!(" --plans {plans}") }
 }
 
 /// The maximum size of a scenario or a plan, in MiB.

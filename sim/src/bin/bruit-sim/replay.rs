@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use bruit_sim::checks::timeline::Detail;
-use bruit_sim::faults::{Plan, Plans, trial};
+use bruit_sim::faults::{Generator, Plan, trial};
 
 use super::canvas::Page;
 use super::run::{Lines, describe_outcome, describe_plan, exit};
@@ -15,9 +15,9 @@ pub(super) struct Arguments {
     /// The seed of the plan
     #[arg(required_unless_present = "from")]
     seed: Option<u64>,
-    /// The way to draw the plan of the seed: basic, wide, elections, lives, roads, store or locks
+    /// The plan generator: mixed, basic, wide, elections, generations, topology, store or locks
     #[arg(long, default_value_t)]
-    plans: Plans,
+    plans: Generator,
     /// Run the plan in this file, which `--plan` has printed, instead of that of a seed
     #[arg(long, conflicts_with_all = ["seed", "plans"])]
     from: Option<PathBuf>,
@@ -36,7 +36,7 @@ pub(super) struct Arguments {
 fn plan(arguments: &Arguments) -> Result<Plan, Failure> {
     match &arguments.from {
         Some(path) => super::subject::read_plan(path),
-        None => Ok(arguments.plans.draw(arguments.seed.unwrap_or_default())),
+        None => Ok(arguments.plans.plan(arguments.seed.unwrap_or_default())),
     }
 }
 

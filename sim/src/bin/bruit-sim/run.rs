@@ -9,7 +9,7 @@ use std::rc::Rc;
 use bruit_core::{Node, Time};
 use bruit_sim::checks::timeline::{Detail, Line, Timeline};
 use bruit_sim::faults::trial::{self, Outcome, Verdict};
-use bruit_sim::faults::{Plan, Plans};
+use bruit_sim::faults::{Generator, Plan};
 use bruit_sim::playground::Address;
 use bruit_sim::report::Views;
 use bruit_sim::scenario::{self, Scenario};
@@ -26,9 +26,9 @@ pub(super) struct Arguments {
     /// The seed; by default that of the scenario, or 1
     #[arg(long)]
     seed: Option<u64>,
-    /// The way to draw the plan of the seed: basic, wide, elections, lives, roads, store or locks
+    /// The plan generator: mixed, basic, wide, elections, generations, topology, store or locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
-    plans: Plans,
+    plans: Generator,
     /// The number of members that start; by default that of the scenario
     #[arg(long, requires = "scenario")]
     nodes: Option<u32>,
@@ -102,7 +102,7 @@ impl Subject {
     fn read(arguments: &Arguments) -> Result<(Self, u64), Failure> {
         let Some(path) = &arguments.scenario else {
             let seed = arguments.seed.unwrap_or(1);
-            return Ok((Self::Plan(Box::new(arguments.plans.draw(seed))), seed));
+            return Ok((Self::Plan(Box::new(arguments.plans.plan(seed))), seed));
         };
         if let Some(text) = path.to_str().filter(|text| text.contains('=') && !path.exists()) {
             if arguments.no_checks {
@@ -179,7 +179,9 @@ fn again(arguments: &Arguments, seed: u64) -> String {
     match &arguments.scenario {
         Some(path) if path.to_string_lossy().contains('&') => command += &format!(" '{}'", path.display()),
         Some(path) => command += &format!(" {}", path.display()),
-        None if arguments.plans != Plans::default() => command += &format!(" --plans {}", arguments.plans),
+        None if arguments.plans != Generator::default() => {
+            command += &format!(" --plans {}", arguments.plans)
+        }
         None => {}
     }
     command += &format!(" --seed {seed}");

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::path::Path;
 
-use bruit_sim::faults::{Plan, Plans};
+use bruit_sim::faults::{Generator, Plan};
 use bruit_sim::scenario::Scenario;
 use bruit_sim::shrink::{self, Progress, Shrunk};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -16,9 +16,9 @@ pub(super) struct Chosen {
     /// scenario
     #[arg(value_name = "SEED|FILE|SCENARIO")]
     run: String,
-    /// The way to draw the plan of the seed: basic, wide, elections, lives, roads, store or locks
+    /// The plan generator: mixed, basic, wide, elections, generations, topology, store or locks
     #[arg(long, default_value_t)]
-    plans: Plans,
+    plans: Generator,
     /// The seed of a scenario; by default the one that it names
     #[arg(long)]
     seed: Option<u64>,
@@ -74,7 +74,7 @@ impl Chosen {
     pub(super) fn subject(&self) -> Result<Subject, Failure> {
         let path = Path::new(&self.run);
         if let Ok(seed) = self.run.parse() {
-            return Ok(Subject::Plan(self.plans.draw(seed)));
+            return Ok(Subject::Plan(self.plans.plan(seed)));
         }
         if path.extension().is_some_and(|extension| extension == "json") {
             return read_plan(path).map(Subject::Plan);

@@ -3,6 +3,7 @@
 
 mod coverage;
 pub(super) mod merge;
+mod reach;
 mod result;
 mod shard;
 mod totals;
@@ -13,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::mpsc;
 use std::thread;
 
-use bruit_sim::faults::{Plans, trial};
+use bruit_sim::faults::{Generator, trial};
 use bruit_sim::scenario;
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -31,15 +32,18 @@ pub(super) struct Arguments {
     shard: Option<Shard>,
     #[command(flatten)]
     jobs: Jobs,
-    /// The way to draw the plan of a seed: wide plans have faults of all kinds, and the basic plan of a seed never changes
+    /// The plan generator: mixed (all features together), basic (frozen seeds), or one focus: wide, elections, generations, topology, store or locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
-    plans: Plans,
+    plans: Generator,
     /// Run this scenario with each seed instead of the fault plan of the seed
     #[arg(long)]
     scenario: Option<PathBuf>,
     /// Stop after this many seeds have failed; 0 for no limit
     #[arg(long, default_value_t = 20)]
     failures: usize,
+    /// Fail if a main check of locks or the KV store applies in fewer than half of the runs that use the feature, or if no run reaches one of the counted limits
+    #[arg(long, conflicts_with = "scenario")]
+    require_coverage: bool,
     /// Print one JSON object for each seed, and at the end one with the totals
     #[arg(long)]
     json: bool,
@@ -50,7 +54,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::
     let run_one = |seed| match &scenario {
         Some(scenario) => Result::of(seed, None, &scenario::run(scenario, seed, Vec::new())),
         None => {
-            let plan = arguments.plans.draw(seed);
+            let plan = arguments.plans.plan(seed);
             Result::of(seed, Some(&plan), &trial::run(&plan, Vec::new()))
         }
     };
@@ -95,13 +99,20 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::
     if !arguments.json && arguments.is_enough(total.violations.len()) {
         writeln!(out, "stopped after {} failing seeds", total.violations.len())?;
     }
+    let gaps = total.reach.gaps();
+    if arguments.require_coverage && !gaps.is_empty() {
+        if !arguments.json {
+            gaps.iter().try_for_each(|gap| writeln!(out, "coverage too low: {gap}"))?;
+        }
+        return Ok(Exit::Violated);
+    }
     Ok(total.exit())
 }
 
 /// How a seed of a sweep is run again.
 struct Rerun {
     scenario: Option<PathBuf>,
-    plans: Plans,
+    plans: Generator,
 }
 
 impl Rerun {

@@ -10,14 +10,17 @@ use crate::checks::scene::Scene;
 use crate::kernel::queries::{reply, responds_after};
 use crate::kernel::{Check, Happening, Violation};
 
+/// The time in which a response arrives, including retries through other members.
+const RESPONSE_TIME: Duration = Duration::from_secs(5);
+
 /// CB12: judges each response, each query that a member is shown, and the silent members at the end of a query.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queries {
     /// The time of the query that a process has not answered yet.
     asking: BTreeMap<Index, Duration>,
     asked: BTreeMap<(Index, MessageId), Asked>,
-    /// The queries that the present boot of a process was shown.
-    shown: BTreeSet<(Index, MessageId)>,
+    /// The queries that the current boot of a process has received, and when.
+    shown: BTreeMap<(Index, MessageId), Time>,
 }
 
 #[derive(Clone, Debug)]
@@ -74,6 +77,21 @@ impl Queries {
         if let Some(id) = wrong {
             return Err(scene.violation(node, format!("{id} has responded to {query}, and is called silent")));
         }
+        let is_prompt = |id| silent.contains(&id) && responds_after(id, query) == Some(Duration::ZERO);
+        // Progress under load: a response needs a path, but no direct link.
+        if let Some(steady) =
+            scene.steady_since(asked.at).filter(|_| scene.at.since(asked.at) >= asked.within)
+        {
+            scene.judges();
+            let had_time = |at: &Time| *at + RESPONSE_TIME + scene.bounds.broadcast.ask * 4 <= scene.at;
+            let is_missing = |index: &Index| {
+                is_prompt(scene.world.id(*index)) && self.shown.get(&(*index, query)).is_some_and(had_time)
+            };
+            if let Some(other) = steady.members.into_iter().find(is_missing) {
+                return Err(scene
+                    .violation(node, format!("response of {other} to {query} is missing without a fault")));
+            }
+        }
         let enough = scene.bounds.broadcast.everywhere * 2 + scene.bounds.broadcast.ask * 4;
         let is_long = asked.within / 2 > enough && scene.at.since(asked.at) >= asked.within;
         if !is_long || scene.world.calm().is_none_or(|calm| calm + scene.bounds.agreement > asked.at) {
@@ -81,12 +99,8 @@ impl Queries {
         }
         // Half of the time is left after the last first try.
         scene.judges();
-        let promptly = |index: &Index| {
-            let id = scene.world.id(*index);
-            self.shown.contains(&(*index, query))
-                && silent.contains(&id)
-                && responds_after(id, query) == Some(Duration::ZERO)
-        };
+        let promptly =
+            |index: &Index| self.shown.contains_key(&(*index, query)) && is_prompt(scene.world.id(*index));
         match scene.world.indices().find(promptly) {
             Some(other) if scene.world.is_whole() && !scene.nodes.is_translated() => {
                 Err(scene.violation(node, format!("the response of {other} to {query} has not arrived")))
@@ -114,11 +128,11 @@ impl Check<Scene<'_>> for Queries {
             // A process may go on from a snapshot, in which a query has not ended.
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.asked.retain(|(index, _), _| *index != node);
-                self.shown.retain(|(index, _)| *index != node);
+                self.shown.retain(|(index, _), _| *index != node);
             }
             Happening::Notice { node, notice: Notice::Query { id, .. } } => {
                 scene.judges();
-                if !self.shown.insert((node, *id)) {
+                if self.shown.insert((node, *id), scene.at).is_some() {
                     return Err(scene.violation(node, format!("it is asked {id} for the second time")));
                 }
             }

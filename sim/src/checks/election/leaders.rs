@@ -63,6 +63,11 @@ impl Leaders {
         candidates
     }
 
+    /// Returns a member of `side` that could lead.
+    pub(super) fn any_candidate(side: &[Index], scene: &Scene<'_>) -> Option<Index> {
+        Self::candidates(side, scene).first().map(|candidate| candidate.index)
+    }
+
     /// A process is told that it leads when it begins to, and that it does not when its lease ends.
     fn judge_told(&self, node: Index, scene: &Scene<'_>) -> Result<(), Violation> {
         let (Some(told), Some(state)) = (self.told.get(&node), scene.node(node)) else { return Ok(()) };

@@ -12,7 +12,7 @@ use crate::kernel::{Check, Happening, Memory, Violation};
 use crate::process::Status;
 
 /// Locks are given out by leases. Two processes of one voter can grant two, and two processes of one member have one lock.
-fn are_judged(scene: &Scene<'_>) -> bool {
+pub(super) fn are_judged(scene: &Scene<'_>) -> bool {
     scene.config.election.mode == ElectionMode::Lease && !scene.world.has_twins()
 }
 
@@ -21,7 +21,7 @@ fn running<'a>(scene: &'a Scene<'_>) -> impl Iterator<Item = Index> + 'a {
 }
 
 /// The token under which a process holds a name now, by its own clock.
-fn token(index: Index, name: &str, scene: &Scene<'_>) -> Option<u64> {
+pub(super) fn token(index: Index, name: &str, scene: &Scene<'_>) -> Option<u64> {
     scene.node(index)?.locks().token(name, scene.nodes.local_now(index))
 }
 

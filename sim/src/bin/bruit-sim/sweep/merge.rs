@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use bruit_sim::faults::Plans;
+use bruit_sim::faults::Generator;
 use bruit_sim::faults::coverage::Row;
 use serde_json::Value;
 
@@ -19,9 +19,9 @@ pub(crate) struct Arguments {
     /// Print all lines in the order of their seeds, and the totals as JSON
     #[arg(long)]
     json: bool,
-    /// The plans of the sweep, for the commands that run a seed again: basic, wide, elections, lives, roads, store or locks
+    /// The plans of the sweep, for the commands that run a seed again: mixed, basic, wide, elections, generations, topology, store or locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
-    plans: Plans,
+    plans: Generator,
     /// The scenario of the sweep, for the same
     #[arg(long)]
     scenario: Option<PathBuf>,

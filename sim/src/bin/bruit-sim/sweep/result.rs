@@ -7,6 +7,7 @@ use bruit_sim::faults::coverage::{Coverage, Row};
 use bruit_sim::faults::trial::{self, Outcome, Verdict};
 use serde_json::{Value, json};
 
+use super::reach::Reach;
 use super::totals::{Part, Totals};
 use super::{Rerun, coverage};
 use crate::run::about;
@@ -23,6 +24,7 @@ pub(super) struct Result {
     datagrams: u64,
     hash: u64,
     part: Part,
+    reach: Reach,
 }
 
 /// The verdict on a seed, in words.
@@ -48,7 +50,8 @@ impl Result {
             Verdict::Inconclusive(kinds) => Ending::Inconclusive(trial::names(kinds)),
         };
         let (datagrams, hash) = (outcome.counters.sent, outcome.trace.value());
-        Self { seed, about, coverage, line: line.to_string(), ending, datagrams, hash, part }
+        let reach = Reach::of_run(&line);
+        Self { seed, about, coverage, line: line.to_string(), ending, datagrams, hash, part, reach }
     }
 
     /// Reads the line of a seed. `None` if it is another one.
@@ -69,6 +72,7 @@ impl Result {
             datagrams: value.get("counters")?.get("sent")?.as_u64()?,
             hash: u64::from_str_radix(text("hash")?, 16).ok()?,
             part: Part::read(value)?,
+            reach: Reach::of_run(value),
         })
     }
 }
@@ -83,6 +87,7 @@ pub(super) struct Total {
     inconclusive: Vec<(u64, String)>,
     coverage: Coverage,
     totals: Totals,
+    pub(super) reach: Reach,
 }
 
 impl Total {
@@ -92,6 +97,7 @@ impl Total {
         self.hash = self.hash.rotate_left(7) ^ result.hash;
         self.coverage.merge(&result.coverage);
         self.totals.add(&result.part);
+        self.reach.add(&result.reach);
         match &result.ending {
             Ending::Passed => {}
             Ending::Violated(text) => {
@@ -126,7 +132,9 @@ impl Total {
         let rows = coverage::rows(&self.coverage);
         if as_json {
             writeln!(out, "{}", json!({ "seeds": self.seeds, "coverage": rows }))?;
-            writeln!(out, "{}", self.totals.json())?;
+            let mut totals = self.totals.json();
+            self.reach.extend_json(&mut totals);
+            writeln!(out, "{totals}")?;
             return Ok(());
         }
         coverage::print(&rows, out)?;
@@ -154,6 +162,7 @@ impl Total {
             )?;
         }
         self.totals.describe(out)?;
+        self.reach.describe(rerun.scenario.is_none(), out)?;
         writeln!(out, "traces {}", trial::hash_text(self.hash))?;
         Ok(())
     }

@@ -1,0 +1,113 @@
+//! Coverage as a result: in how many runs each check had something to verify, and each limit was reached.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use serde_json::{Value, json};
+
+/// The main checks of each feature, by the counter that shows that a run used the feature.
+const MAIN_CHECKS: [(&str, &[&str]); 2] =
+    [("locks", &["CE4", "CE7", "CE8"]), ("kv_writes", &["CK4", "CK5", "CK7", "CK8"])];
+
+/// The prefix of the counters of limits.
+const LIMIT: &str = "limit_";
+
+/// The number of runs in which each check and each counter was above zero.
+#[derive(Default)]
+pub(super) struct Reach {
+    runs: u64,
+    checks: BTreeMap<String, u64>,
+    counters: BTreeMap<String, u64>,
+    /// For each main check, the runs that used its feature and in which it applied.
+    main: BTreeMap<String, u64>,
+}
+
+impl Reach {
+    /// Reads the JSON line of one run.
+    pub(super) fn of_run(line: &Value) -> Self {
+        let flags = |name: &str| -> BTreeMap<String, u64> {
+            let counts = line[name].as_object().into_iter().flatten();
+            counts.filter_map(|(name, count)| Some((name.clone(), count.as_u64()?.min(1)))).collect()
+        };
+        let (checks, counters) = (flags("judged"), flags("applied"));
+        let used = MAIN_CHECKS.iter().filter(|(feature, _)| count(&counters, feature) > 0);
+        let main = used.flat_map(|(_, ids)| *ids).map(|id| ((*id).to_owned(), count(&checks, id))).collect();
+        Self { runs: 1, checks, counters, main }
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.runs += other.runs;
+        let pairs = [
+            (&mut self.checks, &other.checks),
+            (&mut self.counters, &other.counters),
+            (&mut self.main, &other.main),
+        ];
+        for (sums, counts) in pairs {
+            counts.iter().for_each(|(name, count)| *sums.entry(name.clone()).or_default() += count);
+        }
+    }
+
+    fn limits(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.counters.iter().filter_map(|(name, runs)| Some((name.strip_prefix(LIMIT)?, *runs)))
+    }
+
+    /// Returns each main check with the runs in which it applied, and the runs that used its feature.
+    fn main_checks(&self) -> impl Iterator<Item = (&'static str, u64, u64)> {
+        MAIN_CHECKS.iter().flat_map(move |(feature, ids)| {
+            ids.iter().map(move |id| (*id, count(&self.main, id), count(&self.counters, feature)))
+        })
+    }
+
+    /// Returns what `--require-coverage` rejects.
+    pub(super) fn gaps(&self) -> Vec<String> {
+        let rare = self.main_checks().filter(|(_, applied, used)| *used == 0 || applied * 2 < *used);
+        let rare = rare.map(|(id, applied, used)| {
+            format!("{id} applied in {applied} of {used} runs that use its feature")
+        });
+        let unreached = self.limits().filter(|(_, runs)| *runs == 0);
+        rare.chain(unreached.map(|(name, _)| format!("no run reached the limit {name}"))).collect()
+    }
+
+    pub(super) fn describe(&self, has_plans: bool, out: &mut impl Write) -> io::Result<()> {
+        let share = |(id, _)| format!("{id} {} %", count(&self.checks, id) * 100 / self.runs.max(1));
+        let shares: Vec<String> = bruit_sim::checks::promises().map(share).collect();
+        writeln!(out, "share of runs in which a check applied: {}", shares.join(", "))?;
+        if has_plans {
+            let main: Vec<String> =
+                self.main_checks().map(|(id, applied, used)| format!("{id} {applied}/{used}")).collect();
+            writeln!(out, "of the runs that use the feature: {}", main.join(", "))?;
+            let limits: Vec<String> = self.limits().map(|(name, runs)| format!("{name} {runs}")).collect();
+            writeln!(out, "runs that reached a limit: {}", limits.join(", "))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn extend_json(&self, totals: &mut Value) {
+        totals["runs_checked"] = json!(self.checks);
+        totals["runs_at_limit"] = json!(self.limits().collect::<BTreeMap<_, _>>());
+        totals["coverage_gaps"] = json!(self.gaps());
+    }
+}
+
+fn count(counts: &BTreeMap<String, u64>, name: &str) -> u64 {
+    counts.get(name).copied().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rare_main_check_and_an_unreached_limit_are_gaps() {
+        let mut reach = Reach::default();
+        for (locks, ce8) in [(3, 9), (1, 0), (2, 0), (0, 4)] {
+            let judged = json!({ "CE4": 1, "CE7": 1, "CE8": ce8, "CK4": 1, "CK5": 1, "CK7": 1, "CK8": 1 });
+            let applied = json!({ "locks": locks, "kv_writes": 5, "limit_quota": 0, "limit_queries": ce8 });
+            reach.add(&Reach::of_run(&json!({ "judged": judged, "applied": applied })));
+        }
+        assert_eq!(
+            reach.gaps(),
+            ["CE8 applied in 1 of 3 runs that use its feature", "no run reached the limit quota"]
+        );
+    }
+}

@@ -1,0 +1,75 @@
+//! Counts how often a run reaches the limits of the core. A limit that no run reaches is untested.
+
+use core::cell::RefCell;
+use std::rc::Rc;
+
+use bruit_core::limits::LOCK_TOKENS;
+use bruit_core::locks::LockState;
+use bruit_core::{Answer, Field, Node, Notice, Rejected, Slot};
+
+use crate::kernel::{Applied, Check, Cluster, Happening, Violation};
+
+/// Observes a run, and never fails it. Clones share their counts.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LimitProbe(Rc<RefCell<Applied>>);
+
+/// The tokens of one lease with [`Op::TinyLimits`](crate::Op::TinyLimits).
+const TINY_TOKENS: u64 = 100;
+
+impl LimitProbe {
+    /// Adds the counts to those of the kernel.
+    pub(super) fn add_to(&self, applied: Applied) -> Applied {
+        let counts = self.0.borrow();
+        Applied {
+            kv_writes: counts.kv_writes,
+            limit_cache_bytes: counts.limit_cache_bytes,
+            limit_pending_bytes: counts.limit_pending_bytes,
+            limit_quota: counts.limit_quota,
+            limit_quota_after_merge: counts.limit_quota_after_merge,
+            limit_kv_latest_slot: counts.limit_kv_latest_slot,
+            limit_member_locks: counts.limit_member_locks,
+            limit_leader_locks: counts.limit_leader_locks,
+            limit_lock_tokens: counts.limit_lock_tokens,
+            limit_queries: counts.limit_queries,
+            ..applied
+        }
+    }
+}
+
+impl Check<Cluster<Node>> for LimitProbe {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few trace events show a limit")]
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Result<(), Violation> {
+        let counts = &mut *self.0.borrow_mut();
+        match *happening {
+            Happening::Answered { answer, .. } => match answer {
+                Ok(Answer::Kv { .. }) => counts.kv_writes += 1,
+                Err(Rejected::Busy { .. }) => counts.limit_pending_bytes += 1,
+                Err(Rejected::OverQuota { .. }) => counts.limit_quota += 1,
+                Err(Rejected::TooMany { what: Field::Locks, .. }) => counts.limit_member_locks += 1,
+                Err(Rejected::TooMany { what: Field::Queries, .. }) => counts.limit_queries += 1,
+                _ => {}
+            },
+            Happening::Storing { slot: Slot::KvRecent, .. } => counts.limit_kv_latest_slot += 1,
+            Happening::Notice { notice: Notice::Lock { state: LockState::Held { token }, .. }, node } => {
+                let is_tiny = cluster.node(node).is_some_and(|node| node.locks().has_tiny_limits());
+                counts.limit_lock_tokens += u64::from(is_tiny && token % LOCK_TOKENS + 1 >= TINY_TOKENS);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn conclude(&mut self, cluster: &Cluster<Node>) -> Result<(), Violation> {
+        let counts = &mut *self.0.borrow_mut();
+        for (_, node) in cluster.nodes() {
+            let config = node.config();
+            // A full cache has evicted whole messages, so it is slightly below its limit.
+            let is_full = node.usage().cached_bytes >= config.broadcast.cache_bytes_max as usize / 10 * 9;
+            counts.limit_cache_bytes += u64::from(is_full);
+            counts.limit_quota_after_merge +=
+                u64::from(node.kv().usage().bytes > config.store.quota_bytes as usize);
+            counts.limit_leader_locks += node.stats().locks_refused;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,275 @@
+//! Mixed plans: the seed turns each feature and each stress on or off independently (swarm testing).
+//!
+//! A mixed plan starts as a wide plan with a random set of features. Its safety phase is then extended for
+//! long pauses, and its load and broken links continue after healing, where the progress checks apply.
+
+use core::time::Duration;
+
+use bruit_core::{Config, ElectionMode};
+use serde_json::json;
+
+use super::draw::QUIET;
+use super::{Act, DELAY, Field, Kind, Plan, Setting, wide};
+use crate::base::{Index, Purpose, Random};
+use crate::kernel::{Op, Release};
+use crate::network::{Link, NetworkConfig};
+
+/// The faults that give two processes one id. Locks guarantee nothing then, so few plans have them.
+const DUPLICATES: [Kind; 5] =
+    [Kind::Twins, Kind::SeveralTwins, Kind::Newcomers, Kind::Copies, Kind::Snapshots];
+
+/// The smallest cache that a member accepts with the default payload limit.
+const CACHE_BYTES: u64 = 256 << 10;
+
+/// The operations of one load, times the number of members. This bounds the CPU time of a run.
+const LOAD_BUDGET: u32 = 6_000;
+
+/// The number of the first KV key of each use. The wide plan writes keys below these.
+const LOAD_KEYS: u32 = 20;
+const OVER_QUOTA_KEYS: u32 = 40;
+
+pub(super) fn plan(seed: u64) -> Plan {
+    let mut random = Random::of(seed, Purpose::Mixed, 0);
+    let has_faults = random.chance(800_000);
+    let mut always = if has_faults { wide::optional_kinds(seed, &mut random) } else { Vec::new() };
+    match random.below(10) {
+        0..6 => always.extend([Kind::Elections, Kind::Locks]),
+        6 => always.push(Kind::Elections),
+        _ => {}
+    }
+    let never = match has_faults {
+        false => Kind::all().collect(),
+        true if always.contains(&Kind::Locks) && random.chance(900_000) => DUPLICATES.to_vec(),
+        true => Vec::new(),
+    };
+    let mut plan = wide::plan_without(seed, &always, &never);
+    if !has_faults {
+        remove_faults(&mut plan);
+    }
+    let mut builder = Builder { config: plan.config(), plan, random };
+    builder.add_stress(has_faults);
+    builder.plan.acts.sort_by_key(|act| act.at);
+    builder.plan
+}
+
+/// Keeps only the workload and what the cluster needs to start.
+fn remove_faults(plan: &mut Plan) {
+    let is_migrated = plan.acts.iter().any(|act| matches!(act.op, Op::KeyFile { node: Some(_), .. }));
+    plan.acts.retain(|Act { at, op }| {
+        use bruit_core::Command::{Lock, Unlock};
+        matches!(op, Op::Broadcast { .. } | Op::Write { .. } | Op::Kv { .. } | Op::Query { .. })
+            || matches!(op, Op::Command { command: Lock(_) | Unlock(_), .. })
+            || at.is_zero()
+                && (matches!(op, Op::Roster { .. }) || matches!(op, Op::KeyFile { .. }) && !is_migrated)
+    });
+    plan.settings.retain(|setting| setting.field != Field::Admission);
+    plan.kinds.retain(|kind| *kind == Kind::Locks);
+    plan.network = NetworkConfig::uniform(Link::with_delay(DELAY));
+    plan.stay_down.clear();
+}
+
+/// Returns the setting and the broadcasts that fill every member's cache 1.4 times, starting at `at`.
+pub(super) fn full_cache(node: Index, topic: &str, at: Duration, period: Duration) -> (Setting, Act) {
+    let topic = topic.to_owned();
+    let ops = vec![Op::Broadcast { node, topic, text: None, bytes: 8_000, count: 1, report: None }];
+    let op = Op::Every { period, until: at + period * 46, ops };
+    (Setting { field: Field::CacheBytesMax, value: CACHE_BYTES }, Act { at, op })
+}
+
+/// Picks the order in which a resumed process handles its inbox and its timers.
+pub(super) fn release(random: &mut Random) -> Release {
+    [Release::TimersFirst, Release::TimersFirst, Release::InboxFirst, Release::Random][random.position(4)]
+}
+
+struct Builder {
+    plan: Plan,
+    config: Config,
+    random: Random,
+}
+
+impl Builder {
+    fn add_stress(&mut self, has_faults: bool) {
+        if self.random.chance(400_000) {
+            let (setting, act) = full_cache(self.node(), "", QUIET, Duration::from_millis(150));
+            self.plan.settings.retain(|other| other.field != setting.field);
+            self.plan.settings.insert(0, setting);
+            self.plan.acts.push(act);
+        }
+        if self.random.chance(200_000) {
+            self.act(Duration::ZERO, Op::TinyLimits);
+        }
+        if self.random.chance(250_000) {
+            let millis = self.random.between(100, 3_000);
+            self.set("store.persist_after", json!(format!("{millis}ms")));
+        }
+        if self.random.chance(150_000) {
+            self.small_quota();
+        }
+        if has_faults && self.random.chance(500_000) {
+            self.long_pause();
+        }
+        // A new leader grants locks after four leases, and the progress checks wait for eight.
+        let end =
+            self.plan.safety + if self.has_leases() { self.lease() * 13 } else { Duration::from_secs(25) };
+        if has_faults && self.random.chance(300_000) {
+            self.broken_link(end);
+        }
+        self.loads(end, if has_faults { 500_000 } else { 800_000 });
+    }
+
+    fn has_leases(&self) -> bool {
+        self.config.election.mode == ElectionMode::Lease
+    }
+
+    const fn lease(&self) -> Duration {
+        self.config.election.lease
+    }
+
+    fn act(&mut self, at: Duration, op: Op) {
+        self.plan.acts.push(Act { at, op });
+    }
+
+    fn set(&mut self, setting: &str, value: serde_json::Value) {
+        self.act(Duration::ZERO, Op::Set { setting: setting.to_owned(), value });
+    }
+
+    fn node(&mut self) -> Index {
+        Index::new(self.random.position(self.plan.nodes as usize))
+    }
+
+    fn number(&mut self, low: u32, high: u32) -> u32 {
+        u32::try_from(self.random.between(low.into(), high.into())).expect("it is at most `high`")
+    }
+
+    fn duration(&mut self, low: Duration, high: Duration) -> Duration {
+        let millis = |duration: Duration| u64::try_from(duration.as_millis()).expect("a plan lasts minutes");
+        Duration::from_millis(self.random.between(millis(low), millis(high.max(low))))
+    }
+
+    /// Sets a small quota, and lets three members exceed it with concurrent writes.
+    fn small_quota(&mut self) {
+        let quota = self.number(24, 64) << 10;
+        self.set("store.quota_bytes", json!(quota));
+        let at = self.duration(self.plan.safety / 2, self.plan.safety - Duration::from_millis(10));
+        for number in 0..3 {
+            let (node, key) = (Index(number), OVER_QUOTA_KEYS + number * 4);
+            self.act(at, Op::Kv { node, key, count: 4, bytes: quota / 9, ttl: None, if_absent: false });
+        }
+    }
+
+    /// Extends the safety phase by a pause that can outlast every timer. With leases it hits a leader that has
+    /// had the time to grant locks.
+    fn long_pause(&mut self) {
+        let (start, release) = (self.plan.safety, release(&mut self.random));
+        if !self.has_leases() {
+            let (node, lasts) =
+                (self.node(), self.duration(Duration::from_secs(15), Duration::from_secs(50)));
+            self.act(start, Op::Pause { node });
+            self.act(start + lasts, Op::Resume { node, release });
+            self.plan.safety += lasts + Duration::from_secs(1);
+            return;
+        }
+        let lease = self.lease();
+        let (at, lasts) = (start + self.duration(lease * 6, lease * 7), self.duration(lease, lease * 6));
+        let isolated = self.random.chance(500_000).then(|| lasts + self.duration(Duration::ZERO, lease * 3));
+        self.act(at, Op::PauseLeader { lasts, release, isolated });
+        self.plan.safety = at + isolated.unwrap_or(lasts) + lease;
+    }
+
+    /// Breaks the link between two members until the end of the load. With leases, one end is usually the
+    /// voter with the highest id, which is the first leader.
+    fn broken_link(&mut self, until: Duration) {
+        let first_roster = self.plan.acts.iter().find_map(|act| {
+            if let Op::Roster { voters, .. } = act.op { voters.checked_sub(1).map(Index) } else { None }
+        });
+        let random = self.node();
+        let one = first_roster.filter(|_| self.random.chance(700_000)).unwrap_or(random);
+        let other = Index((one.0 + self.number(1, self.plan.nodes - 1)) % self.plan.nodes);
+        let (from, to) = if self.random.chance(500_000) { (one, other) } else { (other, one) };
+        let (at, one_way) = (self.duration(QUIET, self.plan.safety - QUIET), self.random.chance(500_000));
+        self.act(at, Op::BreakLink { from, to, one_way, until });
+    }
+
+    /// Turns each kind of load on with this probability.
+    fn loads(&mut self, end: Duration, ppm: u32) {
+        if self.plan.kinds.contains(&Kind::Locks) {
+            self.lock_load(end);
+        }
+        let kinds: [fn(&mut Self) -> Op; 5] =
+            [Self::kv_write, Self::kv_write, Self::map_write, Self::broadcast, Self::query];
+        for (position, kind) in kinds.into_iter().enumerate() {
+            if position == 0 || self.random.chance(ppm) {
+                let ops = (0..self.number(1, 3)).map(|_| kind(self)).collect();
+                // Every query is answered by every member, and every broadcast is tracked by several checks.
+                self.load(
+                    ops,
+                    end,
+                    if position < 3 { LOAD_BUDGET } else { LOAD_BUDGET / 4 } / self.plan.nodes,
+                );
+            }
+        }
+    }
+
+    /// Two to four members contend for one lock. One of them may also keep a second lock throughout.
+    fn lock_load(&mut self, end: Duration) {
+        let first = self.node();
+        if self.random.chance(600_000) {
+            let op = Op::Command { node: first, command: bruit_core::Command::Lock("kept".to_owned()) };
+            let at = self.duration(QUIET, self.plan.safety - QUIET);
+            self.act(at, op);
+            self.load(vec![Op::ToggleLock { node: first, name: "private".to_owned() }], end, LOAD_BUDGET / 4);
+        }
+        let count = if self.random.chance(500_000) { self.plan.nodes.min(8) } else { self.number(2, 3) };
+        for offset in 0..count {
+            let node = Index((first.0 + offset) % self.plan.nodes);
+            self.load(vec![Op::ToggleLock { node, name: "shared".to_owned() }], end, LOAD_BUDGET / 2 / count);
+        }
+    }
+
+    /// Repeats operations with a log-uniform period of 2 ms to about two leases. A load that would exceed
+    /// `count_max` operations either slows down, or becomes a burst at a random time.
+    fn load(&mut self, ops: Vec<Op>, end: Duration, count_max: u32) {
+        let shortest = Duration::from_millis(2 << self.random.below(12));
+        let mut period = self.duration(shortest, shortest * 2);
+        let (mut at, mut until) = (QUIET + self.duration(Duration::ZERO, period.min(QUIET)), end);
+        if period * count_max < end - at {
+            if self.random.chance(700_000) {
+                period = self.duration((end - at) / count_max, (end - at) * 3 / count_max);
+            } else {
+                at = self.duration(at, self.plan.safety - Duration::from_millis(10));
+                until = end.min(at + period * count_max);
+            }
+        }
+        self.act(at, Op::Every { period, until, ops });
+    }
+
+    fn kv_write(&mut self) -> Op {
+        let (node, key) = (self.node(), LOAD_KEYS + self.number(0, 9));
+        let bytes = match self.random.below(10) {
+            0 => 0,
+            1 => self.number(1_000, 3_000),
+            _ => self.number(24, 200),
+        };
+        Op::Kv { node, key, count: 1, bytes, ttl: None, if_absent: false }
+    }
+
+    fn map_write(&mut self) -> Op {
+        Op::Write {
+            node: self.node(),
+            key: self.number(0, 9),
+            count: 1,
+            bytes: self.number(24, 300),
+            ttl: None,
+        }
+    }
+
+    fn broadcast(&mut self) -> Op {
+        let (node, bytes) = (self.node(), self.number(24, 1_500));
+        Op::Broadcast { node, topic: String::new(), text: None, bytes, count: 1, report: None }
+    }
+
+    fn query(&mut self) -> Op {
+        let within = self.duration(Duration::from_secs(1), Duration::from_secs(12));
+        Op::Query { node: self.node(), bytes: self.number(24, 200), within }
+    }
+}

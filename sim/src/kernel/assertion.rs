@@ -1,0 +1,104 @@
+//! Assertions about KV keys, locks and the leader, for [`Op::Expect`].
+
+use core::fmt;
+use core::time::Duration;
+
+use bruit_core::{Node, Phase};
+use serde::{Deserialize, Serialize};
+
+use super::{Cluster, Op, Sim, Violation};
+use crate::base::Index;
+use crate::process::Process;
+
+/// The time between two evaluations of an assertion that is not true yet.
+const POLL: Duration = Duration::from_millis(10);
+
+/// A statement about a cluster that [`Op::Expect`] waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Assertion {
+    /// All running members have the same value for the KV key with this number (see [`Op::Kv`]).
+    KvPresent(u32),
+    /// No running member has a value for the KV key with this number.
+    KvAbsent(u32),
+    /// A member holds a lock.
+    Holds {
+        /// The member.
+        node: Index,
+        /// The name of the lock.
+        name: String,
+    },
+    /// Some running member holds this lock.
+    Locked(String),
+    /// No running member holds this lock.
+    Unlocked(String),
+    /// This member is the leader.
+    Leads(Index),
+    /// Exactly this many members consider themselves the leader.
+    Leaders(usize),
+}
+
+impl Assertion {
+    /// Returns the member that the assertion names, if any.
+    pub(crate) fn subject(&self) -> Option<Index> {
+        if let Self::Holds { node, .. } | Self::Leads(node) = self { Some(*node) } else { None }
+    }
+
+    fn is_true<P: Process>(&self, cluster: &Cluster<P>) -> bool {
+        let versions = |key: u32| {
+            let nodes = cluster.running().filter_map(|index| cluster.node(index));
+            let version = move |node: &Node| node.kv().entry(&format!("c{key}")).map(|entry| entry.version);
+            nodes.filter(|node| node.phase() == Phase::Running).map(version)
+        };
+        let holds = |index: Index, name: &str| {
+            cluster
+                .node(index)
+                .is_some_and(|node| node.locks().token(name, cluster.local_now(index)).is_some())
+        };
+        match self {
+            Self::KvPresent(key) => {
+                let first = versions(*key).next().flatten();
+                first.is_some() && versions(*key).all(|version| version == first)
+            }
+            Self::KvAbsent(key) => versions(*key).all(|version| version.is_none()),
+            Self::Holds { node, name } => holds(*node, name),
+            Self::Locked(name) => cluster.running().any(|index| holds(index, name)),
+            Self::Unlocked(name) => !cluster.running().any(|index| holds(index, name)),
+            Self::Leads(node) => cluster.leads(*node),
+            Self::Leaders(count) => cluster.leaders().count() == *count,
+        }
+    }
+}
+
+impl fmt::Display for Assertion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::KvPresent(key) => write!(f, "all members have the same value for KV key c{key}"),
+            Self::KvAbsent(key) => write!(f, "no member has a value for KV key c{key}"),
+            Self::Holds { node, name } => write!(f, "{node} holds lock {name}"),
+            Self::Locked(name) => write!(f, "a member holds lock {name}"),
+            Self::Unlocked(name) => write!(f, "no member holds lock {name}"),
+            Self::Leads(node) => write!(f, "{node} is the leader"),
+            Self::Leaders(count) => write!(f, "the number of leaders is {count}"),
+        }
+    }
+}
+
+impl<P: Process> Sim<P> {
+    pub(super) fn expect(&mut self, that: Assertion, within: Duration) -> Result<(), Violation> {
+        if that.subject().is_none_or(|node| node.get() < self.cluster.len()) && that.is_true(&self.cluster) {
+            return Ok(());
+        }
+        if within.is_zero() {
+            return Err(Violation::new(
+                "expect",
+                self.cluster.now,
+                format!("expectation not met in time: {that}"),
+            ));
+        }
+        let wait = within.min(POLL);
+        self.schedule(self.cluster.now + wait, Op::Expect { that, within: within - wait });
+        Ok(())
+    }
+}

@@ -1,0 +1,41 @@
+//! Sustained load: operations that repeat, and clients that contend for locks.
+
+use core::time::Duration;
+
+use bruit_core::locks::LockState;
+use bruit_core::{Command, Time};
+
+use super::{Op, Sim, Violation};
+use crate::base::Index;
+use crate::process::Process;
+
+impl Op {
+    /// The shortest period of [`Op::Every`].
+    pub(crate) const PERIOD_MIN: Duration = Duration::from_millis(1);
+}
+
+impl<P: Process> Sim<P> {
+    /// Applies the first operation, and schedules the next one.
+    pub(super) fn repeat(
+        &mut self,
+        period: Duration,
+        until: Duration,
+        mut ops: Vec<Op>,
+    ) -> Result<(), Violation> {
+        let Some(op) = ops.first().cloned() else { return Ok(()) };
+        let next = self.cluster.now + period.max(Op::PERIOD_MIN);
+        if next < Time::ZERO + until {
+            ops.rotate_left(1);
+            self.schedule(next, Op::Every { period, until, ops });
+        }
+        self.apply(op)
+    }
+
+    pub(super) fn toggle_lock(&mut self, node: Index, name: String) -> Result<(), Violation> {
+        match self.cluster.node(node).and_then(|inside| inside.locks().state(&name)) {
+            Some(LockState::Waiting { .. }) => Ok(()),
+            Some(_) => self.command(node, Command::Unlock(name)),
+            None => self.command(node, Command::Lock(name)),
+        }
+    }
+}

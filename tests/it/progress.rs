@@ -1,0 +1,110 @@
+//! Progress under load and across broken links, written as scenarios.
+
+use bruit_sim::faults::trial::Verdict;
+use bruit_sim::scenario::{self, Scenario};
+
+/// The steps that turn leases on, with three voters. `n3` becomes the leader.
+const LEASES: &str = r#"
+    { at = "0s", op = "set", setting = "election.mode", value = "lease" },
+    { at = "0s", op = "set", setting = "election.lease", value = "2s" },
+    { at = "2s", op = "roster", node = "n1", voters = 3 },
+"#;
+
+/// Runs a scenario under all checks.
+fn verdict(head: &str, steps: &[&str]) -> Verdict {
+    let text = format!("name = 'x'\nabout = 'y'\n{head}\nstep = [{}]", steps.concat());
+    let scenario = Scenario::parse(&text).unwrap_or_else(|error| panic!("{error}"));
+    scenario::run(&scenario, 1, Vec::new()).verdict
+}
+
+#[test]
+fn the_documented_failover_scenario_passes_and_a_false_assertion_fails() {
+    let page = include_str!("../../docs/scenarios.md");
+    let text = page.split("```toml\n").find(|block| block.starts_with("name = \"failover\""));
+    let text = text.and_then(|block| block.split("```").next()).expect("the page has the scenario");
+    let run = |text: &str| scenario::run(&Scenario::parse(text).expect("it is valid"), 1, Vec::new()).verdict;
+    assert_eq!(run(text), Verdict::Passed);
+    let Verdict::Violated(violation) = run(&text.replace("kv-present", "kv-absent")) else {
+        panic!("it passed")
+    };
+    assert_eq!(violation.text, "expectation not met in time: no member has a value for KV key c1");
+}
+
+#[test]
+fn invalid_settings_and_loads_are_rejected() {
+    for (step, reason) in [
+        (r#"at = "0s", op = "set", setting = "election.leese", value = "2s""#, "unknown setting"),
+        (r#"at = "0s", op = "set", setting = "mtu", value = 5"#, "mtu"),
+        (r#"at = "1s", op = "set", setting = "mtu", value = 1300"#, "`at` must be 0s"),
+        (
+            r#"at = "1s", op = "every", period = "0s", until = "2s", do = [{ op = "heal-all" }]"#,
+            "at least 1ms",
+        ),
+        (
+            r#"at = "1s", op = "every", period = "1s", until = "2s", do = [{ op = "crash", node = "n9" }]"#,
+            "n9",
+        ),
+        (r#"at = "9s", op = "expect", within = "2s", that = { leaders = 1 }"#, "at + within"),
+    ] {
+        let text = format!("name = 'x'\nabout = 'y'\nnodes = 3\nfor = '10s'\nstep = [{{ {step} }}]");
+        let error = Scenario::parse(&text).expect_err(step).to_string();
+        assert!(error.contains(reason), "{step}: {error}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_member_without_a_link_to_the_leader_keeps_and_gets_locks() {
+    for link in [r#"from = "n3", to = "n4""#, r#"from = "n3", to = "n4", one_way = true"#] {
+        let steps = format!(
+            r#"{{ at = "15s", op = "toggle-lock", node = "n4", name = "x" }},
+            {{ at = "20s", op = "break-link", until = "80s", {link} }},
+            {{ at = "40s", op = "toggle-lock", node = "n4", name = "y" }},
+            {{ at = "40s", op = "expect", within = "2s", that = {{ holds = {{ node = "n4", name = "y" }} }} }},
+            {{ at = "60s", op = "expect", that = {{ holds = {{ node = "n4", name = "x" }} }} }},"#
+        );
+        assert_eq!(verdict("nodes = 4\nfor = '70s'", &[LEASES, &steps]), Verdict::Passed, "{link}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn voters_that_reach_each_other_only_through_a_non_voter_have_a_leader() {
+    let steps = r#"
+        { at = "15s", op = "break-link", from = "n1", to = "n2", until = "80s" },
+        { at = "15s", op = "break-link", from = "n1", to = "n3", until = "80s" },
+        { at = "15s", op = "break-link", from = "n2", to = "n3", until = "80s" },
+        { at = "40s", op = "expect", that = { leaders = 1 } },"#;
+    assert_eq!(verdict("nodes = 4\nfor = '70s'", &[LEASES, steps]), Verdict::Passed);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_busy_key_does_not_starve_a_later_key() {
+    let head = "nodes = 2\nfor = '30s'\nnetwork = { link = { delay = { constant = '75ms' } } }";
+    let steps = r#"
+        { at = "15s", op = "every", period = "20ms", until = "23s", do = [{ op = "kv", node = "n1", key = 1, bytes = 17000 }] },
+        { at = "17s", op = "kv", node = "n1", key = 9, bytes = 30 },
+        { at = "17s", op = "expect", within = "2s", that = { kv-present = 9 } },"#;
+    assert_eq!(verdict(head, &[steps]), Verdict::Passed);
+}
+
+// Rule C13. The slow member reads its socket for 10 ms in every 200 ms, so the flood runs at its pace.
+#[test]
+#[ignore = "long"]
+fn small_writes_do_not_wait_behind_a_flood_with_a_slow_member() {
+    let flood = r#"
+        { at = "10s", op = "every", period = "10ms", until = "22s", do = [{ op = "broadcast", node = "n1", bytes = 16000, count = 4 }] },
+        { at = "10s", op = "every", period = "200ms", until = "22s", do = [{ op = "pause", node = "n4" }] },
+        { at = "10190ms", op = "every", period = "200ms", until = "23s", do = [{ op = "resume", node = "n4" }] },"#;
+    // A paused member is not running, so the assertion applies to the healthy ones.
+    let write = |key: u32| {
+        let at = 12_010 + key * 1_000;
+        format!(
+            r#"{{ at = "{at}ms", op = "kv", node = "n1", key = {key}, bytes = 30 }},
+            {{ at = "{at}ms", op = "expect", within = "500ms", that = {{ kv-present = {key} }} }},"#
+        )
+    };
+    let writes: String = (0..9).map(write).collect();
+    assert_eq!(verdict("nodes = 4\nfor = '25s'", &[flood, &writes]), Verdict::Passed);
+}
