@@ -1,4 +1,4 @@
-//! Broadcast: every message reaches every member, in two phases, each a choice (part C of `docs/rules.md`;
+//! Broadcast: every message reaches every member, in two phases, each a choice (part C of `docs/internals/rules.md`;
 //! bimodal multicast, Birman et al., TOCS 17(2), 1999).
 //!
 //! ```text

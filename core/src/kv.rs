@@ -1,5 +1,5 @@
 //! The keys of the cluster: one table that every member holds, writes and deletes from, and that stays when a writer goes (part D
-//! of `docs/rules.md`, rules D9 to D13).
+//! of `docs/internals/rules.md`, rules D9 to D13).
 //!
 //! ```text
 //! write ─► table ─► fresh entries ─► relay to all ─► the later write of each key stays ─► visible, and a change for watchers

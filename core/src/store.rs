@@ -1,4 +1,4 @@
-//! The key-value store: every member owns a map that all others read (part D of `docs/rules.md`; Scuttlebutt,
+//! The key-value store: every member owns a map that all others read (part D of `docs/internals/rules.md`; Scuttlebutt,
 //! van Renesse et al., LADIS 2008).
 //!
 //! ```text

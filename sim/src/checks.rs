@@ -1,4 +1,4 @@
-//! The checks of every run, as `docs/checks.md` lists them: those of the simulator itself (CS), of membership
+//! The checks of every run, as `docs/internals/checks.md` lists them: those of the simulator itself (CS), of membership
 //! (CM), of the broadcast (CB), of the store and the cluster's keys (CK), of the quorum (CQ), of the election (CE) and of encrypted clusters (CF).
 //!
 //! [`Checks`] runs all of them, or a selection. Each is one type that implements [`Check`] for a `Scene`: the truth

@@ -19,7 +19,7 @@ fn verdict(head: &str, steps: &[&str]) -> Verdict {
 
 #[test]
 fn the_documented_failover_scenario_passes_and_a_false_assertion_fails() {
-    let page = include_str!("../../docs/scenarios.md");
+    let page = include_str!("../../docs/simulator-reference.md");
     let text = page.split("```toml\n").find(|block| block.starts_with("name = \"failover\""));
     let text = text.and_then(|block| block.split("```").next()).expect("the page has the scenario");
     let run = |text: &str| scenario::run(&Scenario::parse(text).expect("it is valid"), 1, Vec::new()).verdict;

@@ -311,7 +311,7 @@ impl Roster {
         at_most(Field::Roster, self.bytes().len(), ROSTER_BYTES_MAX)
     }
 
-    /// The bytes of the roster, as members send it (`docs/wire-format.md`, §8). Equal rosters have equal bytes.
+    /// The bytes of the roster, as members send it (`docs/internals/wire-format.md`, §8). Equal rosters have equal bytes.
     #[must_use]
     pub fn bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();

@@ -12,7 +12,7 @@ use crate::error::ConfigError;
 
 /// The settings of the broadcast.
 ///
-/// A broadcast travels in two phases, and each is a choice (`docs/rules.md`, part C). The **first phase** sends a
+/// A broadcast travels in two phases, and each is a choice (`docs/internals/rules.md`, part C). The **first phase** sends a
 /// message to all members soon. The **repair** finds the members that have missed it. The presets combine them:
 /// [`relay`](Self::relay) (the default), [`collected`](Self::collected), [`bimodal`](Self::bimodal),
 /// [`push_ack`](Self::push_ack) and [`pull`](Self::pull).

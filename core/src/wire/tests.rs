@@ -262,7 +262,7 @@ fn a_segment_has_golden_bytes() {
 
 #[test]
 fn the_page_lists_the_messages_of_the_table() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/wire-format.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/wire-format.md");
     let page = fs::read_to_string(page).expect("the repository has a page on the format");
     let (_, section) = page.split_once("## 2. Messages").expect("the page has a section on messages");
     let (section, _) = section.split_once("## 3. ").expect("a section follows");

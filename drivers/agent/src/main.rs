@@ -9,7 +9,7 @@
 //! member/    the running agent       ask/       the commands that ask it
 //! alone/     commands that need no agent        top/       the live table
 //! ```
-//! A room uses only those before it: `tests/it/order.rs`.
+//! A room uses only those before it: `tests/it/layering.rs`.
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "a program is built on std, and one spelling reads better")]
 #![cfg_attr(

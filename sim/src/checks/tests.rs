@@ -1,4 +1,4 @@
-//! Tests of the table of checks: each has a bad history, and `docs/checks.md` lists each.
+//! Tests of the table of checks: each has a bad history, and `docs/internals/checks.md` lists each.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -43,11 +43,11 @@ fn each_check_has_a_bad_history() {
 
 #[test]
 fn each_check_is_described() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/checks.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/checks.md");
     let page = fs::read_to_string(page).expect("the list of checks can be read");
     let missing: Vec<&str> =
         TABLE.iter().map(|(id, ..)| *id).filter(|id| !page.contains(&format!("\n| {id} | `"))).collect();
-    assert!(missing.is_empty(), "not in docs/checks.md: {missing:?}");
+    assert!(missing.is_empty(), "not in docs/internals/checks.md: {missing:?}");
 }
 
 /// Runs a scenario that is given as text, and returns how much the check with this id has judged.

@@ -88,9 +88,12 @@ fn read(file: &Path) -> String {
 fn documents() -> Vec<String> {
     let mut found =
         ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"].map(String::from).to_vec();
-    let pages = fs::read_dir(root().join("docs")).expect("the documents have a folder");
-    let names = pages.map(|page| page.expect("an entry").file_name().into_string().expect("a name in UTF-8"));
-    found.extend(names.filter(|name| name.ends_with(".md")).map(|name| format!("docs/{name}")));
+    for directory in ["docs", "docs/internals"] {
+        let pages = fs::read_dir(root().join(directory)).expect("the directory exists");
+        let names =
+            pages.map(|page| page.expect("an entry").file_name().into_string().expect("a UTF-8 name"));
+        found.extend(names.filter(|name| name.ends_with(".md")).map(|name| format!("{directory}/{name}")));
+    }
     found.sort();
     found
 }
