@@ -8,6 +8,7 @@ mod locks;
 mod queries;
 pub(crate) mod tips;
 mod tools;
+mod topics;
 mod values;
 
 use std::path::PathBuf;
@@ -29,91 +30,106 @@ pub(crate) use values::{seed, version};
 /// The exit code of `bruit lock` if it does not run the command, as that of `env` and `timeout`.
 pub(crate) const LOCK_REFUSED: u8 = 125;
 
-/// Gossip-based cluster membership, broadcast, queries, key-value store, leader election and locks.
-/// `bruit agent` runs a member; most other commands send a request to it.
+/// Gossip-based cluster membership, broadcast, queries, key-value store, leader election and locks. `bruit
+/// agent` runs a member; most other commands send a request to it.
 ///
-/// Exit codes: 0 done, 1 refused, 2 no agent reachable, 3 wrong usage.
+/// Exit codes: 0 success, 1 request failed or rejected, 2 no agent reachable, 3 usage error.
 #[derive(Debug, Parser)]
-#[command(name = "bruit", version, max_term_width = 80)]
+#[command(name = "bruit", version, max_term_width = 80, help_template = topics::help_template())]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) does: Does,
-    /// The agent's local socket. By default the agent chooses a path, and the other commands find the socket if only
-    /// one agent of this user runs. Give it to a service: the default directory often goes when its user logs out.
+    /// The path of the agent's control socket.
+    ///
+    /// By default the agent chooses a path, and the other commands find it if this user runs only one agent.
+    /// Set it for a service: the default directory is often removed when its user logs out.
     #[arg(long, global = true, value_name = "SOCKET")]
     pub(crate) control: Option<PathBuf>,
-    /// Print one JSON value a line.
+    /// Print JSON, one value per line.
     #[arg(long, global = true)]
     pub(crate) json: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Does {
-    /// Run a member until Ctrl-C, which leaves the cluster. A second Ctrl-C stops at once.
+    /// Run a cluster member.
     ///
-    /// SIGTERM does the same. SIGHUP makes an agent with --config that has no terminal, such as a service, read the file again, as
-    /// `bruit reload` does. Every other agent leaves at SIGHUP.
+    /// Ctrl-C or SIGTERM makes the agent leave the cluster gracefully. A second signal stops it immediately.
+    ///
+    /// SIGHUP reloads the configuration, like `bruit reload`, if the agent runs with --config and without a
+    /// terminal, as a service does. Otherwise SIGHUP makes the agent leave the cluster.
     #[command(
-        after_help = "Each option can also stand in the file of --config, or in a variable: BRUIT_BIND for \
-                            --bind. The command line wins over variables, and these win over the file."
+        after_help = "Each option can also be set in the --config file or in an environment variable, such as \
+             BRUIT_BIND for --bind. The command line overrides the environment, which overrides the file."
     )]
     Agent(Box<AgentArgs>),
     #[command(flatten)]
     Ask(Ask),
-    /// Estimate delays and traffic for a cluster of a given size.
+    /// Estimate latency and traffic for a given cluster size.
     Estimate(EstimateArgs),
-    /// Replay a journal, and check that the node acts exactly as recorded.
+    /// Replay a journal and verify the recorded actions.
     ///
-    /// Only the release that wrote a journal can replay it. Of those of other releases `--events` lists the
-    /// events.
+    /// Only the release that wrote a journal can replay it. For a journal from a different release, --events
+    /// still lists the events.
     Replay(ReplayArgs),
-    /// Make a key for an encrypted group, and print it. Its id goes to standard error.
+    /// Generate an encryption key.
     ///
-    /// All agents of the group need the key, in a file that `bruit agent --keyring FILE` names.
+    /// The key is printed to standard output, and its id to standard error. Every agent needs the key in the
+    /// file passed to `bruit agent --keyring FILE`.
     Keygen {
-        /// Add the key to this file instead, as its first line. The file is made if it is missing.
+        /// Add the key as the first line of this file instead of printing it. The file is created if it does
+        /// not exist.
         #[arg(long, value_name = "FILE")]
         add: Option<PathBuf>,
-        /// Make the key from a passphrase, which is read from the terminal or from standard input. The same passphrase and cluster
-        /// give the same key everywhere. A key from randomness is stronger.
+        /// Derive the key from a passphrase, read from the terminal or standard input. The same passphrase
+        /// and cluster name always give the same key. A random key is stronger.
         #[arg(long, requires = "cluster")]
         passphrase: bool,
-        /// Take the characters of the passphrase as they are typed, as bruit 0.1.0 did. Without it, a letter with a mark is one character.
+        /// Use the passphrase exactly as typed. By default it is normalised to Unicode NFC.
         #[arg(long, requires = "passphrase")]
         as_typed: bool,
-        /// The name of the cluster, for --passphrase.
+        /// The cluster name, for --passphrase.
         #[arg(long, value_name = "NAME", requires = "passphrase")]
         cluster: Option<String>,
     },
-    /// Print the completions for a shell, such as `bruit completions bash > /etc/bash_completion.d/bruit`.
+    /// Print a shell completion script.
+    ///
+    /// Example: `bruit completions bash > /etc/bash_completion.d/bruit`
     Completions {
         /// The shell.
         shell: clap_complete::Shell,
     },
-    /// Print the manual page of a command, or write those of all commands into a directory.
+    /// Print a manual page, or write all pages to a directory.
     Man {
-        /// The command, such as `members` or `kv put`. Without one it is the page of `bruit` itself.
+        /// The command, such as `members` or `kv put`. The default is `bruit` itself.
         #[arg(conflicts_with = "into")]
         command: Vec<String>,
-        /// Write all pages into this directory.
+        /// Write all pages to this directory.
         #[arg(long, value_name = "DIR")]
         into: Option<PathBuf>,
     },
-    /// Print the version of this command. `bruit info` has that of the agent.
-    Version,
-    /// List what a state directory keeps of other clusters: rosters, as the files that `bruit roster set` takes, and the
-    /// keys of maps.
+    /// Print the version of this binary.
     ///
-    /// It comes back when an agent with this directory is started with the former --cluster.
+    /// `bruit info` shows the version of the running agent.
+    Version,
+    /// List archived state from other clusters or earlier generations.
+    ///
+    /// An agent archives saved state that belongs to a different cluster, or to an earlier generation of its
+    /// cluster. This command prints each archived roster in the format of `bruit roster set`, and lists the
+    /// archived keys.
+    ///
+    /// To restore the state of a different cluster, start an agent with this state directory and that
+    /// cluster's name in --cluster.
+    #[command(name = "archived", alias = "aside")]
     Aside {
-        /// The state directory. An agent may run with it.
+        /// The state directory. It may be in use by a running agent.
         #[arg(long, value_name = "DIR")]
         state: PathBuf,
-        /// Only what is of this cluster. For an earlier life, which has no name, give what stands behind the `#`, such
-        /// as life-0123456789abcdef.
+        /// Only the state of this cluster. For an earlier generation, pass the tag shown after `#`, such as
+        /// life-0123456789abcdef.
         #[arg(long, value_name = "NAME")]
         cluster: Option<String>,
-        /// Print the value of this key instead. `bruit put KEY -` takes it.
+        /// Print the value of this key instead. You can pipe it to `bruit put KEY -`.
         #[arg(long)]
         key: Option<String>,
     },

@@ -47,7 +47,7 @@ pub(crate) fn load(args: &ConfigArgs, file: Option<&ConfigFile>) -> Result<Confi
     let given = args.cluster.as_deref().filter(|name| !name.is_empty());
     let Some(cluster) = given.or(named) else {
         return Err(Failure::Usage(
-            "the cluster has no name: give --cluster NAME, or set cluster in the --config file".into(),
+            "no cluster name: pass --cluster NAME, or set `cluster` in the --config file".into(),
         ));
     };
     let config = overridden(preset(args.preset, cluster), settings, given)

@@ -61,7 +61,7 @@ pub(crate) const REQUEST_TOO_LARGE: &str =
 /// A change of the roster waits for so long until the last one has settled.
 pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 
-/// A member that leaves for good waits for so long until its vote is gone.
+/// How long a member that leaves permanently waits for its vote to be removed.
 pub(crate) const GIVES_UP_WITHIN: Duration = Duration::from_secs(60);
 /// The longest time that a leave waits for acknowledgements.
 pub(crate) const LEAVES_WITHIN: Duration = Duration::from_secs(5);
@@ -154,7 +154,7 @@ pub(crate) enum Request {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         initial: bool,
     },
-    /// Writes keys of the cluster: all of them, or none.
+    /// Writes to the KV store: either all keys or none.
     KvWrite {
         writes: Vec<WriteView>,
     },
@@ -309,7 +309,7 @@ pub(crate) enum Reply {
     Keys(Vec<String>),
     Snapshot(SnapshotView),
     Changed(ValueView),
-    /// `replaced` of the keys had a value at this agent, and `without` members do not keep the keys of the cluster.
+    /// `replaced` of the keys had a value at this agent, and `without` members do not support the KV store.
     KvWritten {
         version: String,
         replaced: usize,

@@ -47,7 +47,7 @@ enum News {
 /// Shows the table until `q` or Ctrl-C.
 pub(crate) fn top(control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     if json || !stdout().is_terminal() {
-        let text = "`bruit top` needs a terminal; `bruit members --json` lists the members for programs";
+        let text = "`bruit top` needs a terminal; use `bruit members --json` in scripts";
         return Err(Failure::Usage(text.to_owned()));
     }
     let (news, seen) = channel();
@@ -140,7 +140,7 @@ fn see(stream: &UnixStream, within: Option<Duration>) -> Result<TopView, Failure
     let reply = Agent::ask(stream, &Request::Top {})?.reply(within);
     let reply = reply.map_err(|failure| earlier(failure, "`bruit top`"))?;
     let Reply::Top(view) = reply else {
-        return Err(Failure::Refused(format!("the agent has answered something else: {reply:?}")));
+        return Err(Failure::Refused(format!("unexpected response from the agent: {reply:?}")));
     };
     Ok(*view)
 }
@@ -169,7 +169,7 @@ fn watch(mut stream: UnixStream, control: &Option<PathBuf>, news: &Sender<News>)
 fn lost(failure: &Failure, control: Option<&Path>) -> String {
     match (failure, control) {
         (Failure::NoAgent(_), Some(path)) => {
-            format!("no agent answers at {}", path.display())
+            format!("no agent is responding at {}", path.display())
         }
         _ => failure.to_string(),
     }

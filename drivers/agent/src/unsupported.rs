@@ -11,7 +11,7 @@ pub(crate) mod agent {
         _: bool,
     ) -> Result<(), crate::base::failure::Failure> {
         Err(crate::base::failure::Failure::Usage(
-            "the agent needs Unix sockets, which this system does not have".to_owned(),
+            "the agent requires Unix domain sockets, which this platform does not support".to_owned(),
         ))
     }
 }
@@ -25,7 +25,7 @@ pub(crate) mod client {
         _: bool,
     ) -> Result<(), crate::base::failure::Failure> {
         Err(crate::base::failure::Failure::NoAgent(
-            "the agent needs Unix sockets, which this system does not have".to_owned(),
+            "the agent requires Unix domain sockets, which this platform does not support".to_owned(),
         ))
     }
 }

@@ -27,10 +27,10 @@ pub(crate) fn aside(
         let labels = listed.iter().map(label).collect::<Vec<_>>().join(", ");
         listed.retain(is_wanted);
         if listed.is_empty() {
-            let there = if labels.is_empty() { "nothing".to_owned() } else { format!("only {labels}") };
+            let there = if labels.is_empty() { "none".to_owned() } else { labels };
             let (wanted, state) = (harmless(wanted), state.display());
             return Err(Failure::Refused(format!(
-                "nothing of {wanted} is left aside in {state}; there is {there}"
+                "no archived state of {wanted} in {state}; available: {there}"
             )));
         }
     }
@@ -40,7 +40,7 @@ pub(crate) fn aside(
     if json {
         print(json!({ "aside": listed.iter().map(value).collect::<Vec<_>>() }));
     } else if listed.is_empty() {
-        print(format_args!("# nothing is left aside in {}", state.display()));
+        print(format_args!("# no archived state in {}", state.display()));
     } else {
         listed.iter().for_each(|aside| print_raw(&text(aside)));
     }
@@ -54,9 +54,9 @@ fn print_value(listed: &[Aside], key: &str, json: bool) -> Result<(), Failure> {
     let [(_, bytes)] = found.as_slice() else {
         let labels = found.iter().map(|(aside, _)| label(aside)).collect::<Vec<_>>().join(", ");
         return Err(Failure::Refused(if labels.is_empty() {
-            format!("no map that is left aside has the key {}; `bruit aside` lists the keys", quoted(key))
+            format!("key {} not found in the archived state; `bruit archived` lists the keys", quoted(key))
         } else {
-            format!("several maps have the key {}; choose one by --cluster: {labels}", quoted(key))
+            format!("several archives contain the key {}; select one with --cluster: {labels}", quoted(key))
         }));
     };
     let value = Bytes::of(bytes);
@@ -90,12 +90,12 @@ fn text(aside: &Aside) -> String {
     for path in damaged {
         text += &format!("# damaged: {}\n", path.display());
     }
-    text += &format!("# keys of the map: {}\n", keys.len());
+    text += &format!("# member map keys: {}\n", keys.len());
     for key in keys {
         text += &format!("#   {}\n", harmless(key));
     }
     if !kv.is_empty() {
-        text += &format!("# keys of the cluster: {}\n", kv.len());
+        text += &format!("# KV keys: {}\n", kv.len());
         kv.iter().for_each(|(key, _)| text += &format!("#   {}\n", harmless(key)));
     }
     match roster {

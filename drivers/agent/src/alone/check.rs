@@ -48,14 +48,14 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     }
     print(format_args!("# {} is valid", file.display()));
     if !names_cluster {
-        print("# it names no cluster, so the agent needs --cluster NAME as well");
+        print("# no cluster name is set, so the agent also needs --cluster NAME");
     }
     if args.state.is_none() && plan.config.broadcast.persist_seen != PersistSeen::Never {
-        print("# it names no directory for broadcast.persist_seen, so the agent needs --state DIR as well");
+        print("# broadcast.persist_seen requires a state directory, so the agent also needs --state DIR");
     }
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in config::unknown_variables(variables) {
-        print(format_args!("# the variable {name} has no effect: no option has this name"));
+        print(format_args!("# the environment variable {name} has no effect: it matches no option"));
     }
     print_raw(&config::text(&settings));
     Ok(())

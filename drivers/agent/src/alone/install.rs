@@ -24,7 +24,10 @@ pub(crate) fn page(words: &[String]) -> Result<(), Failure> {
     all.build();
     let found = words.iter().try_fold(&all, |command: &Command, word| command.find_subcommand(word));
     let command = found.ok_or_else(|| {
-        Failure::Usage(format!("there is no command `bruit {}`; `bruit help` lists them", words.join(" ")))
+        Failure::Usage(format!(
+            "unknown command `bruit {}`; `bruit help` lists the commands",
+            words.join(" ")
+        ))
     })?;
     let mut text = Vec::new();
     Man::new(command.clone()).render(&mut text).map_err(Failure::refused)?;
@@ -37,7 +40,7 @@ pub(crate) fn pages(dir: &Path) -> Result<(), Failure> {
     let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(Cli::command(), dir));
     written.map_err(|error| Failure::Refused(format!("cannot write to {}: {error}", dir.display())))?;
     print(format_args!(
-        "the pages are in {}; `man {}/bruit.1` shows the first one",
+        "wrote the manual pages to {}; start with `man {}/bruit.1`",
         dir.display(),
         dir.display()
     ));

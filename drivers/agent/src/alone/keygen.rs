@@ -26,7 +26,7 @@ pub(crate) fn keygen(
         if json {
             print(json!({ "id": id.to_string(), "key": key.reveal() }));
         } else {
-            eprintln!("bruit: the id of this key is {id}");
+            eprintln!("bruit: the key id is {id}");
             print(key.reveal());
         }
         return Ok(());

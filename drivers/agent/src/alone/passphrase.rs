@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use crate::base::failure::Failure;
 
-/// The least number of characters. Whoever has recorded a datagram can try passphrases.
+/// The minimum number of characters. An attacker who has recorded a datagram can guess passphrases offline.
 const CHARS_MIN: usize = 16;
 /// What a try costs: 64 MiB and three passes.
 const MEMORY_KIB: u32 = 64 * 1_024;
@@ -25,10 +25,10 @@ pub(crate) fn ask() -> Result<Zeroizing<String>, Failure> {
     }
     let read = |prompt| rpassword::prompt_password(prompt).map(Zeroizing::new).map_err(failed);
     let words = read("Passphrase: ")?;
-    if read("Again: ")? == words {
+    if read("Repeat passphrase: ")? == words {
         Ok(words)
     } else {
-        Err(Failure::Usage("the two passphrases differ".to_owned()))
+        Err(Failure::Usage("the passphrases do not match".to_owned()))
     }
 }
 
@@ -45,10 +45,11 @@ pub(crate) fn key(words: &str, as_typed: bool, cluster: &str) -> Result<Key, Fai
     let chars = words.chars().count();
     if chars < CHARS_MIN {
         return Err(Failure::Usage(format!(
-            "a passphrase needs at least {CHARS_MIN} characters, such as five words drawn at random; this one has {chars}"
+            "passphrase too short: {chars} characters, minimum {CHARS_MIN}; use five random words, for \
+             example"
         )));
     }
-    let refused = |error: argon2::Error| Failure::Refused(format!("cannot make the key: {error}"));
+    let refused = |error: argon2::Error| Failure::Refused(format!("cannot generate the key: {error}"));
     let params = Params::new(MEMORY_KIB, PASSES, 1, None).map_err(refused)?;
     // A salt has at least 8 bytes, and a name may be shorter.
     let salt = format!("bruit key of {cluster}");

@@ -19,7 +19,7 @@ pub(crate) fn estimate(args: &EstimateArgs, file: Option<&ConfigFile>, json: boo
     let most = config.membership.members_max;
     if args.nodes > most {
         eprintln!(
-            "bruit: a member keeps at most {most} others: raise membership.members_max for {}",
+            "bruit: membership.members_max is {most}; raise it for a cluster of {} members",
             args.nodes
         );
     }
@@ -42,22 +42,22 @@ pub(crate) fn estimate(args: &EstimateArgs, file: Option<&ConfigFile>, json: boo
     }
     let row = |what: &str, value: String| [what.to_owned(), value];
     let rows = [
-        row("a crash is first suspected after (average)", shown(estimate.first_suspicion)),
-        row("every member is probed by every other within", shown(estimate.probed_within)),
-        row("a suspicion lasts at least", shown(estimate.suspicion_min)),
-        row("a suspicion lasts at most", shown(estimate.suspicion_max)),
-        row("an update reaches every member within", shown(estimate.spread)),
-        row("a crash is known to every member after (average)", shown(estimate.known_by_all)),
-        row("a member that is cut off alone doubts its quorum after", shown(estimate.quorum_doubted)),
+        row("time to first suspicion of a crash (average)", shown(estimate.first_suspicion)),
+        row("time to probe every member (maximum)", shown(estimate.probed_within)),
+        row("suspicion timeout (minimum)", shown(estimate.suspicion_min)),
+        row("suspicion timeout (maximum)", shown(estimate.suspicion_max)),
+        row("time for an update to reach all members", shown(estimate.spread)),
+        row("time until all members detect a crash (average)", shown(estimate.known_by_all)),
+        row("time for an isolated member to detect quorum loss", shown(estimate.quorum_doubted)),
+        row("leader failover time with leases (average)", shown(estimate.leader_replaced)),
+        row("transmissions of an update per member", format!("{} times", estimate.transmissions)),
+        row("steady-state traffic per member", format!("{} B/s", estimate.settled_bytes_per_second)),
         row(
-            "with leases, a leader that crashes is replaced after (average)",
-            shown(estimate.leader_replaced),
+            "additional lease traffic from the leader per voter",
+            format!("{} B/s", estimate.lease_bytes_per_second),
         ),
-        row("each member sends an update", format!("{} times", estimate.transmissions)),
-        row("a settled member sends", format!("{} B/s", estimate.settled_bytes_per_second)),
-        row("a leader sends to each voter besides", format!("{} B/s", estimate.lease_bytes_per_second)),
     ];
-    print_raw(&table(["WITHOUT LOSS", &format!("{} MEMBERS", args.nodes)], &rows));
+    print_raw(&table(["WITHOUT PACKET LOSS", &format!("{} MEMBERS", args.nodes)], &rows));
     Ok(())
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn replay(args: &ReplayArgs, json: bool) -> Result<(), Failure> {
     if report.segments > 0 {
         let (events, segments, boots) = (report.events, report.segments, report.boots);
         print(format_args!(
-            "{events} events in {segments} segments of {boots} boots replayed with equal actions"
+            "{events} events in {segments} segments of {boots} boots replayed with identical actions"
         ));
         print(format_args!("hash {:016x}", report.hash));
     }
@@ -99,10 +99,10 @@ pub(crate) fn replay(args: &ReplayArgs, json: bool) -> Result<(), Failure> {
         let (events, reason) = (other.events, other.reason());
         if other.version.is_empty() {
             let is_left_out = matches!(reason, JournalError::Damaged { .. } | JournalError::Scopes(_));
-            print(format_args!("{}{reason}", if is_left_out { "left out: " } else { "" }));
+            print(format_args!("{}{reason}", if is_left_out { "skipped: " } else { "" }));
             continue;
         }
-        let listed = if args.events { "listed and not replayed" } else { "not replayed" };
+        let listed = if args.events { "listed but not replayed" } else { "not replayed" };
         print(format_args!("{events} events {listed}: {reason}"));
     }
     Ok(())
@@ -152,7 +152,7 @@ fn item_line(item: &Item<'_>, keys: Option<&Keyring>, json: bool) -> String {
         return line.to_string();
     }
     let now = now.map_or_else(|| "?".to_owned(), |now| now.to_string());
-    let event = event.as_deref().unwrap_or("unreadable for this version");
+    let event = event.as_deref().unwrap_or("cannot be decoded by this version");
     let actions = actions.map_or_else(String::new, |actions| format!("  ({actions} actions)"));
     format!("{segment}/{number}  {now}  {event}{actions}")
 }
@@ -169,6 +169,6 @@ fn event_text(event: &Event<'_>, keys: Option<&Keyring>) -> String {
         Event::Tick => "tick".to_owned(),
         Event::Command(command) => format!("{command:?}"),
         Event::Stored { slot, serial } => format!("stored {slot:?} {serial}"),
-        Event::Seed(_) => "a new seed".to_owned(),
+        Event::Seed(_) => "new random seed".to_owned(),
     }
 }

@@ -70,7 +70,7 @@ fn ask_agent(ask: &Ask, control: Option<PathBuf>, json: bool) -> Result<(), Fail
         let known = members.len();
         members.retain(|member| is_selected(&member.member, args));
         if members.is_empty() && known > 0 && !json {
-            print(format_args!("none of {known} members is like that"));
+            print(format_args!("none of the {known} known members matches the filter"));
             return Ok(());
         }
         if args.long && !json {
@@ -88,10 +88,11 @@ fn ask_agent(ask: &Ask, control: Option<PathBuf>, json: bool) -> Result<(), Fail
     };
     let undone = match (&reply, ask) {
         (Reply::Left { votes: true, .. }, Ask::Leave { for_good: true, .. }) => {
-            Some("the member has left, and still votes")
+            Some("the member has left, but is still a voter")
         }
         (Reply::Rotated(rotated), _) if !rotated.lacking.is_empty() => Some(
-            "some members lack the new key; it is still given to them, and `bruit keyring` shows how far it is",
+            "some members are still missing the new key; distribution continues, and `bruit keyring` shows \
+             the progress",
         ),
         _ => None,
     };
@@ -133,7 +134,8 @@ fn request(ask: &Ask) -> Result<(Request, Duration), Failure> {
         Ask::ForceLeave { member, yes: true } => Request::ForceLeave { member: member.clone() },
         Ask::ForceLeave { member, yes: false } => {
             return Err(Failure::Usage(format!(
-                "{member} would count as left everywhere, and stop if it runs; add --yes to do that"
+                "all members would mark {member} as left, and it would stop if it is running; add --yes to \
+                 confirm"
             )));
         }
         Ask::Tags { does } => tags_request(does.as_ref()),
@@ -201,7 +203,7 @@ fn roster(file: &Path) -> Result<RosterFile, Failure> {
     let text = opened.and_then(|opened| input::read_text(opened, input::FILE_BYTES_MAX));
     let roster = text
         .and_then(|text| RosterFile::read(&text))
-        .map_err(|error| Failure::Usage(format!("the roster in {name}: {}", error.trim_end())))?;
+        .map_err(|error| Failure::Usage(format!("invalid roster in {name}: {}", error.trim_end())))?;
     // The agent checks the exact size. This check keeps the request below the limit of the control socket.
     let bytes = roster.name_bytes();
     if bytes > ROSTER_BYTES_MAX {

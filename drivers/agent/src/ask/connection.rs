@@ -18,9 +18,10 @@ pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// Connects to the given socket, or else to the only one of this user's sockets that answers.
 pub(crate) fn connect(control: Option<PathBuf>) -> Result<UnixStream, Failure> {
     let Some(path) = control else {
-        return only_one(&paths::sockets(), "several agents of this user run here")?.ok_or_else(|| {
+        return only_one(&paths::sockets(), "this user is running several agents")?.ok_or_else(|| {
             Failure::NoAgent(format!(
-                "no agent of this user answers in {}; if one runs with --control, give it here, too",
+                "no running agent of this user found in {}; if the agent uses --control, pass the same \
+                 option here",
                 paths::directory().display()
             ))
         });
@@ -32,7 +33,7 @@ pub(crate) fn connect(control: Option<PathBuf>) -> Result<UnixStream, Failure> {
         let several = format!("several agents have the name {}", path.display());
         only_one(&paths::of_member(&path), &several)?.ok_or_else(|| {
             let advice = if error.kind() == io::ErrorKind::NotFound {
-                "; the first line of an agent has the path of its socket"
+                "; the agent logs its socket path at startup"
             } else {
                 ""
             };
@@ -46,7 +47,7 @@ fn only_one(sockets: &[PathBuf], several: &str) -> Result<Option<UnixStream>, Fa
     let connected = |path: &PathBuf| Some((path.display().to_string(), UnixStream::connect(path).ok()?));
     let (paths, mut live): (Vec<String>, Vec<UnixStream>) = sockets.iter().filter_map(connected).unzip();
     if live.len() > 1 {
-        return Err(Failure::Usage(format!("{several}; choose one by --control: {}", paths.join(", "))));
+        return Err(Failure::Usage(format!("{several}; select one with --control: {}", paths.join(", "))));
     }
     Ok(live.pop())
 }
@@ -90,7 +91,7 @@ impl<'a> Agent<'a> {
         match serde_json::from_str(&line) {
             Ok(Response::Ok(reply)) => Ok(reply),
             Ok(Response::Refused(reason)) => Err(Failure::Refused(reason)),
-            Err(error) => Err(Failure::Refused(format!("cannot read the agent's answer ({error})"))),
+            Err(error) => Err(Failure::Refused(format!("cannot read the agent's response ({error})"))),
         }
     }
 }
@@ -100,11 +101,11 @@ fn lost(error: &io::Error, within: Option<Duration>) -> Failure {
     let text = match (error.kind(), within) {
         (io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut, Some(within)) => {
             format!(
-                "the agent has not answered within {}; it may be stopped or overloaded",
+                "the agent did not respond within {}; it may be stopped or overloaded",
                 span(millis(within))
             )
         }
-        _ => format!("the agent did not answer: {error}"),
+        _ => format!("the agent did not respond: {error}"),
     };
     Failure::NoAgent(text)
 }
@@ -116,7 +117,7 @@ mod tests {
     #[test]
     fn an_agent_that_is_silent_is_told_from_one_that_has_gone() {
         let silent = lost(&io::ErrorKind::WouldBlock.into(), Some(Duration::from_secs(10))).to_string();
-        assert_eq!(silent, "the agent has not answered within 10.0s; it may be stopped or overloaded");
+        assert_eq!(silent, "the agent did not respond within 10.0s; it may be stopped or overloaded");
         assert!(unless_gone(Err(io::ErrorKind::InvalidInput.into())).is_ok());
         assert!(unless_gone(Err(io::ErrorKind::NotConnected.into())).is_err());
     }

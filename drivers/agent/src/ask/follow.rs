@@ -28,7 +28,7 @@ pub(crate) fn payload(word: &OsStr) -> Result<Vec<u8>, Failure> {
     read.map_err(|error| Failure::Usage(format!("cannot read standard input: {error}")))?;
     if payload.len() > PAYLOAD_BYTES_MAX {
         return Err(Failure::Refused(format!(
-            "the payload is longer than {PAYLOAD_BYTES_MAX} bytes, which no settings allow"
+            "payload too large: it exceeds {PAYLOAD_BYTES_MAX} bytes, the maximum for any configuration"
         )));
     }
     Ok(payload)
@@ -44,7 +44,7 @@ pub(crate) fn report(agent: &mut Agent<'_>, within: Duration, json: bool) -> Res
             return Ok(());
         }
         if let Reply::TimedOut { .. } = reply {
-            return Err(Failure::Refused("not all members have acknowledged it in time".to_owned()));
+            return Err(Failure::Refused("not all members acknowledged the broadcast in time".to_owned()));
         }
     }
 }
@@ -58,12 +58,12 @@ pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
             return Ok(());
         }
         if let Reply::Ended {} = reply {
-            return Err(Failure::NoAgent("the agent has ended".to_owned()));
+            return Err(Failure::NoAgent("the agent has exited".to_owned()));
         }
     }
 }
 
-/// Ends the process in good order at Ctrl-C.
+/// Exits the process gracefully on Ctrl-C.
 pub(crate) fn end_on_signals() -> Result<(), Failure> {
     let mut signals = Signals::new([SIGINT, SIGTERM]).map_err(Failure::refused)?;
     let end = move || {

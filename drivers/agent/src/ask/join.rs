@@ -92,7 +92,7 @@ pub(crate) fn join(
 ) -> Result<(), Failure> {
     let seeds: Vec<_> = seeds.iter().flat_map(|text| split_list(text)).map(str::to_owned).collect();
     if seeds.is_empty() {
-        return Err(Failure::Usage("no member is given to join through".to_owned()));
+        return Err(Failure::Usage("no seed address given".to_owned()));
     }
     let stream = connect(control)?;
     let known = live_members(&stream)?.into_iter().map(|member| member.id).collect();

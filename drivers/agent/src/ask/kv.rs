@@ -1,4 +1,4 @@
-//! The commands `bruit kv`, about the keys of the cluster.
+//! The `bruit kv` commands.
 
 mod backup;
 
@@ -22,7 +22,7 @@ use crate::protocol::maps::KvView;
 use crate::protocol::{COMPLETE_WITHIN, Reply, Request};
 use backup::{Backup, batches};
 
-/// Asks the agent about the keys of the cluster.
+/// Sends a KV store request to the agent.
 pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let request = match does {
         KvCommand::Put(put) => Request::KvWrite { writes: vec![put_of(put)?] },
@@ -76,7 +76,9 @@ pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Res
 fn reply(agent: &mut Agent<'_>) -> Result<Reply, Failure> {
     agent.reply(Some(COMPLETE_WITHIN + ANSWER_WITHIN)).map_err(|failure| match &failure {
         Failure::Refused(reason) if reason.starts_with("cannot read the request: unknown variant") => {
-            Failure::Refused("this agent is of an earlier version, without keys of the cluster".to_owned())
+            Failure::Refused(
+                "the agent runs an older version that does not support the KV store; upgrade it".to_owned(),
+            )
         }
         Failure::Refused(_) | Failure::NoAgent(_) | Failure::Exit(..) | Failure::Usage(_) | Failure::Told => {
             failure
@@ -90,15 +92,15 @@ fn warn_of_others(reply: &Reply) {
         && *without > 0
     {
         let who = match without {
-            1 => "1 member is of an earlier version, and does not keep".to_owned(),
-            many => format!("{many} members are of an earlier version, and do not keep"),
+            1 => "1 member runs an older version and does not replicate".to_owned(),
+            many => format!("{many} members run an older version and do not replicate"),
         };
-        eprintln!("bruit: {who} the keys of the cluster");
+        eprintln!("bruit: {who} the KV store");
     }
 }
 
 fn print_deleted(key: &str, replaced: usize) {
-    print(if replaced > 0 { "deleted" } else { "deleted; there was no value here" });
+    print(if replaced > 0 { "deleted" } else { "deleted; the key had no value on this member" });
     if replaced == 0 && key.ends_with('/') {
         eprintln!("bruit: to delete all keys that start with {}, add --prefix", quoted(key));
     }
@@ -147,7 +149,8 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
     } else {
         let mut text = format!("written    {written} keys");
         if kept > 0 {
-            write!(text, "; {kept} had a value").expect("printing into a string cannot fail");
+            write!(text, "; skipped {kept} that already had a value")
+                .expect("printing into a string cannot fail");
         }
         print(text);
     }
@@ -158,7 +161,7 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
 fn send_batch(stream: &UnixStream, request: &Request, done: usize, verb: &str) -> Result<Reply, Failure> {
     match reply(&mut Agent::ask(stream, request)?) {
         Err(Failure::Refused(reason)) if done > 0 => {
-            Err(Failure::Refused(format!("{done} keys are {verb}, and then: {reason}")))
+            Err(Failure::Refused(format!("failed after {done} keys were {verb}: {reason}")))
         }
         result => result,
     }

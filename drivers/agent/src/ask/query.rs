@@ -60,11 +60,11 @@ pub(crate) fn query(args: &QueryArgs, control: Option<PathBuf>, json: bool) -> R
 pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let text = args.text.as_deref().map(payload).transpose()?;
     for (what, len, max) in [
-        ("an answer", text.as_ref().map_or(0, Vec::len), QUERY_BYTES_MAX),
-        ("the name of a query", args.name.len(), QUERY_NAME_BYTES_MAX),
+        ("the response", text.as_ref().map_or(0, Vec::len), QUERY_BYTES_MAX),
+        ("the query name", args.name.len(), QUERY_NAME_BYTES_MAX),
     ] {
         if len > max {
-            return Err(Failure::Usage(format!("{what} has at most {max} bytes, and this one has {len}")));
+            return Err(Failure::Usage(format!("{what} is too long: {len} bytes, maximum {max}")));
         }
     }
     let stream = connect(control.clone())?;
@@ -74,7 +74,7 @@ pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) ->
         let reply = agent.reply(None).map_err(|failure| earlier(failure, "queries"))?;
         let Reply::Queried(query) = &reply else {
             if let Reply::Ended {} = reply {
-                return Err(Failure::NoAgent("the agent has ended".to_owned()));
+                return Err(Failure::NoAgent("the agent has exited".to_owned()));
             }
             continue;
         };
@@ -112,7 +112,9 @@ pub(crate) fn earlier(failure: Failure, without: &str) -> Failure {
     if let Failure::Refused(reason) = &failure
         && reason.starts_with("cannot read the request: unknown ")
     {
-        return Failure::Refused(format!("this agent is of an earlier version, without {without}"));
+        return Failure::Refused(format!(
+            "the agent runs an older version that does not support {without}; upgrade it"
+        ));
     }
     failure
 }

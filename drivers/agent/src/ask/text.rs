@@ -32,7 +32,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Members(members) => members_text(members),
         Reply::Peers(peers) => peers_text(peers),
         Reply::Pong { member, addr, round_trip_us } => {
-            format!("{member} at {addr} answered after {:?}\n", Duration::from_micros(*round_trip_us))
+            format!("{member} at {addr} responded in {:?}\n", Duration::from_micros(*round_trip_us))
         }
         Reply::Stats(stats) => {
             let row =
@@ -49,8 +49,8 @@ fn unescaped_text(reply: &Reply) -> String {
         }
         Reply::Why(why) => why_text(why),
         Reply::Sent { id, alone: false } => format!("sent       {id}\n"),
-        Reply::Sent { id, alone: true } => format!("sent       {id}; there is no other member now\n"),
-        Reply::Majority { .. } => "majority   more than half of the members have it\n".to_owned(),
+        Reply::Sent { id, alone: true } => format!("sent       {id}; this is currently the only member\n"),
+        Reply::Majority { .. } => "majority   acknowledged by more than half of the members\n".to_owned(),
         Reply::All { without, .. } => format!("all        {}\n", log::reached_all(without)),
         Reply::TimedOut { missing, .. } => format!("timed-out  {}\n", log::timed_out(missing)),
         Reply::Listening {} | Reply::Ended {} => String::new(),
@@ -58,7 +58,8 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Lost(lost) => format!("lost       {}\n", lost.line()),
         Reply::Missed { notices } => {
             format!(
-                "missed     {notices} notices were not read in time; `bruit messages` lists the broadcasts that are still kept\n"
+                "missed     {notices} notices were dropped because they were read too slowly; `bruit \
+                 messages` lists the cached broadcasts\n"
             )
         }
         Reply::Messages(messages) => messages_text(messages),
@@ -70,7 +71,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Written { version, shown: Some(value) } => {
             let (owner, text) = (label(&value.name, &value.owner), value.value.as_ref().map(shortened));
             let text = text.unwrap_or_default();
-            format!("written    {version}; the value of {owner} is read from now on: {text}\n")
+            format!("written    {version}; reads return the newer value from {owner}: {text}\n")
         }
         Reply::Value(value) => value.value.as_ref().map_or_else(String::new, |value| value.shown() + "\n"),
         Reply::Values(values) => values_text(values),
@@ -103,15 +104,17 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Adopted { roster, absent, held_by } => {
             let absent = match absent.as_slice() {
                 [] => String::new(),
-                names => format!("; not seen as members: {}", harmless(&names.join(", "))),
+                names => format!("; not known as members: {}", harmless(&names.join(", "))),
             };
             let lacking = match held_by {
                 None => String::new(),
                 Some((_, 0)) => {
-                    "; this agent has not joined yet, and the others get it once it has".to_owned()
+                    "; this member has not joined yet, and will replicate the roster once it has".to_owned()
                 }
                 Some((held, members)) => {
-                    format!("; only {held} of {members} members hold it yet, and it is lost if these fail")
+                    format!(
+                        "; replicated to only {held} of {members} members so far, and lost if they all fail"
+                    )
                 }
             };
             format!("adopted    {roster}{absent}{lacking}\n")
@@ -124,10 +127,12 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::KvChanged(entry) => format!("changed    {}\n", entry.line()),
         Reply::Initial { values } => format!("initial    {values} current values follow\n"),
         Reply::MissedChanges { values: 0 } => {
-            "missed     changes that were not read in time; no key has a value now\n".to_owned()
+            "missed     changes were dropped because they were read too slowly; no key has a value now\n"
+                .to_owned()
         }
         Reply::MissedChanges { values } => format!(
-            "missed     changes that were not read in time; {values} present values follow, and all other keys are gone\n"
+            "missed     changes were dropped because they were read too slowly; {values} current values \
+             follow, and all other keys were removed\n"
         ),
     }
 }
@@ -139,8 +144,8 @@ fn members_text(members: &[ListedView]) -> String {
     if rows.is_empty() { NO_MEMBERS.to_owned() } else { table(MEMBER_HEADS, &rows) }
 }
 
-const NO_MEMBERS: &str =
-    "no members yet: this agent waits for its name or for an answer; its lines say more\n";
+const NO_MEMBERS: &str = "no members yet: this agent is waiting for its name to become free or for a seed to respond; see its \
+     log\n";
 
 /// The table of members with their metadata, ids, incarnations and boots.
 pub(crate) fn long_members_text(members: &[ListedView]) -> String {
@@ -182,7 +187,7 @@ fn member_row(listed: &ListedView) -> [String; 8] {
 fn peers_text(peers: &[PeerView]) -> String {
     let row = |peer: &PeerView| {
         let addrs: Vec<_> = peer.addrs.iter().map(ToString::to_string).collect();
-        let note = if peer.unreachable { " (not reachable from the address of this agent)" } else { "" };
+        let note = if peer.unreachable { " (not reachable from this agent's address)" } else { "" };
         [peer.peer.clone(), peer.from.clone(), addrs.join(" ") + note]
     };
     table(["PEER", "FROM", "ADDRESSES"], &peers.iter().map(row).collect::<Vec<_>>())
@@ -217,7 +222,7 @@ fn why_text(why: &WhyView) -> String {
     if let Some(left) = why.probation_ms {
         rows.push([
             "on probation".to_owned(),
-            format!("{} unless it is suspected: it came and went", probation::meaning(left)),
+            format!("{} unless it is suspected again (flap damping)", probation::meaning(left)),
         ]);
     }
     table(["MEMBER", &why.member], &rows)

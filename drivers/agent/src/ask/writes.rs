@@ -11,7 +11,8 @@ use crate::base::failure::Failure;
 use crate::cli::PutArgs;
 use crate::protocol::maps::WriteView;
 
-/// The bytes to send or to write. Whoever has a script with an unset variable is told that there are none.
+/// Returns the bytes to send or write. Warns if they are empty, which often means an unset variable in a
+/// script.
 pub(crate) fn payload(what: &str, word: &OsStr) -> Result<Vec<u8>, Failure> {
     let payload = follow::payload(word)?;
     if payload.is_empty() {

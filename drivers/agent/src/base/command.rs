@@ -75,7 +75,7 @@ impl Broken {
 
     /// The output is longer than an answer may be.
     fn too_long(len: usize, max: usize) -> Self {
-        Self::new(format!("it has printed {len} bytes, and at most {max} fit"))
+        Self::new(format!("output too large: {len} bytes, maximum {max}"))
     }
 }
 
@@ -110,7 +110,7 @@ impl Run<'_> {
     /// # Errors
     /// It cannot be started, has failed, has printed too much, or has taken too long.
     pub(crate) fn output(&self) -> Result<Vec<u8>, Broken> {
-        let not_started = |error: std::io::Error| Broken::new(format!("it cannot be started: {error}"));
+        let not_started = |error: std::io::Error| Broken::new(format!("cannot start the command: {error}"));
         let mut shell = Shell::start(self).map_err(not_started)?;
         let (until, mut pause) = (Instant::now() + self.within, LOOK_FIRST);
         let status = loop {
@@ -122,7 +122,7 @@ impl Run<'_> {
             }
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(Broken::new(format!("it has not ended within {}", span(millis(self.within)))));
+                return Err(Broken::new(format!("timed out after {}", span(millis(self.within)))));
             }
             thread::sleep(pause.min(left));
             pause = (pause * 2).min(LOOK_LAST);
@@ -308,17 +308,17 @@ mod tests {
             "others do not read its errors"
         );
         let long = run("yes | head -c 100000", 20_000).expect_err("it is too long");
-        assert_eq!(long.to_string(), "it has printed 100000 bytes, and at most 40 fit");
+        assert_eq!(long.to_string(), "output too large: 100000 bytes, maximum 40");
         assert_eq!(
             run("printf '%040d\\n' 0", 20_000),
             Ok(vec![b'0'; 40]),
             "the last line end does not count"
         );
         let long = run("printf '%041d' 0", 20_000).expect_err("it is too long");
-        assert_eq!(long.to_string(), "it has printed 41 bytes, and at most 40 fit");
+        assert_eq!(long.to_string(), "output too large: 41 bytes, maximum 40");
         let started = Instant::now();
         for slow in ["sleep 60", "sleep 60 | cat", "exec >&- 2>&-; sleep 60"] {
-            assert_eq!(run(slow, 200), Err(Broken::new("it has not ended within 0.2s".to_owned())), "{slow}");
+            assert_eq!(run(slow, 200), Err(Broken::new("timed out after 0.2s".to_owned())), "{slow}");
         }
         assert!(started.elapsed() < Duration::from_secs(30), "what it has started is killed as well");
     }

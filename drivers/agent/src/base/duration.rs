@@ -7,7 +7,7 @@ pub(crate) use bruit_driver::text::duration;
 /// Reads a duration that must be a millisecond at least, because with none there is nothing to wait for.
 pub(crate) fn positive(text: &str) -> Result<Duration, String> {
     let read = duration(text)?;
-    if read.as_millis() == 0 { Err("it must be a millisecond at least".to_owned()) } else { Ok(read) }
+    if read.as_millis() == 0 { Err("must be at least 1ms".to_owned()) } else { Ok(read) }
 }
 
 /// A duration in whole milliseconds.

@@ -23,25 +23,21 @@ pub(crate) fn find(text: &str, group: SocketAddr) -> Result<Interface, Failure> 
         let mut names: Vec<_> = all.iter().map(|it| it.interface_name.as_str()).collect();
         names.sort_unstable();
         names.dedup();
-        return Err(transient(format!("this machine has no interface {text}, but {}", names.join(", "))));
+        return Err(transient(format!("no interface {text} on this host; available: {}", names.join(", "))));
     };
     let name = found.interface_name.as_str();
     // Linux carries multicast on the loopback interface, and does not say so.
     if !found.flags.intersects(InterfaceFlags::IFF_MULTICAST | InterfaceFlags::IFF_LOOPBACK) {
-        return Err(Failure::Usage(format!("--interface: the interface {name} carries no multicast")));
+        return Err(Failure::Usage(format!("--interface: {name} does not support multicast")));
     }
     if group.is_ipv6() {
-        let index =
-            if_nametoindex(name).map_err(|error| transient(format!("the interface {name}: {error}")))?;
+        let index = if_nametoindex(name).map_err(|error| transient(format!("interface {name}: {error}")))?;
         return Ok(Interface::Index(index));
     }
     let of_it = all.iter().filter(|it| it.interface_name == name).filter_map(ip);
     let addrs = wanted.into_iter().chain(of_it);
     let v4 = |addr| if let IpAddr::V4(addr) = addr { Some(Interface::Addr(addr)) } else { None };
-    addrs
-        .into_iter()
-        .find_map(v4)
-        .ok_or_else(|| transient(format!("the interface {name} has no IPv4 address")))
+    addrs.into_iter().find_map(v4).ok_or_else(|| transient(format!("interface {name} has no IPv4 address")))
 }
 
 fn ip(interface: &InterfaceAddress) -> Option<IpAddr> {

@@ -27,7 +27,7 @@ pub(crate) fn default_socket(cluster: &str, name: &str) -> Result<PathBuf, Failu
     let refused = |reason: &str| {
         let dir = dir.display();
         Failure::Refused(format!(
-            "no place for the local socket in {dir}: {reason}; give one by --control PATH"
+            "cannot create the control socket in {dir}: {reason}; choose a path with --control PATH"
         ))
     };
     if room < 2 * HASH_DIGITS {
@@ -54,10 +54,10 @@ fn make_private(dir: &Path) -> Result<(), String> {
     made.map_err(|error| error.to_string())?;
     let about = fs::symlink_metadata(dir).map_err(|error| error.to_string())?;
     if !about.is_dir() || about.uid() != rustix::process::getuid().as_raw() {
-        return Err("it does not belong to this user".to_owned());
+        return Err("the directory is not owned by this user".to_owned());
     }
     if about.permissions().mode() & 0o077 != 0 {
-        return Err("other users can enter it, so remove that permission".to_owned());
+        return Err("other users can access the directory (remove their permissions)".to_owned());
     }
     Ok(())
 }
@@ -75,7 +75,8 @@ pub(crate) fn must_fit(path: &Path) -> Result<(), Failure> {
     }
     let path = path.display();
     Err(Failure::Usage(format!(
-        "--control: {path} has {len} bytes, but the path of a socket has at most {PATH_BYTES_MAX}; a relative path may be shorter"
+        "--control: socket path too long: {path} is {len} bytes, maximum {PATH_BYTES_MAX}; try a relative \
+         path"
     )))
 }
 

@@ -54,7 +54,7 @@ fn each_once<'de, D: Deserializer<'de>>(nodes: D) -> Result<BTreeMap<String, Nod
         type Value = BTreeMap<String, NodeFile>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("the nodes by their names")
+            f.write_str("a table of nodes keyed by name")
         }
 
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
@@ -62,7 +62,7 @@ fn each_once<'de, D: Deserializer<'de>>(nodes: D) -> Result<BTreeMap<String, Nod
             while let Some(name) = map.next_key::<String>()? {
                 if nodes.contains_key(&name) {
                     return Err(A::Error::custom(format_args!(
-                        "the node {} stands there twice; keep one",
+                        "duplicate node {}; remove one entry",
                         quoted(&name)
                     )));
                 }
@@ -96,7 +96,7 @@ impl RosterFile {
         }
         let is_empty = |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
         if text.lines().all(is_empty) {
-            return Err("it names no node; write the names of the voters, one a line".to_owned());
+            return Err("no nodes are listed; list the voter names, one per line".to_owned());
         }
         let roster = if text.trim_start().starts_with('{') {
             from_json(text).map_err(|error| error.to_string())?
@@ -107,15 +107,12 @@ impl RosterFile {
         };
         if roster.rule != Rule::Always && !roster.nodes.values().any(|node| node.voter) {
             let text =
-                "no node votes, so that nobody would have a quorum; set voter = true, or rule = \"always\"";
+                "no node is a voter, so a quorum is impossible; set voter = true, or rule = \"always\"";
             return Err(text.to_owned());
         }
         if let Some(name) = roster.nodes.keys().find(|name| name.len() > NAME_BYTES_MAX) {
             let len = name.len();
-            return Err(format!(
-                "the name {} has {len} bytes, but at most {NAME_BYTES_MAX} are allowed",
-                quoted(name)
-            ));
+            return Err(format!("name {} is too long: {len} bytes, maximum {NAME_BYTES_MAX}", quoted(name)));
         }
         let ids: BTreeSet<NodeId> = roster.nodes.iter().map(|(name, node)| node.id(name)).collect();
         if ids.len() < roster.nodes.len() {
@@ -162,7 +159,8 @@ impl RosterFile {
 /// The advice for a text with the rosters of several clusters, of which this is one.
 fn choose_one(cluster: &str) -> String {
     format!(
-        "it has the rosters of several clusters; choose one with `bruit aside --state DIR --cluster {cluster}`"
+        "the input contains the rosters of several clusters; select one with `bruit archived --state DIR \
+         --cluster {cluster}`"
     )
 }
 
@@ -172,7 +170,7 @@ fn from_json(text: &str) -> serde_json::Result<RosterFile> {
     if let Some(listed) = json.get("aside").and_then(serde_json::Value::as_array) {
         let rosters: Vec<_> = listed.iter().filter(|aside| aside["roster"].is_object()).collect();
         return match rosters.as_slice() {
-            [] => Err(serde_json::Error::custom("no roster is left aside")),
+            [] => Err(serde_json::Error::custom("the input contains no archived roster")),
             [one] => RosterFile::deserialize(&one["roster"]),
             [one, ..] => {
                 let label = one["cluster"].as_str().or(one["mark"].as_str()).unwrap_or_default();
@@ -210,12 +208,14 @@ fn plain_name(text: &str) -> Result<String, String> {
     let is_plain = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
     let Some(wrong) = name.chars().find(|c| !is_plain(*c)) else { return Ok(name.to_owned()) };
     let advice = match wrong {
-        ' ' if name.starts_with("- ") => "leave out the '-' before it".to_owned(),
-        c if c.is_whitespace() || c == ';' => "put a comma between two names".to_owned(),
-        ':' => "leave out the ':' and what stands behind it".to_owned(),
-        c => format!("leave out the {c:?}"),
+        ' ' if name.starts_with("- ") => "remove the leading '-'".to_owned(),
+        c if c.is_whitespace() || c == ';' => "separate names with commas".to_owned(),
+        ':' => "remove the ':' and everything after it".to_owned(),
+        c => format!("remove the {c:?}"),
     };
-    Err(format!("{name:?} is no name for a plain list: {advice}, or write nodes.\"NAME\".voter = true"))
+    Err(format!(
+        "{name:?} is not valid in a plain list of names: {advice}, or write nodes.\"NAME\".voter = true"
+    ))
 }
 
 /// The text of an error in TOML, with advice for names that TOML takes only in quotes.
@@ -285,13 +285,13 @@ mod tests {
         assert!(refused("nodes.büro.voter = true").contains("put the name in quotes"));
         assert!(refused("one two").contains("comma"));
         assert!(
-            refused("```\n{\"nodes\":{\"one\":{\"voter\":true}}}\n```").contains("no name for a plain list")
+            refused("```\n{\"nodes\":{\"one\":{\"voter\":true}}}\n```").contains("not valid in a plain list")
         );
-        assert!(refused("nodes.one = {}").contains("no node votes"));
+        assert!(refused("nodes.one = {}").contains("no node is a voter"));
         assert!(
-            ["", "\n", "# nothing is left aside in state\n"]
+            ["", "\n", "# no archived state in state\n"]
                 .iter()
-                .all(|it| refused(it).contains("names no node"))
+                .all(|it| refused(it).contains("no nodes are listed"))
         );
         assert!(refused("nodes.one.vote = true").contains("unknown field `vote`"));
     }
@@ -299,15 +299,15 @@ mod tests {
     #[test]
     fn a_wrong_name_in_a_plain_list_is_told_with_its_line_and_character() {
         let wrong = [
-            ("db-1:7946", "leave out the ':' and what"),
-            ("- db-1", "leave out the '-' before it"),
-            ("“db-1”", "leave out the '“'"),
-            ("db-1 db-2", "put a comma between two names"),
-            ("db-1;db-2", "put a comma between two names"),
+            ("db-1:7946", "remove the ':' and everything"),
+            ("- db-1", "remove the leading '-'"),
+            ("“db-1”", "remove the '“'"),
+            ("db-1 db-2", "separate names with commas"),
+            ("db-1;db-2", "separate names with commas"),
         ];
         for (name, advice) in wrong {
             let error = RosterFile::read(&format!("# ours\ndb-0\n{name}\n")).expect_err(name);
-            assert!(error.starts_with(&format!("line 3: {name:?} is no name")), "{error}");
+            assert!(error.starts_with(&format!("line 3: {name:?} is not valid")), "{error}");
             assert!(error.contains(advice), "{error}");
         }
     }
@@ -318,7 +318,7 @@ mod tests {
         RosterFile::read(&fits).expect("it fits");
         for text in [long.clone(), format!("nodes.{long}.voter = true")] {
             let error = RosterFile::read(&text).expect_err("too long");
-            assert!(error.contains("has 65 bytes, but at most 64"), "{error}");
+            assert!(error.contains("65 bytes, maximum 64"), "{error}");
         }
     }
 
@@ -327,7 +327,7 @@ mod tests {
         let json = r#"{"nodes":{"db-1":{"voter":true},"db-2":{"voter":true},"db-1":{"voter":false}}}"#;
         for text in [json.to_owned(), format!("{{\"roster\":{json}}}")] {
             let error = RosterFile::read(&text).expect_err("it has db-1 twice");
-            assert!(error.contains("\"db-1\" stands there twice") && error.contains("line 1"), "{error}");
+            assert!(error.contains("duplicate node \"db-1\"") && error.contains("line 1"), "{error}");
         }
     }
 }

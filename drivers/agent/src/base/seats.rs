@@ -6,19 +6,26 @@ use bruit_udp::core::{MemberState, Node, NodeId};
 
 use crate::base::label::harmless;
 
-/// Advice about voters that have left in good order, and still count.
+/// Advice about voters that have left gracefully and still count.
 pub(crate) fn left_voters(node: &Node) -> Option<String> {
     let left = node.quorum().nodes().filter(|listed| listed.seat.voter && has_left(node, listed.id));
     let mut left: Vec<_> = left.map(|listed| harmless(&listed.seat.name)).collect();
     left.sort();
-    let verb = if left.len() == 1 { "has left and still counts" } else { "have left and still count" };
+    let verb = if left.len() == 1 {
+        "has left but still counts as a voter"
+    } else {
+        "have left but still count as voters"
+    };
     let force = if node.election().leadership() == Leadership::NoQuorum {
-        ", with --force as nobody leads"
+        " (add --force, because there is no leader)"
     } else {
         ""
     };
     (!left.is_empty()).then(|| {
-        format!("{} {verb}; if that is for good, use `bruit roster set` without them{force}", left.join(", "))
+        format!(
+            "{} {verb}; to remove a voter permanently, omit it from `bruit roster set`{force}",
+            left.join(", ")
+        )
     })
 }
 

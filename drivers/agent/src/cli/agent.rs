@@ -15,65 +15,72 @@ use super::values::{addr, id, kinds, own_addr, priority, tag, trimmed};
 pub(crate) struct AgentArgs {
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
-    /// The address to bind, as host:port. Port 0 takes any free port. By default port 7946 on all addresses,
-    /// those of IPv6 and of IPv4. Docker Swarm uses this port, too: choose another one beside it.
+    /// The address to bind, as host:port. Port 0 selects a free port. The default is port 7946 on all IPv4
+    /// and IPv6 addresses. Docker Swarm also uses that port, so choose a different one on Swarm hosts.
     #[arg(long, value_name = "ADDR", default_value = "", hide_default_value = true, value_parser = trimmed)]
     pub(crate) bind: String,
-    /// The member's name, unique in the cluster. By default the host's name and the port.
+    /// The member name, which must be unique in the cluster. The default is the host name and the port.
     #[arg(long, value_parser = trimmed)]
     pub(crate) name: Option<String>,
-    /// The member's id as a number. By default it is made from the name.
+    /// The numeric member id. By default it is derived from the name.
     #[arg(long, value_parser = id, allow_negative_numbers = true)]
     pub(crate) id: Option<u64>,
-    /// Members to join through, as host:port, with commas or spaces between them. If the text is empty, the agent begins a
-    /// cluster.
+    /// The seeds to join through, as host:port, separated by commas or spaces. If the list is empty, the
+    /// agent starts a new cluster.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) join: Vec<String>,
-    /// The directory for the data that must survive a restart.
+    /// The directory for state that must survive a restart.
     #[arg(long, value_name = "DIR")]
     pub(crate) state: Option<PathBuf>,
-    /// The address that this member announces. By default the bound address; if that is unspecified, the member learns
-    /// its address from the others.
+    /// The address to advertise to other members. The default is the bound address. If that is a wildcard
+    /// address, this member learns its address from its peers.
     #[arg(long, value_name = "ADDR", value_parser = own_addr)]
     pub(crate) advertise: Option<SocketAddr>,
-    /// A multicast group through which the members of one network find each other without --join. Broadcasts are sent to it if
-    /// the settings choose multicast.
+    /// A multicast group in which members on the same network discover each other without --join. It also
+    /// carries broadcasts if the broadcast settings select multicast.
     #[arg(long, value_name = "GROUP:PORT", value_parser = addr)]
     pub(crate) multicast: Option<SocketAddr>,
-    /// The network interface for the group: its name, or one of its addresses. By default that of the bound address, or else
-    /// the operating system's choice.
+    /// The network interface for multicast, by name or address. The default is the interface of the bound
+    /// address, or else the operating system's choice.
     #[arg(long, value_name = "INTERFACE")]
     pub(crate) interface: Option<String>,
-    /// Elect a leader: with `bully` the highest live member leads, so that each side of a cut has a leader; with `lease` a majority of the
-    /// voters in the roster grants one member at a time a lease. All agents need the same.
+    /// Enable leader election. All agents must use the same mode.
+    ///
+    /// With `bully`, the highest-ranked live member is the leader, so each side of a partition elects its own
+    /// (split brain). With `lease`, a majority of the voters in the roster grants a lease to one member at a
+    /// time.
     #[arg(long, value_enum, value_name = "MODE")]
     pub(crate) elect: Option<Elect>,
-    /// The names of the voters, which elect a leader and give out locks, with commas between them, as --name gives them. Name the same on
-    /// all machines, in the same order: then `bruit roster set` is not needed. A roster that exists counts more.
+    /// The comma-separated member names of the voters, which elect the leader and enable locks. Implies
+    /// --elect lease.
+    ///
+    /// Pass the same names in the same order to all agents. The voters then create the roster without `bruit
+    /// roster set`. An existing roster takes precedence.
     #[arg(long, value_name = "NAMES")]
     pub(crate) voters: Vec<String>,
-    /// The priority of this member in elections: the highest leads.
+    /// This member's election priority. The highest priority wins.
     #[arg(long, value_name = "N", value_parser = priority, allow_negative_numbers = true)]
     pub(crate) priority: Option<u32>,
     /// The failure zone, such as a rack or a data centre.
     #[arg(long, default_value = "", hide_default_value = true, value_parser = trimmed)]
     pub(crate) zone: String,
-    /// A text that every member sees with this one.
+    /// Free-form metadata about this member, visible to all members.
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) meta: String,
-    /// A tag that every member sees, such as role=db. It can be given several times.
+    /// A tag that is visible to all members, such as role=db. May be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = tag, alias = "tags")]
     pub(crate) tag: Vec<(String, String)>,
-    /// A file with one host:port a line, to join through. It is read again when it changes.
+    /// A file of seeds, one host:port per line. It is reloaded when it changes.
     #[arg(long, value_name = "FILE")]
     pub(crate) peers_file: Option<PathBuf>,
-    /// Encrypt with the keys in this file, which `bruit keygen --add FILE` makes. All agents need the same key. The file is
-    /// read again when it changes.
+    /// Encrypt traffic with the keys in this file. Create it with `bruit keygen --add FILE`. All agents need
+    /// the same key. The file is reloaded when it changes.
     ///
-    /// BRUIT_KEYRING=FILE does the same, and BRUIT_KEYRING_TEXT has the keys themselves, with commas between them.
+    /// Alternatively, set BRUIT_KEYRING to the path, or BRUIT_KEYRING_TEXT to the comma-separated keys
+    /// themselves.
     #[arg(long, value_name = "FILE")]
     pub(crate) keyring: Option<PathBuf>,
-    /// The directory for a journal of every event, for replay.
+    /// Record every event in a journal in this directory, for `bruit replay`.
     #[arg(long, value_name = "DIR")]
     pub(crate) journal: Option<PathBuf>,
     /// Send each datagram separately, without UDP segmentation offload (GSO).
@@ -81,11 +88,13 @@ pub(crate) struct AgentArgs {
     pub(crate) no_gso: bool,
     #[command(flatten)]
     pub(crate) hooks: HookArgs,
-    /// Print only lines that are as urgent as this: `warn` for what an operator must look at, `error` for what ends the agent.
-    /// `debug` also prints to standard error why a datagram could not be sent. --trace prints the datagrams themselves.
+    /// The minimum log level.
+    ///
+    /// `debug` also logs datagram send errors to standard error. To print the datagrams themselves, use
+    /// --trace.
     #[arg(long, value_enum, value_name = "LEVEL", default_value_t = LogLevel::Info)]
     pub(crate) log_level: LogLevel,
-    /// Print each datagram that carries a message of one of these kinds, or `all`.
+    /// Print each datagram that contains a message of one of these kinds, or of any kind with `all`.
     #[arg(long, value_name = "KIND", value_delimiter = ',', value_parser = kinds)]
     pub(crate) trace: Vec<Kinds>,
 }
@@ -93,14 +102,14 @@ pub(crate) struct AgentArgs {
 /// The arguments for the shared settings.
 #[derive(Debug, Args)]
 pub(crate) struct ConfigArgs {
-    /// The cluster's name. It must be equal on all members.
+    /// The cluster name, which must be the same on all members.
     #[arg(long, value_name = "NAME", value_parser = trimmed)]
     pub(crate) cluster: Option<String>,
-    /// The preset that the settings start from.
+    /// The preset that provides the default settings.
     #[arg(long, value_enum, default_value_t = Preset::Lan)]
     pub(crate) preset: Preset,
-    /// A TOML file with any of these options at its top, and settings that differ from the preset. `bruit config --example`
-    /// prints one.
+    /// A TOML file with any of these options at the top level, and settings that override the preset. `bruit
+    /// config --example` prints a template.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 }
@@ -111,33 +120,33 @@ pub(crate) enum Preset {
     Lan,
     /// For a cluster across continents.
     Wan,
-    /// For one machine.
+    /// For a single host.
     Local,
-    /// The settings of hashicorp/memberlist for a data centre.
+    /// The LAN settings of hashicorp/memberlist.
     MemberlistLan,
-    /// The settings of hashicorp/memberlist for a cluster across continents.
+    /// The WAN settings of hashicorp/memberlist.
     MemberlistWan,
 }
 
 /// How a leader is elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Elect {
-    /// The highest live member leads.
+    /// The highest-ranked live member is the leader.
     Bully,
     /// A majority of the voters grants a lease.
     Lease,
 }
 
-/// How urgent a line is.
+/// The severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogLevel {
-    /// What ends the agent.
+    /// Fatal errors.
     Error,
-    /// What an operator must look at.
+    /// Problems that need an operator's attention.
     Warn,
-    /// What changes in the cluster.
+    /// Changes in the cluster.
     Info,
-    /// Also why a datagram could not be sent.
+    /// Datagram send errors.
     Debug,
     /// The same as debug.
     Trace,

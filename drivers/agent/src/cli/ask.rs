@@ -14,47 +14,52 @@ use super::{AnswerArgs, KvCommand, LockArgs, PutArgs, QueryArgs};
 /// The commands that ask a running agent.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ask {
-    /// List the members that this agent knows, sorted by name.
+    /// List the known members, sorted by name.
     Members(MembersArgs),
-    /// Declare that a member has left, for one that has failed for good. A member that runs stops as soon as it learns of it.
+    /// Remove a permanently failed member.
+    ///
+    /// All members mark it as left. If it is still running, it stops as soon as it learns of its removal.
     ForceLeave {
         /// The member's name, or its id such as n42.
         member: String,
-        /// Do it: without this, the command is refused.
+        /// Confirm the removal. Required.
         #[arg(long)]
         yes: bool,
     },
-    /// Show or change tags, which every member sees.
+    /// Show or change member tags.
     Tags {
         #[command(subcommand)]
         does: Option<Tags>,
     },
-    /// Join the cluster through more members, and report which of them have responded so far.
+    /// Join the cluster through additional seeds.
+    ///
+    /// Reports which seeds have responded so far.
     Join {
-        /// Members to contact, as host:port, with commas or spaces between them. They are retried forever.
+        /// The seeds, as host:port, separated by commas or spaces. They are retried indefinitely.
         #[arg(required = true, value_name = "HOST:PORT")]
         seeds: Vec<String>,
-        /// Wait up to this time, such as 30s, until one of them responds. The exit code is 1 if none does.
+        /// Wait up to this long, such as 30s, for a seed to respond. The exit code is 1 if none does.
         #[arg(long, value_name = "DURATION", value_parser = crate::base::duration::positive, allow_hyphen_values = true)]
         wait: Option<Duration>,
     },
-    /// Add the address of a member to contact, or list these addresses and their sources.
+    /// Add or list seed addresses.
     Peers {
         #[command(subcommand)]
         does: Peers,
     },
-    /// Measure the round trip to a member.
+    /// Measure the round-trip time to a member.
     Ping {
         /// The member's name, or its id such as n42.
         member: String,
-        /// The member's address. It is not needed if the agent knows the member.
+        /// The member's address. Optional if the agent knows the member.
         #[arg(value_parser = addr)]
         addr: Option<SocketAddr>,
     },
-    /// List the keys of an encrypted group, and the members that lack one, or make a new key.
+    /// List or rotate encryption keys.
     ///
-    /// Below stand the addresses that have lately sent datagrams under a key that this agent does not have, or unencrypted ones. It
-    /// ignores these, and notices an address again after ten minutes if it goes on.
+    /// Lists each key and the members that are missing it. A second table lists addresses that recently sent
+    /// datagrams unencrypted or with an unknown key. The agent ignores those datagrams, and reports each
+    /// address at most every ten minutes.
     Keyring {
         #[command(subcommand)]
         does: Option<Keys>,
@@ -67,175 +72,196 @@ pub(crate) enum Ask {
     },
     /// Make the agent leave the cluster and exit.
     ///
-    /// A voter that has left still counts, so that a cluster that is stopped and started again is the same.
+    /// A voter that has left still counts towards the quorum size, so that a cluster keeps its voters across
+    /// a full restart. Use --permanent if the member will not return.
     Leave {
-        /// Give up the vote as well, because this member does not come back. The exit code is 1 if it still votes afterwards.
-        #[arg(long)]
+        /// Also remove this member from the voters. The exit code is 1 if it is still a voter afterwards.
+        #[arg(long = "permanent", alias = "for-good")]
         for_good: bool,
-        /// The longest time to wait for acknowledgements, such as 5s or 500ms; with --for-good, until the vote is gone [default:
-        /// 5s, and 1m with --for-good].
+        /// How long to wait for acknowledgements, such as 5s or 500ms. With --permanent, how long to wait for
+        /// the vote to be removed [default: 5s, or 1m with --permanent].
         #[arg(long, value_parser = crate::base::duration::duration, allow_hyphen_values = true)]
         within: Option<Duration>,
     },
-    /// Explain why this agent holds a member Down.
+    /// Explain why this agent considers a member down.
     Why {
         /// The member's name, or its id such as n42.
         member: String,
     },
-    /// Send a message to every member.
+    /// Send a message to all members.
     ///
-    /// It is refused before the first contact with another member, and while too many messages wait to be sent.
+    /// The message is rejected if the agent has not contacted another member yet, or if the send queue is
+    /// full.
     Broadcast {
         /// The topic, at most 64 bytes. It must not begin with "bruit.".
         #[arg(long, default_value = "", hide_default_value = true)]
         topic: String,
-        /// Wait up to this time, such as 10s, and report when a majority and when all members have the message. The
-        /// exit code is 1 if not all members acknowledge it in time.
+        /// Wait up to this long, such as 10s, and report when a majority and when all members have the
+        /// message. The exit code is 1 if not all members acknowledge it in time.
         #[arg(long, value_name = "DURATION", value_parser = crate::base::duration::positive, allow_hyphen_values = true)]
         report: Option<Duration>,
-        /// The message, or - to read it from standard input, as any bytes.
+        /// The message, or - to read raw bytes from standard input.
         #[arg(allow_negative_numbers = true)]
         text: OsString,
     },
-    /// Show a live table of the members, with the last events below it.
+    /// Show a live view of members and recent events.
     ///
-    /// It shows when each member was heard last, how long a ping takes, and how often it has changed in the last ten minutes. Those
-    /// with trouble come first.
+    /// For each member, the table shows the time since the last contact, the round-trip time, and the number
+    /// of changes in the last ten minutes. Members with problems are listed first.
     Top,
-    /// Ask all members something, or some of them, and print their answers.
+    /// Send a query to members and print their responses.
     ///
-    /// `bruit agent --on-query` and `bruit answer` give the answers. Who has not answered is told on standard error. The exit
-    /// code is 1 if nobody has.
+    /// Members respond through `bruit agent --on-query` or `bruit answer`. Members that do not respond are
+    /// listed on standard error. The exit code is 1 if no member responds.
     Query(QueryArgs),
-    /// Answer the queries of one name for this agent's member, until Ctrl-C.
+    /// Respond to queries with a given name until Ctrl-C.
     Answer(AnswerArgs),
-    /// Print the broadcasts delivered from now on, until Ctrl-C.
+    /// Print incoming broadcasts until Ctrl-C.
     ///
-    /// It also prints which broadcasts are lost, and how many notices were dropped because they were read too slowly.
+    /// Also reports lost broadcasts, and the number of notices dropped because the output was read too
+    /// slowly.
     Listen {
-        /// Only broadcasts of this topic.
+        /// Only broadcasts on this topic.
         #[arg(long)]
         topic: Option<String>,
     },
-    /// List the broadcasts that this agent still keeps, the newest first.
+    /// List cached broadcasts, newest first.
     Messages {
-        /// Only broadcasts of this topic.
+        /// Only broadcasts on this topic.
         #[arg(long)]
         topic: Option<String>,
-        /// The largest number of broadcasts to list.
+        /// The maximum number of broadcasts to list.
         #[arg(short = 'n', value_name = "N", default_value_t = 20, value_parser = count, allow_negative_numbers = true)]
         max: usize,
     },
-    /// Show whether this member sees a majority of the voters, and how each node of the roster is.
+    /// Show the quorum state and the status of each roster node.
     Status {
         /// Fail with exit code 1 if this member does not see a majority of the voters. Before the first roster exists,
         /// the voters are those of --voters.
         #[arg(long)]
         check: bool,
     },
-    /// Show the most important facts about this agent: its member, the cluster, its health, and who leads.
+    /// Summarise this member, its cluster, its health and the leader.
     Info,
-    /// Print what the agent prints from now on, until Ctrl-C: changes of members, broadcasts, and what needs a look.
+    /// Follow the agent's log until Ctrl-C.
     ///
-    /// Lines that `bruit agent --log-level` leaves out are missing here, too.
+    /// The agent's --log-level also applies to this output.
     Monitor,
-    /// Print the settings in force, each with its source, or check a file for `bruit agent --config`.
+    /// Print the effective configuration, or validate a file.
     ///
-    /// Without an option it asks the running agent, like the other commands. What it prints is itself such a file. To see
-    /// what a file would do before an agent runs, use --check.
+    /// By default, prints each setting of the running agent with its source. The output is a valid file for
+    /// `bruit agent --config`. To inspect a file without a running agent, use --check.
     Config {
-        /// Print only what differs from the defaults.
+        /// Print only values that differ from the defaults.
         #[arg(long, conflicts_with_all = ["example", "check"])]
         changed: bool,
-        /// Print a file with all options, settings and defaults as comments. This needs no agent.
+        /// Print a template with all options, settings and defaults as comments. Needs no agent.
         #[arg(long, conflicts_with = "check")]
         example: bool,
-        /// Check this file as an agent with the same variables would, and print what they set. This needs no agent, and starts
-        /// none.
+        /// Validate this file together with the current environment variables, and print the resulting
+        /// configuration. Needs no agent.
         #[arg(long, value_name = "FILE")]
         check: Option<PathBuf>,
     },
-    /// Make the agent read its --config file and variables again.
+    /// Reload the agent's configuration file.
     ///
-    /// Tags, metadata, the members to join through, the priority and the log level change at once. It names what needs a
-    /// restart. A file with an error changes nothing. Key files and peers files are read again by themselves.
+    /// Changes to tags, metadata, seeds, the priority and the log level apply immediately. The output lists
+    /// the changes that need a restart. An invalid file changes nothing. Key files and peers files are
+    /// reloaded automatically.
     ///
-    /// SIGHUP does the same if the agent has --config and no terminal, as a service. Otherwise SIGHUP makes it leave the cluster.
+    /// SIGHUP also reloads if the agent runs with --config and without a terminal, as a service does.
+    /// Otherwise SIGHUP makes the agent leave the cluster.
     Reload,
-    /// Say whether this agent's member is healthy, for scripts and health checks.
+    /// Check this member's health, for scripts and readiness probes.
     ///
-    /// It is healthy if it has joined, hears another member, is in the quorum if there is a roster, and knows the keys of the cluster.
-    /// A first member that has nobody to join through is healthy some seconds after its start. Exit codes: 0 healthy, 1 not, 2 no agent.
+    /// A member is healthy if it has joined, receives traffic from another member, has a quorum (if there is
+    /// a roster), and has completed the initial KV sync. A first member without seeds becomes healthy a few
+    /// seconds after it starts.
+    ///
+    /// Exit codes: 0 healthy, 1 not healthy, 2 no agent reachable.
     Health,
-    /// Show or replace the roster: the nodes that vote, and their domains. All members adopt it.
+    /// Show or replace the roster of voters and their domains.
+    ///
+    /// The roster is replicated to all members.
     Roster {
         #[command(subcommand)]
         does: RosterCommand,
     },
-    /// List the domains of the roster, or make one active or inactive.
+    /// List, activate or deactivate roster domains.
     ///
-    /// The nodes of an inactive domain leave the group, and join it again when the domain is active.
+    /// The nodes of an inactive domain leave the cluster, and rejoin when the domain is activated.
     Domains {
         #[command(subcommand)]
         does: Option<Domains>,
     },
-    /// Run a command while this member holds a lock: on one machine at a time.
+    /// Run a command while holding a cluster-wide lock.
     ///
-    /// Commands that use the same name run one after the other, in the whole cluster. The command gets BRUIT_LOCK, and a
-    /// fencing token in BRUIT_TOKEN that is greater than any earlier holder's: storage should reject smaller tokens. Signals are
-    /// forwarded to the command. If the lock is lost, the command and its descendants get SIGTERM, and SIGKILL before another
-    /// member can take the lock. The agents must run with --voters, or with --elect lease and a roster.
+    /// Commands that use the same lock name run one at a time across the cluster. The command gets
+    /// BRUIT_LOCK, and a fencing token in BRUIT_TOKEN that is greater than any earlier holder's: storage
+    /// should reject smaller tokens. Signals are forwarded to the command. If the lock is lost, the command
+    /// and its descendants get SIGTERM, and SIGKILL before another member can take the lock. The agents must
+    /// run with --voters, or with --elect lease and a roster.
     ///
-    /// Exit codes: the command's own; 124 the lock was not free in time; 125 refused, no agent, or unknown state with --try; 126 and
-    /// 127 the command cannot be run; 143 the lock was lost.
+    /// Exit codes: the command's own; 124 the lock was not free in time; 125 rejected, no agent, or unknown
+    /// state with --try; 126 and 127 the command cannot be run; 143 the lock was lost.
     Lock(LockArgs),
-    /// List who holds which lock, and who waits for it.
+    /// List lock holders and waiters.
     Locks {
-        /// Only locks whose names begin like this.
+        /// Only locks whose names have this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Show who leads. Agents elect a leader if they run with --elect.
+    /// Show the current leader.
+    ///
+    /// Agents elect a leader if they run with --elect or --voters.
     Leader {
-        /// Print only the token of the leader, and fail if this agent's own member does not lead now.
+        /// Print only the fencing token, and fail unless this member is the leader.
         #[arg(long)]
         token: bool,
     },
-    /// Stand for election again after `resign`, perhaps with another priority.
+    /// Become a candidate for leader again after `resign`.
     Elect {
-        /// The new priority: the highest leads.
+        /// The new election priority. The highest priority wins.
         #[arg(long, value_name = "N", value_parser = priority, allow_negative_numbers = true)]
         priority: Option<u32>,
     },
-    /// Stop leading, and do not stand for election any more. The next member takes over at once.
-    Resign,
-    /// Show how many broadcasts wait to be sent and how many are kept, with the limits.
-    Pending,
-    /// Write, read and watch keys that belong to the cluster: for feature flags, configuration and shared lists.
+    /// Step down as leader and stop being a candidate.
     ///
-    /// `put` says something about this member and goes with it; `kv put` says something about the cluster and stays.
+    /// The next candidate takes over immediately.
+    Resign,
+    /// Show the usage and limits of the broadcast queues and cache.
+    Pending,
+    /// Read, write and watch the replicated key-value store.
+    ///
+    /// The KV store is eventually consistent, and the last write wins. Use it for feature flags,
+    /// configuration and shared lists.
+    ///
+    /// `bruit kv put` writes to the KV store, which outlives the writer. `bruit put` writes to this member's
+    /// map, which is removed when the member leaves.
     Kv {
         #[command(subcommand)]
         does: KvCommand,
     },
-    /// Give a key of this member's map a value, which every member can read. It prints the new version.
+    /// Write a key to this member's map and print its new version.
     ///
-    /// `put` says something about this member and goes with it; `kv put` says something about the cluster and stays.
+    /// All members can read the map. It is removed when this member leaves. For values that outlive the
+    /// writer, use `bruit kv put`.
     Put(PutArgs),
-    /// Print the value of a key that was written last, whichever member has written it.
+    /// Print the newest value of a key across all member maps.
     Get {
         /// The key.
         key: String,
-        /// Print the value of this member instead: its name, or its id such as n42.
+        /// Read only the map of this member, given by name or by id such as n42.
         #[arg(long, value_name = "MEMBER", conflicts_with = "all")]
         owner: Option<String>,
-        /// List what each member has for the key. A member with an empty map is listed without a value.
+        /// List each member's value for the key. A member with an empty map is listed without a value.
         #[arg(long)]
         all: bool,
     },
-    /// Delete a key of this member's map. The values that other members have for the key stay.
+    /// Delete a key from this member's map.
     ///
-    /// It is refused if this member has no value for the key, and then names the members that have one.
+    /// Other members' values for the key are kept. If this member has no value for the key, the command fails
+    /// and lists the members that have one.
     Delete {
         /// The key.
         key: String,
@@ -243,22 +269,22 @@ pub(crate) enum Ask {
         #[arg(long, value_name = "VERSION", value_parser = version)]
         if_version: Option<Version>,
     },
-    /// List the keys that any member has.
+    /// List the keys in all member maps.
     Keys {
-        /// Only keys that begin with this text.
+        /// Only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Print the keys that change from now on, with their new values, until Ctrl-C.
+    /// Print changes to member maps until Ctrl-C.
     Watch {
-        /// Only keys that begin with this text.
+        /// Only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Print the current values first. No change between them and the watch is missed.
+        /// Print the current values first. No later change is missed.
         #[arg(long)]
         initial: bool,
     },
-    /// List all keys and values of all members.
+    /// List the keys and values in all member maps.
     Snapshot,
 }
 
@@ -268,13 +294,13 @@ pub(crate) struct MembersArgs {
     /// Only members in one of these states.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) status: Vec<Status>,
-    /// Only members of this failure zone.
+    /// Only members in this failure zone.
     #[arg(long)]
     pub(crate) zone: Option<String>,
-    /// Only members with all of these tags: with this value, or with any value if only the key is given.
+    /// Only members that have all of these tags. A key without a value matches any value.
     #[arg(long, value_name = "KEY[=VALUE]", value_parser = tag_filter)]
     pub(crate) tag: Vec<(String, Option<String>)>,
-    /// Show metadata, ids, incarnations and boots, too.
+    /// Also show metadata, ids, incarnations and boot ids.
     #[arg(long)]
     pub(crate) long: bool,
 }
@@ -282,7 +308,7 @@ pub(crate) struct MembersArgs {
 /// The states of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Status {
-    /// The member answers.
+    /// The member is responding.
     #[value(alias = "up")]
     Alive,
     /// The member may have failed.
@@ -309,18 +335,18 @@ impl Status {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tags {
-    /// List the tags of a member; this agent's own by default.
+    /// List a member's tags. The default is this member.
     List {
         /// The member's name, or its id such as n42.
         member: Option<String>,
     },
-    /// Set tags of this agent's member. Its other tags stay.
+    /// Set tags on this member. Its other tags are kept.
     Set {
         /// The tags, such as role=db.
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = tag)]
         tags: Vec<(String, String)>,
     },
-    /// Remove tags of this agent's member.
+    /// Remove tags from this member.
     Unset {
         /// The keys of the tags.
         #[arg(required = true, value_name = "KEY")]
@@ -331,16 +357,21 @@ pub(crate) enum Tags {
 /// What `bruit keyring` changes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keys {
-    /// Make a key that replaces all others. Members give it to each other, and write it into their key files.
+    /// Generate a key that replaces all current keys.
     ///
-    /// The old keys are read for a day more (membership.forget_after), so that members that are away come back by themselves. Do
-    /// not use it after a leak: who has an old key could read the new one. Add a key to every file then, with `bruit keygen --add`.
+    /// Members distribute the new key to each other and write it to their key files. The old keys are still
+    /// accepted for `membership.forget_after` (one day by default), so that offline members can rejoin
+    /// automatically.
+    ///
+    /// Do not use this command after a key has leaked: an attacker with an old key could read the new one.
+    /// Instead, add a new key to every key file with `bruit keygen --add`.
     Rotate {
-        /// End the old keys as soon as all live members have the new one. Who is away then needs the key file of another
-        /// member.
+        /// Retire the old keys as soon as all live members have the new key. Offline members then need a copy
+        /// of another member's key file.
         #[arg(long)]
         now: bool,
-        /// The longest time to wait until the members have it. It goes on afterwards, and the exit code is 1.
+        /// How long to wait for all members to receive the key. After a timeout the exit code is 1, but
+        /// distribution continues.
         #[arg(long, default_value = "30s", value_parser = crate::base::duration::duration)]
         within: Duration,
     },
@@ -348,20 +379,25 @@ pub(crate) enum Keys {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RosterCommand {
-    /// Print the roster as a TOML file that `set` takes.
+    /// Print the roster in the TOML format that `set` accepts.
     Show,
-    /// Replace the roster by the one in a file, or from standard input if it is -.
+    /// Replace the roster.
     ///
-    /// With leases this waits until the last change of the voters has settled, which takes some seconds.
+    /// With lease elections, this first waits for the previous voter change to be committed, which takes a
+    /// few seconds.
     ///
-    /// The file is a list of the voters' names, one a line. For more than that it is TOML, with a line for each node:
-    /// `nodes."db-1" = { voter = true }`. A node may also have a `domain` and an `addr`. Before the nodes may stand `rule = "majority"` (the
-    /// default), "active-domains" or "always", `closed = true` to hide all other members, and `inactive = ["east"]`.
+    /// The file is either a list of voter names, one per line, or TOML with one line per node: `nodes."db-1"
+    /// = { voter = true }`. A node may also have a `domain` and an `addr`.
+    ///
+    /// These TOML options may precede the nodes: `rule` ("majority" by default, "active-domains" or
+    /// "always"), `closed = true` to hide members that are not in the roster, and `inactive = ["east"]` to
+    /// deactivate domains.
     Set {
-        /// The file.
+        /// The file, or - for standard input.
         file: PathBuf,
-        /// Change the voters although a majority of the present ones is gone for good. With leases two leaders may lead for some seconds if
-        /// that is not so.
+        /// Change the voters even though a majority of the current voters is permanently lost. If those
+        /// voters are in fact running, lease elections can produce two leaders for a few seconds (split
+        /// brain).
         #[arg(long)]
         force: bool,
     },
@@ -369,12 +405,12 @@ pub(crate) enum RosterCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Domains {
-    /// Make a domain active: its nodes take part in the group, and its voters count.
+    /// Activate a domain: its nodes rejoin the cluster and its voters count.
     Activate {
         /// The name of the domain.
         domain: String,
     },
-    /// Make a domain inactive.
+    /// Deactivate a domain: its nodes leave the cluster.
     Deactivate {
         /// The name of the domain.
         domain: String,
@@ -383,22 +419,22 @@ pub(crate) enum Domains {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Peers {
-    /// Add the address of a member to contact. It is retried forever.
+    /// Add a seed address. It is retried indefinitely.
     Add {
         /// The address of the member.
         #[arg(value_parser = addr)]
         addr: SocketAddr,
     },
-    /// List the peers with their sources: given as seeds, or the peers file.
+    /// List the seeds, each with its source: an argument or the peers file.
     List,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// A table of text.
+    /// A text table.
     Text,
     /// JSON.
     Json,
-    /// The text format of Prometheus.
+    /// The Prometheus text format.
     Prometheus,
 }

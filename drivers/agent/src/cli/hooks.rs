@@ -7,26 +7,28 @@ use clap::Args;
 
 use super::values::addr;
 
-/// The commands that an agent runs, and the address at which it shows itself.
+/// The agent's event handlers, query handlers and HTTP endpoint.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct HookArgs {
-    /// Answer the queries of this name with what a command prints. It can be given several times.
+    /// Answer queries named NAME with the output of a shell command. May be repeated.
     ///
-    /// The shell runs it. It gets the text of the query on standard input, the name of the query in BRUIT_QUERY, and that of the
-    /// asking member in BRUIT_FROM. It has the time for which the asker waits, and a minute at most.
+    /// The command receives the query payload on standard input, the query name in BRUIT_QUERY and the
+    /// sender's name in BRUIT_FROM. It must finish within the query's timeout, and within one minute.
     #[arg(long, value_name = "NAME=COMMAND", value_parser = on_query)]
     pub(crate) on_query: Vec<(String, String)>,
-    /// Run a command for each change of a member, and for each broadcast, one after the other. Changes of members come first. It can be
-    /// given several times.
+    /// Run a shell command for each membership change, leader change and broadcast. May be repeated.
     ///
-    /// The shell runs it. BRUIT_EVENT says what has happened: up, updated, restarted, suspected, refuted, down, left, forgotten, or
-    /// delivered. For a member, BRUIT_MEMBER, BRUIT_ADDR and BRUIT_ZONE describe it, and standard input has all of it as JSON. For a
-    /// broadcast, BRUIT_FROM and BRUIT_TOPIC are set, and standard input has the message. BRUIT_TIME is the time of the event in
-    /// milliseconds since 1970. The command has half a minute.
+    /// Events are handled one at a time, membership and leader changes before broadcasts, with a timeout of
+    /// 30 seconds each. BRUIT_EVENT is one of up, updated, restarted, suspected, refuted, down, left,
+    /// forgotten, leader and delivered. BRUIT_TIME is the Unix time of the event in milliseconds.
+    ///
+    /// A membership change sets BRUIT_MEMBER, BRUIT_ADDR and BRUIT_ZONE, and passes the member as JSON on
+    /// standard input. A leader change sets BRUIT_LEADER and BRUIT_TOKEN, which are empty if there is no
+    /// leader. A broadcast sets BRUIT_FROM and BRUIT_TOPIC, and passes the payload on standard input.
     #[arg(long, value_name = "COMMAND")]
     pub(crate) on_event: Vec<String>,
-    /// Show health, metrics, members and the leader by HTTP at this address, such as 127.0.0.1:7980. Nothing can be changed there,
-    /// and anybody who reaches the address can read it.
+    /// Serve health, metrics, members and the leader over HTTP at this address, such as 127.0.0.1:7980. The
+    /// endpoint is read-only and has no authentication.
     #[arg(long, value_name = "ADDR", value_parser = addr)]
     pub(crate) http: Option<SocketAddr>,
 }
@@ -39,7 +41,7 @@ fn on_query(text: &str) -> Result<(String, String), String> {
         return Err(format!("{text:?} is not NAME=COMMAND"));
     }
     if name.len() > QUERY_NAME_BYTES_MAX {
-        return Err(format!("the name of a query has at most {QUERY_NAME_BYTES_MAX} bytes"));
+        return Err(format!("query name too long: the maximum is {QUERY_NAME_BYTES_MAX} bytes"));
     }
     Ok((name.to_owned(), command.to_owned()))
 }

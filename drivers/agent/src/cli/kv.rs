@@ -15,13 +15,13 @@ pub(crate) struct PutArgs {
     /// The key, at most 255 bytes.
     #[arg(value_parser = key)]
     pub(crate) key: String,
-    /// The value, or - to read it from standard input, as any bytes.
+    /// The value, or - to read raw bytes from standard input.
     #[arg(allow_negative_numbers = true)]
     pub(crate) value: OsString,
-    /// The time after which the value ends by itself, such as 30s.
+    /// Expire the value after this time, such as 30s.
     #[arg(long, value_name = "DURATION", value_parser = crate::base::duration::positive, allow_hyphen_values = true)]
     pub(crate) ttl: Option<Duration>,
-    /// Write only if the key has this version, as the last write of it has printed it.
+    /// Write only if the key has this version, as printed by its last write.
     #[arg(long, value_name = "VERSION", value_parser = version, conflicts_with = "if_absent")]
     pub(crate) if_version: Option<Version>,
     /// Write only if the key has no value.
@@ -29,16 +29,21 @@ pub(crate) struct PutArgs {
     pub(crate) if_absent: bool,
 }
 
-/// The commands for the keys of the cluster.
+/// The commands for the KV store.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KvCommand {
-    /// Give a key of the cluster a value. It stays when this member goes. It prints the version of the value.
+    /// Write a key and print its new version.
+    ///
+    /// The value replicates asynchronously and outlives this member.
     Put(PutArgs),
-    /// Print the value of a key. The exit code is 1 if it has none. With --json, also its version and when it ends.
+    /// Print the value of a key.
+    ///
+    /// The exit code is 1 if the key has no value. --json adds the version and the remaining TTL.
     Get {
         /// The key.
         key: String,
-        /// Print the value byte for byte, without a new line at its end. On a terminal it may do harm.
+        /// Print the raw bytes without a trailing newline. Control characters are not escaped, even on a
+        /// terminal.
         #[arg(long)]
         raw: bool,
     },
@@ -54,35 +59,35 @@ pub(crate) enum KvCommand {
         #[arg(long, alias = "recurse", conflicts_with = "if_version")]
         prefix: bool,
     },
-    /// List the keys and their values.
+    /// List keys and their values.
     List {
-        /// Only keys that begin with this text.
+        /// Only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Print the keys that change from now on, with their new values, until Ctrl-C.
+    /// Print changed keys and their new values until Ctrl-C.
     Watch {
-        /// Only keys that begin with this text.
+        /// Only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Print the current values first. No change between them and the watch is missed.
+        /// Print the current values first. No later change is missed.
         #[arg(long)]
         initial: bool,
     },
-    /// Print all keys and values as lines of JSON, for a backup.
+    /// Print a backup of all keys and values as JSON lines.
     Export {
-        /// Only keys that begin with this text.
+        /// Only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Write the keys of a backup that `export` has printed. Other keys stay.
+    /// Restore a backup made by `export`. Other keys are kept.
     ///
-    /// Each line is a JSON object such as {"key":"flags/dark","value":"on"}. The optional field `life_ms` is a TTL in
-    /// milliseconds. Unknown fields are ignored with a warning.
+    /// Each line is a JSON object such as {"key":"flags/dark","value":"on"}. The optional field `life_ms` is
+    /// a TTL in milliseconds. Unknown fields are ignored with a warning.
     Import {
-        /// The file, or - to read it from standard input.
+        /// The file, or - for standard input.
         file: PathBuf,
-        /// Leave keys as they are that have a value.
+        /// Skip keys that already have a value.
         #[arg(long)]
         if_absent: bool,
     },

@@ -18,8 +18,8 @@ pub(crate) struct LockArgs {
     /// Do not wait. Exit with 124 if the lock is held, and with 125 if its state is unknown.
     #[arg(long = "try")]
     pub(crate) attempt: bool,
-    /// Keep the lock for at least this long after the grant, even if the command exits earlier. With --try, this
-    /// runs a cron job once although the clocks of the hosts differ.
+    /// Keep the lock for at least this long after the grant, even if the command exits earlier. With --try,
+    /// this makes a cron job run only once despite clock skew between hosts.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) min_hold: Option<Duration>,
     /// The command to run under the lock, with its arguments. Without a command, print the fencing token and hold

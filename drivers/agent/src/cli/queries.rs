@@ -10,18 +10,19 @@ use super::values::tag;
 /// What `bruit query` asks, and whom.
 #[derive(Debug, Args)]
 pub(crate) struct QueryArgs {
-    /// The name of the query, by which members know what to answer.
+    /// The query name, which selects the handler on each member.
     pub(crate) name: String,
-    /// A text for whoever answers, or - to read it from standard input. At most 1024 bytes.
+    /// The payload, or - to read it from standard input. At most 1024 bytes.
     #[arg(default_value = "", hide_default_value = true, allow_negative_numbers = true)]
     pub(crate) text: OsString,
-    /// Ask only members with this tag. It can be given several times.
+    /// Query only members with this tag. May be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = tag)]
     pub(crate) tag: Vec<(String, String)>,
-    /// Ask only members of this failure zone.
+    /// Query only members in this failure zone.
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) zone: String,
-    /// How long to wait for answers. Those of a great group are spread over up to half of this time, so that not all come at once.
+    /// How long to wait for responses. In a large cluster, responses are spread over up to half of this time
+    /// to avoid a burst.
     #[arg(
         long,
         visible_alias = "timeout",
@@ -36,15 +37,16 @@ pub(crate) struct QueryArgs {
 /// What `bruit answer` answers.
 #[derive(Debug, Args)]
 pub(crate) struct AnswerArgs {
-    /// The name of the queries to answer.
+    /// The query name to respond to.
     pub(crate) name: String,
-    /// The answer. At most 1024 bytes.
+    /// The response. At most 1024 bytes.
     #[arg(allow_negative_numbers = true, required_unless_present = "exec", conflicts_with = "exec")]
     pub(crate) text: Option<OsString>,
-    /// Run this command for each query, and answer what it prints. It gets the query as `bruit agent --on-query` says.
+    /// Run this shell command for each query and respond with its output. It receives the query as described
+    /// for `bruit agent --on-query`.
     #[arg(long, value_name = "COMMAND")]
     pub(crate) exec: Option<String>,
-    /// End after one answer.
+    /// Exit after one response.
     #[arg(long)]
     pub(crate) once: bool,
 }

@@ -8,16 +8,20 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 const TIPS: [(&str, &str); 16] = [
     ("event", BROADCAST),
     ("publish", BROADCAST),
-    ("exec", "bruit runs no commands on other members; `bruit query NAME` asks those that answer"),
+    (
+        "exec",
+        "bruit does not run arbitrary remote commands; `bruit query NAME` calls the query handlers of \
+         members",
+    ),
     ("reachability", REACHES),
-    ("logs", "`bruit monitor` prints what the agent prints from now on"),
-    ("debug", "`bruit info`, `bruit stats` and `bruit config` show an agent from the inside"),
-    ("rtt", "`bruit ping MEMBER` measures the round trip"),
-    ("validate", "`bruit config --check FILE` checks a file"),
+    ("logs", "`bruit monitor` follows the agent's log"),
+    ("debug", "`bruit info`, `bruit stats` and `bruit config` show the agent's internal state"),
+    ("rtt", "`bruit ping MEMBER` measures the round-trip time"),
+    ("validate", "`bruit config --check FILE` validates a configuration file"),
     ("catalog", MEMBERS),
     ("nodes", MEMBERS),
     ("services", "`bruit members --tag role=web` lists the members with a tag"),
-    ("maint", "`bruit tags set` marks a member, and `bruit resign` keeps it from leading"),
+    ("maint", "`bruit tags set` labels a member, and `bruit resign` prevents it from becoming the leader"),
     ("operator", VOTERS),
     ("raft", VOTERS),
     ("backup", BACKUP),
@@ -25,26 +29,22 @@ const TIPS: [(&str, &str); 16] = [
 ];
 
 const BROADCAST: &str = "`bruit broadcast TEXT` sends a message to all members";
-const REACHES: &str = "`bruit broadcast --report 10s TEXT` tells which members have received a message";
+const REACHES: &str = "`bruit broadcast --report 10s TEXT` reports which members received a message";
 const MEMBERS: &str = "`bruit members` lists the members with their tags";
-const VOTERS: &str = "`bruit roster` shows and replaces the voters, and `bruit status` says how they are";
-const BACKUP: &str = "`bruit kv export` prints a backup, and `bruit kv import` writes it back";
+const VOTERS: &str = "`bruit roster` shows and replaces the voters, and `bruit status` shows their status";
+const BACKUP: &str = "`bruit kv export` prints a backup, and `bruit kv import` restores it";
 
 /// An option of another system with the command that it stands behind, and what does its work here.
 const OPTIONS: [(&str, &str, &str); 6] = [
     ("tags", "-set", "`bruit tags set KEY=VALUE` sets a tag"),
     ("tags", "-delete", "`bruit tags unset KEY` removes a tag"),
-    (
-        "keys",
-        "-list",
-        "`bruit keyring` lists the keys of an encrypted group; `bruit keys` lists those of the store",
-    ),
+    ("keys", "-list", "`bruit keyring` lists encryption keys; `bruit keys` lists the keys in member maps"),
     ("keys", "-install", ROTATE),
     ("keys", "-use", ROTATE),
     ("keys", "-remove", ROTATE),
 ];
 
-const ROTATE: &str = "`bruit keyring rotate` gives an encrypted group a new key, and ends the old ones";
+const ROTATE: &str = "`bruit keyring rotate` distributes a new encryption key and retires the old keys";
 
 /// The error with a tip that helps, if there is one for the unknown command or option among these words.
 pub(crate) fn with_tip(mut error: Error, words: &[String]) -> Error {
@@ -79,7 +79,7 @@ fn single_dash(letter: &str, words: &[String]) -> Option<String> {
     let known =
         OPTIONS.iter().find(|(command, option, _)| *option == name && words.iter().any(|it| it == command));
     Some(
-        known.map_or_else(|| format!("a long option has two dashes: -{name}"), |(.., tip)| (*tip).to_owned()),
+        known.map_or_else(|| format!("long options take two dashes: -{name}"), |(.., tip)| (*tip).to_owned()),
     )
 }
 

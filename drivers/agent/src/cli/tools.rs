@@ -18,13 +18,13 @@ pub(crate) struct EstimateArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ReplayArgs {
-    /// The directory of the journal.
+    /// The journal directory.
     pub(crate) dir: PathBuf,
-    /// The key file of that time, if the member was encrypted: a journal has only the ids of keys. Give several if the keys have
-    /// changed meanwhile.
+    /// The key file in use at the time of recording, if traffic was encrypted: a journal contains only key
+    /// ids. Repeat this option if the keys changed during the recording.
     #[arg(long, value_name = "FILE")]
     pub(crate) keyring: Vec<PathBuf>,
-    /// Print every event, also of a journal that another release wrote.
+    /// Print every event, even if a different release wrote the journal.
     #[arg(long)]
     pub(crate) events: bool,
 }

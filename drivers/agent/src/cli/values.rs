@@ -13,26 +13,30 @@ pub(super) fn kinds(word: &str) -> Result<Kinds, String> {
     let known = || Kind::ALL.map(Kind::name).join(", ");
     let kind = Kind::ALL.into_iter().find(|kind| kind.name() == word);
     kind.map(|kind| Kinds(vec![kind]))
-        .ok_or_else(|| format!("{word:?} is not a kind of message; choose from all, {}", known()))
+        .ok_or_else(|| format!("unknown message kind {word:?}; choose from all, {}", known()))
 }
 
 /// An id, also as the agent prints it.
 pub(super) fn id(text: &str) -> Result<u64, String> {
     let number = text.strip_prefix('n').unwrap_or(text).parse().ok();
-    number.filter(|id| *id > 0).ok_or_else(|| "an id is a whole number from 1, such as 42 or n42".to_owned())
+    number
+        .filter(|id| *id > 0)
+        .ok_or_else(|| "an id must be a positive integer, such as 42 or n42".to_owned())
 }
 
 pub(super) fn nodes(text: &str) -> Result<u32, String> {
-    text.parse().ok().filter(|nodes| *nodes > 0).ok_or_else(|| "it must be a number from 1".to_owned())
+    text.parse().ok().filter(|nodes| *nodes > 0).ok_or_else(|| "must be a positive integer".to_owned())
 }
 
 pub(super) fn priority(text: &str) -> Result<u32, String> {
-    text.parse().map_err(|_| "a priority is a whole number from 0, such as 10; the highest leads".to_owned())
+    text.parse().map_err(|_| {
+        "a priority must be a non-negative integer, such as 10; the highest priority wins".to_owned()
+    })
 }
 
 /// How many to list. None at all would look as if there were none.
 pub(super) fn count(text: &str) -> Result<usize, String> {
-    text.parse().ok().filter(|count| *count > 0).ok_or_else(|| "it must be a number from 1".to_owned())
+    text.parse().ok().filter(|count| *count > 0).ok_or_else(|| "must be a positive integer".to_owned())
 }
 
 /// A key to write. An empty one is a variable of a script that has no value.
@@ -44,7 +48,8 @@ pub(super) fn key(text: &str) -> Result<String, String> {
 pub(crate) fn version(text: &str) -> Result<Version, String> {
     let wrong = || {
         format!(
-            "{text:?} is no version such as 1790000000000000000.7, which `bruit kv get --json` and `bruit get --all` show"
+            "invalid version {text:?}: expected a value such as 1790000000000000000.7, as shown by `bruit \
+             kv get --json` and `bruit get --all`"
         )
     };
     let (epoch, number) = text.split_once('.').ok_or_else(wrong)?;
@@ -73,7 +78,7 @@ pub(super) fn addr(text: &str) -> Result<SocketAddr, String> {
     }
     match text.parse() {
         Ok(Seed::Addr(addr)) => Ok(addr),
-        Ok(Seed::Name(_)) => Err("it must be an address; a host name does not do here".to_owned()),
+        Ok(Seed::Name(_)) => Err("must be an IP address, not a host name".to_owned()),
         Err(error) => Err(error.reason.to_owned()),
     }
 }
@@ -102,7 +107,7 @@ pub(crate) fn seed(text: &str) -> Result<String, BadSeed> {
 }
 
 /// Why the address of a group is refused.
-const GROUP: &str = "this is no host but a group of them; see --multicast";
+const GROUP: &str = "must be a host address, not a multicast or broadcast address; see --multicast";
 
 /// One word of `--trace`: a kind, or `all` for every kind.
 #[derive(Clone, Debug)]
@@ -142,6 +147,6 @@ mod tests {
         );
         assert_eq!(addr(" 10.0.0.1:7946"), Ok(SocketAddr::from(([10, 0, 0, 1], 7_946))));
         assert!(addr("10.0.0.1").is_err_and(|error| error.contains("port is missing")));
-        assert!(addr("web-1:7946").is_err_and(|error| error.contains("a host name does not do")));
+        assert!(addr("web-1:7946").is_err_and(|error| error.contains("not a host name")));
     }
 }

@@ -14,17 +14,17 @@ const MEANINGS: &str = include_str!("settings.tsv");
 const WIDTH: usize = 76;
 
 const HEAD: &str = "\
-# The configuration of an agent: bruit agent --config FILE
+# Agent configuration: bruit agent --config FILE
 #
-# A line such as #zone = \"\" has the default, or shows what a value looks like.
-# Remove its # to change it.
-# The command line wins over variables such as BRUIT_BIND, and these win over
-# this file. `bruit config --check FILE` checks it, and `bruit reload` makes a
-# running agent read it again.
+# A commented line such as #zone = \"\" shows the default or a placeholder.
+# Uncomment it to set a value.
+# The command line overrides environment variables such as BRUIT_BIND, which
+# override this file. `bruit config --check FILE` validates the file, and
+# `bruit reload` makes a running agent reload it.
 #
-# Options of the agent. They stand above the first [table].
+# Agent options. They must appear above the first [table].
 
-# The name of the cluster, the same on all members. It is needed.
+# The cluster name, which must be the same on all members. Required.
 #cluster = \"my-cluster\"
 ";
 
@@ -39,7 +39,8 @@ pub(super) fn example() -> String {
         let value = default.map_or_else(|| option.placeholder(), |default| quoted(&default));
         let _ = writeln!(text, "#{} = {value}", option.name().replace('-', "_"));
     }
-    text += "\n# Settings of the protocol. Durations are texts such as \"500ms\".\n# Those that are called shared must be equal on all members.\n";
+    text += "\n# Protocol settings. Durations are strings such as \"500ms\".\n# Settings marked as shared must \
+         be the same on all members.\n";
     let table = Table::try_from(Config::lan("my-cluster")).unwrap_or_default();
     let (parts, single): (Vec<_>, Vec<_>) = table.iter().partition(|(_, value)| value.is_table());
     for (name, value) in single.into_iter().filter(|(name, _)| *name != "cluster") {

@@ -52,7 +52,7 @@ impl ConfigFile {
             .map_err(|error| Failure::Usage(format!("cannot read {}: {error}", path.display())))?;
         let text = decode(&bytes);
         if text.as_ref().is_ok_and(|text| text.trim().is_empty()) {
-            eprintln!("bruit: {} is empty, so all settings are those of the preset", path.display());
+            eprintln!("bruit: {} is empty; using the settings of the preset", path.display());
         }
         match text.and_then(|text| Self::parse(&text)) {
             Ok(file) => Ok(Self { path: path.to_owned(), ..file }),
@@ -72,13 +72,13 @@ impl ConfigFile {
             let (key, line) = (key.get_ref(), index.line_at(key.span().start));
             let at = |error: String| format!("line {line}: {error}");
             if key == "config" {
-                return Err(at("a configuration file cannot name another one".to_owned()));
+                return Err(at("a configuration file cannot include another file".to_owned()));
             }
             let Some(option) = known.iter().find(|option| option.is_called(key)) else { continue };
             let values = option.values(key, value.get_ref()).map_err(at)?;
             settings.remove(&**key);
             if options.insert(option.name().to_owned(), Written { values, line }).is_some() {
-                return Err(at(format!("{} stands there twice; keep one", option.name())));
+                return Err(at(format!("{} is set twice; remove one", option.name())));
             }
         }
         let file = Self { path: PathBuf::new(), options, settings, lines };
@@ -90,7 +90,7 @@ impl ConfigFile {
         for (option, setting) in SAME {
             if let (Some(written), Some(line)) = (self.options.get(option), self.line_of(setting)) {
                 let line = line.max(written.line);
-                return Err(format!("line {line}: {option} and {setting} are one thing; keep one of them"));
+                return Err(format!("line {line}: {option} and {setting} set the same value; remove one"));
             }
         }
         Ok(())
@@ -154,8 +154,8 @@ fn unknown(name: &str) -> String {
     let elsewhere =
         ELSEWHERE.iter().find(|(other, _)| *other == name.replace('-', "_")).map(|(_, known)| *known);
     let meant = elsewhere.or_else(|| near.filter(|(likeness, _)| *likeness > 0.75).map(|(_, known)| known));
-    let tip = meant.map_or_else(String::new, |known| format!("; it is called {known}"));
-    format!("there is no option {name}{tip}. `bruit config --example` prints all")
+    let tip = meant.map_or_else(String::new, |known| format!(" (did you mean {known}?)"));
+    format!("unknown option {name}{tip}; `bruit config --example` lists all options")
 }
 
 /// The error for an option below the head of a table, which makes it a setting of that table, and for one that does not exist.
@@ -166,7 +166,7 @@ fn misplaced(error: &str) -> Option<String> {
     let option = agent_options().into_iter().find(|option| option.is_called(name) || name == "cluster")?;
     let name = if name == "cluster" { name } else { option.name() };
     Some(format!(
-        "there is no setting {setting}. {name} is an option of the agent: write it at the top, above the first [table]"
+        "there is no setting {setting}; {name} is an agent option, so move it above the first [table]"
     ))
 }
 

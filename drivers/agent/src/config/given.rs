@@ -102,7 +102,7 @@ fn completed(
     }
     if let Some(text) = variables(&option.variable()) {
         let text = text.into_string();
-        let text = text.map_err(|_| Failure::Usage(format!("{} is no UTF-8", option.variable())))?;
+        let text = text.map_err(|_| Failure::Usage(format!("{} is not valid UTF-8", option.variable())))?;
         if let Some(values) = option.of_variable(&text).map_err(Failure::Usage)? {
             return Ok(Some((values, Source::Variable)));
         }

@@ -23,7 +23,9 @@ pub(crate) fn given(option: Option<&PathBuf>) -> Result<Option<(Keys, String)>, 
 pub(crate) fn must_be_a_path(path: &Path) -> Result<(), String> {
     let is_key = path.to_str().is_some_and(|text| text.parse::<Keyring>().is_ok());
     if is_key {
-        return Err(format!("this is a key, and not the file that has it; {TEXT} takes the keys themselves"));
+        return Err(format!(
+            "expected the path of a key file, but found a key; use {TEXT} to pass keys directly"
+        ));
     }
     Ok(())
 }
@@ -35,16 +37,16 @@ pub(crate) fn choose(
 ) -> Result<Option<(Keys, String)>, String> {
     let from = if option.is_some() { "--keyring" } else { FILE };
     match (option.or(file.map(PathBuf::from)), text) {
-        (Some(_), Some(_)) => Err(format!("{from} and {TEXT} are both given; keep one of them")),
+        (Some(_), Some(_)) => Err(format!("{from} and {TEXT} are both set; remove one")),
         (Some(path), None) if path.as_os_str().is_empty() => {
-            Err(format!("{from} is empty; give the key file, or nothing for a group without encryption"))
+            Err(format!("{from} is empty; set it to a key file, or omit it to run without encryption"))
         }
         (Some(path), None) => {
             must_be_a_path(&path)?;
             Ok(Some((Keys::File(path.clone()), path.display().to_string())))
         }
         (None, Some(text)) => {
-            let text = text.into_string().map_err(|_| format!("{TEXT} is no UTF-8"))?;
+            let text = text.into_string().map_err(|_| format!("{TEXT} is not valid UTF-8"))?;
             let keyring = text.parse().map_err(|error| format!("{TEXT}: {error}"))?;
             Ok(Some((Keys::Given(keyring), TEXT.to_owned())))
         }
@@ -83,7 +85,7 @@ mod tests {
         let refused = |option, file, text| chosen(option, file, text).expect_err("refused");
         assert!(refused(None, Some(""), None).starts_with("BRUIT_KEYRING is empty"));
         assert!(refused(None, None, Some("")).contains("there is no key"));
-        assert!(refused(Some("a"), None, Some(&key)).contains("both given"));
+        assert!(refused(Some("a"), None, Some(&key)).contains("both set"));
         assert!(!refused(None, None, Some(&key[1..])).contains(&key[1..9]));
     }
 }

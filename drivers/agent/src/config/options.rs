@@ -104,7 +104,7 @@ impl AgentOption {
             return format!("\"{}\"", value.get_name());
         }
         if self.is_path() {
-            return "\"/path/to/it\"".to_owned();
+            return "\"/absolute/path\"".to_owned();
         }
         let name =
             self.0.get_value_names().and_then(|names| names.first()).map_or("VALUE", |name| name.as_str());
@@ -140,18 +140,16 @@ impl AgentOption {
             _ if self.is_switch() => return Err(format!("{key} must be true or false, without quotes")),
             DeValue::Array(array) if self.is_list() => self.of_array(key, array)?,
             DeValue::Table(table) if self.is_pair() => self.of_table(key, table)?,
-            DeValue::Array(_) => return Err(format!("{key} has one value, not a list")),
+            DeValue::Array(_) => return Err(format!("{key} takes one value, not a list")),
             DeValue::String(text) if self.is_divided() => pairs(text),
             value => vec![scalar(key, value)?],
         };
         for value in &values {
             if value.trim().is_empty() && !self.may_be_empty() {
-                return Err(format!("{key} is empty; give a value, or leave out the line"));
+                return Err(format!("{key} is empty; set a value or remove the line"));
             }
             if self.is_path() && !value.starts_with('/') {
-                return Err(format!(
-                    "{key} is {value:?}, which depends on the directory in which the agent is started; write the whole path, from / on"
-                ));
+                return Err(format!("{key} is {value:?}, but must be an absolute path"));
             }
             self.check(value).map_err(|reason| format!("{key} is {value:?}: {reason}"))?;
         }
@@ -163,7 +161,7 @@ impl AgentOption {
         let values: Result<Vec<_>, _> = array.iter().map(|value| scalar(key, value.get_ref())).collect();
         let values = values?;
         if values.iter().any(|value| value.trim().is_empty()) {
-            return Err(format!("a value of {key} is empty"));
+            return Err(format!("{key} contains an empty value"));
         }
         Ok(values)
     }
@@ -172,7 +170,7 @@ impl AgentOption {
         let pair = |(name, value): (&toml::Spanned<_>, &toml::Spanned<DeValue<'_>>)| {
             let name: &std::borrow::Cow<'_, str> = name.get_ref();
             if name.contains('=') {
-                return Err(format!("the name {name:?} in {key} has a =, which ends a name"));
+                return Err(format!("the name {name:?} in {key} must not contain '='"));
             }
             Ok(format!("{name}={}", scalar(&format!("{key}.{name}"), value.get_ref())?))
         };
@@ -207,7 +205,7 @@ fn scalar(key: &str, value: &DeValue<'_>) -> Result<String, String> {
         value => {
             let kind = value.type_str();
             let article = if kind.starts_with(['a', 'i', 'o']) { "an" } else { "a" };
-            Err(format!("{key} is {article} {kind}, but must be a text in quotes"))
+            Err(format!("{key} is {article} {kind}, but must be a quoted string"))
         }
     }
 }
@@ -218,7 +216,7 @@ fn reason(error: &clap::Error) -> String {
         return source.to_string();
     }
     if let Some(ContextValue::Strings(valid)) = error.get(ContextKind::ValidValue) {
-        return format!("it must be one of {}", valid.join(", "));
+        return format!("must be one of {}", valid.join(", "));
     }
     let text = error.to_string();
     text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()

@@ -78,7 +78,7 @@ pub(crate) fn run(
     trace(&bruit, &args.trace, printer.clone()).map_err(Failure::refused)?;
     let (ends, ended) = channel();
     let hub = Arc::new(Hub::default());
-    let taken = format!("another process has {}; {}", identity.label(), identity.origin());
+    let taken = format!("another process is using {}; {}", identity.label(), identity.origin());
     let chosen = vec![
         ("bind", bruit.local_addr().to_string()),
         ("name", identity.name.clone()),
@@ -208,24 +208,24 @@ pub(crate) fn full_address(bind: &str, group: Option<SocketAddr>) -> Option<Stri
 pub(crate) fn start_failure(error: &StartError, args: &AgentArgs) -> Failure {
     let text = in_full(error);
     match error {
-        StartError::NoStateDir => Failure::Usage(format!("{text}: give --state DIR")),
+        StartError::NoStateDir => Failure::Usage(format!("{text}: pass --state DIR")),
         StartError::Multicast { source, .. } => Failure::Refused(match &args.interface {
             Some(interface) => format!("--interface {interface}: {text}"),
             None if source.raw_os_error().is_none() => format!("--multicast: {text}"),
-            None => format!("{text}; if the network is not up yet, start later, or name one by --interface"),
+            None => format!("{text}; wait until the network is up, or select an interface with --interface"),
         }),
         StartError::Bind { addr, source } if source.kind() == io::ErrorKind::AddrInUse => {
             let swarm = if addr.port() == USUAL_PORT {
-                ", perhaps by Docker Swarm, which uses this port"
+                ", possibly by Docker Swarm, which uses this port"
             } else {
                 ""
             };
-            Failure::Refused(format!("{text}{swarm}; --bind chooses another address or port"))
+            Failure::Refused(format!("{text}{swarm}; choose a different address or port with --bind"))
         }
         StartError::Bind { addr, source } if source.kind() == io::ErrorKind::AddrNotAvailable => {
             Failure::Refused(format!(
-                "--bind: this machine does not have the address {}; behind a container's network, --advertise names \
-                 the outer one",
+                "--bind: {} is not an address of this host; in a container or behind NAT, pass the \
+                 external address to --advertise instead",
                 addr.ip()
             ))
         }
@@ -263,14 +263,18 @@ fn first_lines(args: &AgentArgs, plan: &Plan, bruit: &Bruit, printer: &Printer, 
     }
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in config::unknown_variables(variables) {
-        tell(Level::WARN, "trouble", format!("the variable {name} has no effect: no option has this name"));
+        tell(
+            Level::WARN,
+            "trouble",
+            format!("the environment variable {name} has no effect: it matches no option"),
+        );
     }
     if let Some(trouble) = trouble {
         tell(Level::WARN, "trouble", trouble);
     }
     if !args.join.is_empty() && plan.seeds.is_empty() {
-        let text =
-            "--join is empty, so this member joins nobody, and begins a cluster if nobody joins through it";
+        let text = "--join is empty: this member contacts no seeds, and starts a new cluster unless another \
+             member joins through it";
         tell(Level::WARN, "no-seed", text.to_owned());
     }
 }
@@ -279,7 +283,7 @@ fn listening(bruit: &Bruit, control: &Control, printer: &Printer) {
     let (id, addr, epoch) =
         (bruit.id().to_string(), bruit.local_addr(), bruit.read(|node| node.incarnation().epoch));
     let socket = control.path().display().to_string();
-    let text = format!("on {addr}, local socket {socket}");
+    let text = format!("on {addr}, control socket {socket}");
     let name = &printer.name;
     let fields =
         json!({ "addr": addr, "name": name, "id": id, "epoch": epoch.to_string(), "control": socket });
@@ -373,7 +377,7 @@ fn pass_notices(
         hub.end();
         // After a leave, the thread that asked for it decides how the agent ends.
         if !departed {
-            let _ = ends.send(End::Stopped("the node has stopped".to_owned()));
+            let _ = ends.send(End::Stopped("this member has stopped".to_owned()));
         }
     };
     thread::Builder::new().name("bruit-notices".to_owned()).spawn(pass).map(drop)
@@ -461,7 +465,7 @@ fn end(bruit: &Bruit, ended: &Receiver<End>, locks: &Locks, printer: Printer) ->
             bruit.stop();
             Err(Failure::Refused(reason))
         }
-        Err(_) => Err(Failure::Refused("the agent's threads have ended".to_owned())),
+        Err(_) => Err(Failure::Refused("the agent's threads have exited".to_owned())),
     }
 }
 
@@ -507,15 +511,12 @@ mod tests {
         let other = failure(&[], &bind(7_000, io::ErrorKind::AddrInUse));
         assert!(!other.contains("Docker") && other.contains("--bind"), "{other}");
         let foreign = failure(&[], &bind(7_000, io::ErrorKind::AddrNotAvailable));
-        assert!(
-            foreign.starts_with("--bind: this machine does not have the address 10.0.0.1; "),
-            "{foreign}"
-        );
+        assert!(foreign.starts_with("--bind: 10.0.0.1 is not an address of this host; "), "{foreign}");
         assert!(failure(&[], &bind(80, io::ErrorKind::PermissionDenied)).starts_with("--bind: "));
 
         let group = "239.1.2.3:7000".parse().expect("an address");
         let no_network = StartError::Multicast { group, source: io::Error::from_raw_os_error(19) };
-        assert!(failure(&[], &no_network).contains("name one by --interface"));
+        assert!(failure(&[], &no_network).contains("select an interface with --interface"));
         assert!(failure(&["--interface", "eth0"], &no_network).starts_with("--interface eth0: "));
 
         let journal = failure(&[], &StateError::HoldsJournal("logs".into()).into());

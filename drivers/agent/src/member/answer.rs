@@ -151,12 +151,12 @@ impl Answerer {
             }
             Request::Leader {} => Ok(Reply::Leader(self.leader())),
             Request::Token {} => {
-                let nobody = || format!("this member does not lead; {}", bruit.read(refusals::leader));
+                let nobody = || format!("this member is not the leader; {}", bruit.read(refusals::leader));
                 let token = bruit.token().ok_or_else(nobody)?;
                 Ok(Reply::Token { token: token.to_string() })
             }
             Request::Elect { .. } | Request::Resign {} if self.takes_no_part() => {
-                Err("this agent takes no part in elections; start it with --elect".to_owned())
+                Err("leader election is disabled on this agent; start it with --elect".to_owned())
             }
             Request::Elect { priority } => {
                 let priority = priority.map(|priority| self.command(Command::SetPriority(priority)));
@@ -186,7 +186,7 @@ impl Answerer {
         self.bruit.command(command).map(|_| Reply::Done {}).map_err(|rejected| self.refused(&rejected))
     }
 
-    /// Why a command was refused, for whoever typed it.
+    /// Explains to the user why a command was rejected.
     pub(crate) fn refused(&self, rejected: &Rejected) -> String {
         self.bruit.read(|node| refusals::in_words(node, rejected))
     }
@@ -291,7 +291,7 @@ impl Answerer {
             self.recent.end_ping(id);
             self.refused(&rejected)
         })?;
-        let round_trip = answered.ok_or_else(|| format!("{id} did not answer"))?;
+        let round_trip = answered.ok_or_else(|| format!("{id} did not respond"))?;
         let round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
         Ok(Reply::Pong { member: id.to_string(), addr: member.addr, round_trip_us })
     }
@@ -345,7 +345,7 @@ impl Answerer {
         Ok(Reply::Tags(member.tags.to_map()))
     }
 
-    /// Changes some of the own tags. Callers do it one after the other, so that none undoes what another one sets.
+    /// Changes some of this member's tags. Callers are serialised, so that none undoes another's change.
     fn change_tags(&self, set: BTreeMap<String, String>, unset: &[String]) -> Result<Reply, String> {
         let mut now = self.running.lock();
         let me = self.bruit.me().ok_or("this member has not started yet")?;
@@ -358,7 +358,7 @@ impl Answerer {
         let tags = now.tags.with_tags(tags);
         match now.set_tags(tags, &self.bruit).map_err(|rejected| self.refused(&rejected))? {
             None => Ok(Reply::Done {}),
-            Some(trouble) => Err(format!("the tags are set; but {trouble}")),
+            Some(trouble) => Err(format!("the tags were set, but {trouble}")),
         }
     }
 
@@ -396,7 +396,7 @@ impl Answerer {
         let number = || text.strip_prefix('n').unwrap_or(text).parse().ok().map(NodeId);
         named
             .or_else(number)
-            .ok_or_else(|| format!("{} is neither the name of a member nor an id such as n42", quoted(text)))
+            .ok_or_else(|| format!("{} is neither a member name nor an id such as n42", quoted(text)))
     }
 
     fn ping(&self, member: &str, addr: Option<SocketAddr>) -> Result<Reply, String> {
@@ -409,16 +409,16 @@ impl Answerer {
         });
         let addr = addr
             .or(known.map(|(addr, _)| addr))
-            .ok_or_else(|| format!("{label} is not a known member; give its address, too"))?;
+            .ok_or_else(|| format!("{label} is not a known member; pass its address as well"))?;
         match self.bruit.ping(id, addr).map_err(|rejected| self.refused(&rejected))? {
             Some(round_trip) => {
                 let round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
                 Ok(Reply::Pong { member: label, addr, round_trip_us })
             }
             None => {
-                let state =
-                    known.map_or_else(String::new, |(_, state)| format!("; its state here is {state}"));
-                Err(format!("{label} at {addr} did not answer 3 pings{state}"))
+                let state = known
+                    .map_or_else(String::new, |(_, state)| format!("; this member considers it {state}"));
+                Err(format!("{label} at {addr} did not respond to 3 pings{state}"))
             }
         }
     }
@@ -454,8 +454,10 @@ impl Answerer {
                 let told = concerns.into_iter().map(|concern| concern.text).chain(others);
                 let told: String = told.map(|text| format!("; {text}")).collect();
                 Err(match node.member(id).map(|member| member.state) {
-                    Some(MemberState::Down) => format!("{label} is down since too long ago to know why"),
-                    Some(state) => format!("{label} is not down, but {}{told}", state_name(state)),
+                    Some(MemberState::Down) => {
+                        format!("{label} is down, but the reason is no longer recorded")
+                    }
+                    Some(state) => format!("{label} is not down: its state is {}{told}", state_name(state)),
                     None => format!("{label} is not a known member"),
                 })
             }
@@ -469,26 +471,26 @@ fn gauges(node: &Node) -> Vec<NumberView> {
         NumberView::new(
             "members_alive",
             count(MemberState::Alive),
-            "Members in state alive, this one included.",
+            "Members in the alive state, including this member.",
         ),
-        NumberView::new("members_suspect", count(MemberState::Suspect), "Members in state suspect."),
-        NumberView::new("members_down", count(MemberState::Down), "Members in state down."),
-        NumberView::new("members_left", count(MemberState::Left), "Members in state left."),
+        NumberView::new("members_suspect", count(MemberState::Suspect), "Members in the suspect state."),
+        NumberView::new("members_down", count(MemberState::Down), "Members in the down state."),
+        NumberView::new("members_left", count(MemberState::Left), "Members in the left state."),
         NumberView::new(
             "health",
             node.health().into(),
-            "Health multiplier (Lifeguard): 1 while this node is healthy.",
+            "Local health multiplier (Lifeguard): 1 while this member is healthy.",
         ),
         NumberView::new(
             "joined",
             node.is_joined().into(),
-            "1 once another member has been in contact, else 0.",
+            "1 after the first contact with another member, otherwise 0.",
         ),
         NumberView::new("epoch", node.incarnation().epoch, "The epoch of this boot."),
         NumberView::new(
             "epoch_seconds",
             Duration::from_nanos(node.incarnation().epoch).as_secs(),
-            "The epoch of this boot in seconds since 1970, which Prometheus does not round.",
+            "The epoch of this boot as Unix time in seconds, which Prometheus stores without rounding.",
         ),
     ];
     gauges.extend(levels(node).iter().map(|level| NumberView::new(&level.name, level.value, &level.help)));

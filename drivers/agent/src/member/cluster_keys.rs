@@ -1,4 +1,4 @@
-//! The agent's side of the requests about the keys of the cluster.
+//! The agent's handlers for KV store requests.
 
 use std::iter;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::protocol::{COMPLETE_WITHIN, Reply, Response};
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 impl Answerer {
-    /// Writes keys of the cluster. Who has just started compares them once it knows all.
+    /// Writes to the KV store. A conditional write first waits for the initial KV sync.
     pub(crate) fn kv_write(&self, writes: Vec<WriteView>) -> Result<Reply, String> {
         let writes = writes.into_iter().map(WriteView::write).collect::<Result<Vec<_>, _>>()?;
         if writes.iter().any(|write| write.expect != Expect::Anything) {
@@ -28,9 +28,9 @@ impl Answerer {
                 let without = self.bruit.read(|node| node.kv().members_without());
                 Ok(Reply::KvWritten { version: version.to_string(), replaced, without })
             }
-            Ok(other) => Err(format!("the node has answered {other:?}")),
+            Ok(other) => Err(format!("unexpected result from the node: {other:?}")),
             Err(Rejected::Conflict { key, version: Some(version) }) if wants_none => {
-                Err(format!("{} has a value already, at version {version}", quoted(&key)))
+                Err(format!("{} already has a value, at version {version}", quoted(&key)))
             }
             Err(rejected) => Err(self.refused(&rejected)),
         }
@@ -62,7 +62,7 @@ impl Answerer {
         });
         let entry = entry.ok_or_else(|| {
             let lacks = self.lacks_keys().err();
-            lacks.unwrap_or_else(|| format!("the cluster has no value for {}", quoted(key)))
+            lacks.unwrap_or_else(|| format!("key {} not found in the KV store", quoted(key)))
         })?;
         Ok(Reply::KvEntry(KvView::of(&entry)))
     }
@@ -95,7 +95,7 @@ impl Answerer {
             self.lacks_keys()?;
         }
         let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::KvChanged));
-        let mut notices = self.hub.read(is_change).ok_or("too many callers listen to this agent already")?;
+        let mut notices = self.hub.read(is_change).ok_or("too many clients are subscribed to this agent")?;
         caller.wait_without_limit().map_err(|error| error.to_string())?;
         let mut follower = KvFollower::new(prefix.to_owned());
         let current = self.bruit.read(|node| follower.next(node.kv()));
@@ -112,7 +112,7 @@ impl Answerer {
                     iter::from_fn(update).flat_map(replies).try_for_each(&send)?;
                 }
                 Err(RecvError::Timeout) if caller.is_listening() => {}
-                Err(RecvError::Timeout) => return Err("the caller has gone".to_owned()),
+                Err(RecvError::Timeout) => return Err("the client has disconnected".to_owned()),
                 Err(RecvError::Ended) => return Ok(Reply::Ended {}),
             }
         }

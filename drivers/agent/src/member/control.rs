@@ -59,7 +59,7 @@ impl Control {
         if UnixStream::connect(&path).is_ok() {
             let path = path.display();
             return Err(Failure::Refused(format!(
-                "an agent listens at {path} already; --control gives another path"
+                "an agent is already listening at {path}; choose a different path with --control"
             )));
         }
         remove_stale(&path)?;
@@ -71,7 +71,7 @@ impl Control {
             Err(error) => {
                 let path = path.display();
                 Err(Failure::Refused(format!(
-                    "cannot listen at {path}: {error}; --control gives another path"
+                    "cannot listen at {path}: {error}; choose a different path with --control"
                 )))
             }
         }

@@ -119,7 +119,7 @@ pub(crate) fn start(
 }
 
 fn too_many() -> io::Error {
-    io::Error::other("--on-event is given too often")
+    io::Error::other("too many --on-event options")
 }
 
 fn now_ms() -> u64 {
@@ -150,7 +150,7 @@ impl Hooks {
         let (hooks, name, command, payload) =
             (self.clone(), name.to_owned(), command.to_owned(), payload.to_vec());
         let Some(place) = Place::take() else {
-            let reason = format!("{QUERIES_MAX} commands run already");
+            let reason = format!("too many query handlers: {QUERIES_MAX} are already running");
             self.tell("--on-query", &format!("{name}={command}"), &reason);
             let _ = self.bruit.respond(id, failed(reason));
             return;
@@ -167,7 +167,7 @@ impl Hooks {
         };
         if let Err(error) = thread::Builder::new().name("bruit-query".to_owned()).spawn(run) {
             self.tell("--on-query", "", &error.to_string());
-            let _ = self.bruit.respond(id, failed("it cannot be started".to_owned()));
+            let _ = self.bruit.respond(id, failed("cannot start the command".to_owned()));
         }
     }
 
@@ -201,7 +201,7 @@ impl Hooks {
                 hooks.tell_lost(&command, lost);
             }
             if dropped > 0 {
-                let text = format!("events dropped at the end of the agent, because it was busy: {dropped}");
+                let text = format!("events dropped at shutdown because the handler was busy: {dropped}");
                 hooks.tell("--on-event", &command, &text);
             }
         };
@@ -209,7 +209,7 @@ impl Hooks {
     }
 
     fn tell_lost(&self, command: &str, lost: u64) {
-        let text = format!("it has missed {lost} events, because it is slower than they come");
+        let text = format!("dropped {lost} events because the handler is too slow");
         self.tell("--on-event", command, &text);
     }
 

@@ -37,10 +37,10 @@ const JSON: &str = "application/json";
 /// The version of the format is part of its type.
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-const PATHS: &str = "/health   200 if this member is healthy, else 503, with the reason
-/metrics  counters and gauges in the text format of Prometheus
+const PATHS: &str = "/health   200 if this member is healthy, otherwise 503, with the reason
+/metrics  counters and gauges in the Prometheus text format
 /members  all members, as `bruit members --json`
-/leader   who leads, as `bruit leader --json`
+/leader   the current leader, as `bruit leader --json`
 ";
 
 /// Binds the address of `--http`, before the member starts.
@@ -51,7 +51,7 @@ pub(crate) fn bind(addr: SocketAddr) -> Result<TcpListener, Failure> {
     });
     bound.map_err(|error| {
         Failure::Refused(if error.kind() == io::ErrorKind::AddrInUse {
-            format!("--http: another process listens at {addr} already; choose another port")
+            format!("--http: address {addr} is already in use; choose a different port")
         } else {
             format!("--http: cannot listen at {addr}: {error}")
         })
@@ -107,8 +107,11 @@ fn answer(method: &Method, uri: &Uri, answerer: &Answerer) -> Response<Full<Byte
         return response;
     }
     if method != Method::GET && method != Method::HEAD {
-        let mut response =
-            respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD: nothing can be changed here\n");
+        let mut response = respond(
+            StatusCode::METHOD_NOT_ALLOWED,
+            TEXT,
+            "method not allowed: this endpoint is read-only and supports GET and HEAD\n",
+        );
         response.headers_mut().insert(ALLOW, allowed);
         return response;
     }
@@ -130,7 +133,7 @@ fn answer(method: &Method, uri: &Uri, answerer: &Answerer) -> Response<Full<Byte
         }
         "/members" => json(Reply::Members(answerer.listed())),
         "/leader" => json(Reply::Leader(answerer.leader())),
-        _ => respond(StatusCode::NOT_FOUND, TEXT, format!("there is no such path; there are\n{PATHS}")),
+        _ => respond(StatusCode::NOT_FOUND, TEXT, format!("not found; available paths:\n{PATHS}")),
     }
 }
 

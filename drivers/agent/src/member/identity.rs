@@ -27,7 +27,8 @@ enum Origin {
     Name,
     /// The name is made of the host's name and the port.
     Host,
-    /// The state directory belongs to a member of this name, and the host would give another one: a container that was made anew.
+    /// The state directory records this name, and the host name would give a different one, as in a recreated
+    /// container.
     Directory,
 }
 
@@ -54,7 +55,8 @@ impl Identity {
         let (Origin::Directory, Some(dir)) = (self.origin, &args.state) else { return None };
         let (name, dir) = (harmless(&self.name), dir.display());
         Some(format!(
-            "named {name}, as in the directory {dir}; --name gives another one, with a directory of its own"
+            "using the name {name} from the state directory {dir}; to change it, pass --name and a new \
+             state directory"
         ))
     }
 
@@ -69,11 +71,12 @@ impl Identity {
     /// Where that comes from, and how to change it.
     pub(crate) const fn origin(&self) -> &'static str {
         match self.origin {
-            Origin::Id(_) => "--id gives it, and must differ on each member",
-            Origin::Name => "--name gives it, and must differ on each member",
-            Origin::Host => "it is made of the host's name and the port; --name gives another one",
+            Origin::Id(_) => "the id is set by --id and must be unique",
+            Origin::Name => "the name is set by --name and must be unique",
+            Origin::Host => "the default name is the host name and the port; override it with --name",
             Origin::Directory => {
-                "it is that of the state directory; --name gives another one, with a directory of its own"
+                "the name comes from the state directory; to change it, pass --name and a new state \
+                 directory"
             }
         }
     }

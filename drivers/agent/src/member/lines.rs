@@ -1,5 +1,5 @@
-//! The lines that the agent prints while it runs: one for each notice, for people or as JSON. Their names, levels and words are those of
-//! [`bruit_driver::log`]; this file adds what only an agent knows: options and commands that mend something, and the fields for JSON.
+//! The agent's log: one line per notice, as text or JSON. Event names, levels and messages come from
+//! [`bruit_driver::log`]. This module adds the JSON fields, and remedies that name options and commands.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "each function has the fields or the advice of its part")]
 
@@ -82,7 +82,10 @@ pub(crate) fn line(notice: &DriverNotice, known: &Known<impl Fn(NodeId) -> Seen>
         DriverNotice::Trouble(trouble) => {
             let text = if let Trouble::IdWanted { by } = trouble {
                 let (label, origin) = (known.identity.label(), known.identity.origin());
-                format!("a process at {by} was started with {label}, too, and waits for it ({origin})")
+                format!(
+                    "a process at {by} was also started with {label} and is waiting for it to become free \
+                     ({origin})"
+                )
             } else {
                 without_keys(&trouble.to_string())
             };
@@ -112,7 +115,7 @@ fn own_words(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> Opt
         Notice::NodeStatus { id, .. } => match (known.member)(*id) {
             Seen { has_left: true, votes: false, .. } => format!("{} has left", known.label(*id)),
             Seen { has_left: true, votes: true, .. } => {
-                format!("{} has left, and still counts as a voter", known.label(*id))
+                format!("{} has left but still counts as a voter", known.label(*id))
             }
             Seen { .. } => return None,
         },
@@ -126,25 +129,30 @@ fn advice(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> String
     match notice {
         Notice::SeedSilent { .. } => {
             let key = match keys {
-                Some(keys) => format!(" Does it have a key of {keys}?"),
-                None => " Does its group need a --keyring?".to_owned(),
+                Some(keys) => format!("; check that the seed has a key from {keys}"),
+                None => "; if the cluster is encrypted, pass --keyring".to_owned(),
             };
             // A member answers where the record says, and a wrong --advertise looks like a blocked port.
             let own = member(*own_id).addr.filter(|own| !own.ip().is_unspecified());
-            key + &own.map_or_else(String::new, |own| format!(" Answers go to {own}; see --advertise."))
+            key + &own
+                .map_or_else(String::new, |own| format!("; responses are sent to {own} (see --advertise)"))
         }
-        Notice::SeedOfOtherCluster { .. } => format!(" than {}; see --cluster", harmless(&config.cluster)),
+        Notice::SeedOfOtherCluster { .. } => {
+            format!("; this member's --cluster is {}", harmless(&config.cluster))
+        }
         Notice::NameHeld { .. } | Notice::NameTaken { .. } | Notice::IdentityConflict { .. } => {
             format!(" ({})", identity.origin())
         }
         Notice::ConfigMismatch { field, .. } => mismatch_advice(field, *preset, config),
-        Notice::OtherProtocol { .. } => format!(" (here {})", versions(config.membership.protocol)),
-        Notice::AdmissionAsked { .. } => ", which happens by itself".to_owned(),
-        Notice::KvReturned { .. } => ": bruit kv delete KEY".to_owned(),
-        Notice::RosterSleeps { .. } => {
-            ". If they are gone for good: bruit roster set FILE --force".to_owned()
+        Notice::OtherProtocol { .. } => {
+            format!(" (this member supports protocol {})", versions(config.membership.protocol))
         }
-        Notice::LeftAside { .. } => "; `bruit aside --state DIR` lists them".to_owned(),
+        Notice::AdmissionAsked { .. } => "; the agent admits it automatically".to_owned(),
+        Notice::KvReturned { .. } => " (`bruit kv delete KEY`)".to_owned(),
+        Notice::RosterSleeps { .. } => {
+            "; if the missing voters are permanently lost, run `bruit roster set FILE --force`".to_owned()
+        }
+        Notice::LeftAside { .. } => "; `bruit archived --state DIR` lists the archived state".to_owned(),
         Notice::Elsewhere { .. } => "; check --advertise".to_owned(),
         _ => String::new(),
     }
@@ -161,8 +169,8 @@ fn mismatch_advice(field: &str, preset: Preset, config: &Config) -> String {
     let others = if others.is_empty() { String::new() } else { format!(" ({})", others.join(", ")) };
     let preset = preset_name(preset);
     format!(
-        " than this member, where {setting} is {value}: give all of them the same --preset, which is {preset} here{others}, and the same \
-         --config"
+        "; on this member {setting} is {value}{others}, and --preset is {preset}; use the same --preset \
+         and --config on all members"
     )
 }
 
@@ -180,7 +188,7 @@ fn shared_setting(field: &str, config: &Config) -> (String, String) {
         "grace" => ("store.", format!("{:?}", config.store.grace)),
         "quota_bytes" => ("store.", config.store.quota_bytes.to_string()),
         "payload_bytes_max" => ("broadcast.", config.broadcast.payload_bytes_max.to_string()),
-        _ => ("", "another value".to_owned()),
+        _ => ("", "different".to_owned()),
     };
     (format!("{part}{field}"), value)
 }
@@ -329,7 +337,7 @@ pub(crate) fn reload_line(reloaded: &Result<ReloadView, String>) -> Line {
             Line::new("reloaded", done.text(), fields)
         }
         Err(error) => {
-            let text = format!("the settings stay as they are: {}", error.trim_end());
+            let text = format!("reload failed, configuration unchanged: {}", error.trim_end());
             Line::new("not-reloaded", text.clone(), json!({ "text": text })).at(Level::ERROR)
         }
     }
@@ -378,25 +386,23 @@ mod tests {
         let held = || Notice::NameHeld { addr, boot: 1, incarnation };
         let made = text(&[], held());
         assert!(
-            made.contains("10.0.0.1:7946 has the name host-7946") && made.contains("; --name gives"),
+            made.contains("10.0.0.1:7946 has the name host-7946")
+                && made.contains("; override it with --name"),
             "{made}"
         );
         let given = text(&["--name", "db"], held());
-        assert!(given.contains("the name db ") && given.contains("--name gives it"), "{given}");
+        assert!(given.contains("the name db ") && given.contains("set by --name"), "{given}");
         let number = text(&["--id", "42"], Notice::IdentityConflict { other: 1, stopped: true });
-        assert!(number.contains("the id 42") && number.contains("--id gives it"), "{number}");
+        assert!(number.contains("the id 42") && number.contains("set by --id"), "{number}");
         assert!(text(&["--name", ""], held()).contains("the name host-7946"), "an empty variable is no name");
     }
 
     #[test]
     fn another_preset_is_named_with_the_setting_and_both_values() {
         let text = text(&[], Notice::ConfigMismatch { id: NodeId(3), field: "lease" });
-        for part in [
-            "web-3 runs with another lease",
-            "election.lease is 5s",
-            "--preset, which is lan",
-            "2s with local",
-        ] {
+        for part in
+            ["web-3 runs with another lease", "election.lease is 5s", "--preset is lan", "2s with local"]
+        {
             assert!(text.contains(part), "{part}: {text}");
         }
     }
@@ -447,14 +453,14 @@ mod tests {
             "10.0.0.7:7946 sends unencrypted datagrams as web-7, which are ignored"
         );
         let silent = || Notice::SeedSilent { addr: addr(1), tries: 3 };
-        assert!(told(silent()).contains("Does it have a key of /etc/bruit/keyring?"));
-        assert!(text(&[], silent()).contains("Does its group need a --keyring?"));
+        assert!(told(silent()).contains("check that the seed has a key from /etc/bruit/keyring"));
+        assert!(text(&[], silent()).contains("if the cluster is encrypted, pass --keyring"));
     }
 
     #[test]
     fn a_voter_that_has_left_is_not_called_down() {
         let status = |id| text(&[], Notice::NodeStatus { id: NodeId(id), status: NodeStatus::Down });
         assert_eq!(status(1), "web-1 is down");
-        assert_eq!(status(2), "web-2 has left, and still counts as a voter");
+        assert_eq!(status(2), "web-2 has left but still counts as a voter");
     }
 }

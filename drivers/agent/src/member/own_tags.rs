@@ -17,7 +17,7 @@ pub(crate) type Tags = BTreeMap<String, String>;
 
 const FILE: &str = "tags.json";
 
-/// The own tags, and what has given them.
+/// This member's tags and their sources.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OwnTags {
     file: Option<PathBuf>,
@@ -39,7 +39,7 @@ impl OwnTags {
         let file = state.map(|dir| dir.join(FILE));
         let (kept, trouble) = match file.as_deref().map(read).transpose() {
             Ok(kept) => (kept.flatten(), None),
-            Err(error) => (None, Some(format!("the tags of the last run are lost: {error}"))),
+            Err(error) => (None, Some(format!("cannot restore the tags of the previous run: {error}"))),
         };
         let tags = kept.map_or_else(|| given.clone(), |kept| merged(&kept, &given));
         (Self { file, kept: Kept { given, tags } }, trouble)
@@ -72,7 +72,7 @@ impl OwnTags {
             return Ok(());
         }
         write(path, &self.kept).map_err(|error| {
-            format!("the tags are not kept for the next start: cannot write {}: {error}", path.display())
+            format!("the tags will not survive a restart: cannot write {}: {error}", path.display())
         })
     }
 }
@@ -127,7 +127,7 @@ mod tests {
         assert!(!dir.path().join(FILE).exists(), "nothing was changed");
         first.with_tags(tags("role=web rack=1 extra=yes")).keep().expect("written");
         assert_eq!(start("role=db rack=1").tags(), &tags("role=web rack=1 extra=yes"), "given as before");
-        assert_eq!(start("role=cache rack=1").tags(), &tags("role=cache rack=1 extra=yes"), "given anew");
+        assert_eq!(start("role=cache rack=1").tags(), &tags("role=cache rack=1 extra=yes"), "given again");
         assert_eq!(start("role=db").tags(), &tags("role=web extra=yes"), "given no more");
         assert_eq!(
             start("role=db rack=1").with_tags(Tags::new()).with_given(tags("role=db rack=2")).tags(),

@@ -75,18 +75,18 @@ fn voters(args: &AgentArgs, config: &mut Config) -> Result<Vec<String>, Failure>
     }
     if args.elect == Some(Elect::Bully) {
         return Err(Failure::Usage(
-            "--voters grant leases; leave out --elect, or give --elect lease".to_owned(),
+            "--voters requires lease elections; omit --elect, or pass --elect lease".to_owned(),
         ));
     }
     if let Some(name) = voters.iter().find(|name| name.contains(':')) {
         return Err(Failure::Usage(format!(
-            "--voters: {name} is an address; the names of --name are needed"
+            "--voters: {name} is an address; pass member names, as set by --name"
         )));
     }
     if let Some(name) = voters.iter().find(|name| name.len() > NAME_BYTES_MAX) {
         let len = name.len();
         return Err(Failure::Usage(format!(
-            "--voters: a name has {len} bytes, but at most {NAME_BYTES_MAX} fit"
+            "--voters: name too long: {len} bytes, maximum {NAME_BYTES_MAX}"
         )));
     }
     config.election.mode = ElectionMode::Lease;

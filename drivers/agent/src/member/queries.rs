@@ -33,7 +33,7 @@ impl Answerer {
                     return Err(ENDED.to_owned());
                 }
                 if !caller.is_listening() {
-                    return Err("the caller has gone".to_owned());
+                    return Err("the client has disconnected".to_owned());
                 }
                 continue;
             };
@@ -74,7 +74,7 @@ impl Answerer {
                 }
                 Ok(_) => {}
                 Err(RecvError::Timeout) if caller.is_listening() => {}
-                Err(RecvError::Timeout) => return Err("the caller has gone".to_owned()),
+                Err(RecvError::Timeout) => return Err("the client has disconnected".to_owned()),
                 Err(RecvError::Ended) => return Ok(Reply::Ended {}),
             }
         }
@@ -82,7 +82,7 @@ impl Answerer {
 
     /// Answers a query for a caller.
     pub(crate) fn respond(&self, query: &str, reply: ReplyView) -> Result<Reply, String> {
-        let query = message_id(query).ok_or("this is not the id of a query")?;
+        let query = message_id(query).ok_or("invalid query id")?;
         let responded = self.bruit.command(Command::Respond { query, response: reply.read()? });
         responded.map(|_| Reply::Done {}).map_err(|rejected| self.refused(&rejected))
     }
@@ -124,15 +124,15 @@ mod tests {
         let end = EndView { answered: 2, silent: names(10), unable: names(1), ..EndView::default() };
         assert_eq!(
             end.text("load"),
-            "2 of 13 members have answered; silent: m0, m1, m2, m3, m4, m5, m6, m7 and 2 more; cannot answer, because of an \
-             earlier version: m0"
+            "2 of 13 members responded; timed out: m0, m1, m2, m3, m4, m5, m6, m7 and 2 more; older \
+             version without queries: m0"
         );
         assert!(
             EndView { without: names(2), ..EndView::default() }
                 .text("laod")
-                .contains("nobody answers \"laod\"")
+                .contains("no member has a handler for the query \"laod\"")
         );
-        assert!(EndView::default().text("load").contains("nobody was asked"));
+        assert!(EndView::default().text("load").contains("none was queried"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Refused commands in the words of whoever typed them: with the names of members, and with what to do next.
+//! Error messages for rejected commands, with member names and remedies.
 
 use std::collections::BTreeSet;
 
@@ -16,23 +16,25 @@ pub(crate) fn in_words(node: &Node, rejected: &Rejected) -> String {
     let name = |id: &NodeId| node_label(node, *id);
     match rejected {
         Rejected::NotJoined => {
-            "no member has been contacted yet, or another process has the name of this one; the agent's lines say which"
+            "not joined yet: no member has been contacted yet, or another process is using this member's \
+             name; see the agent's log"
                 .to_owned()
         }
-        Rejected::Oneself => "that is this agent's own member".to_owned(),
+        Rejected::Oneself => "the target is this member itself".to_owned(),
         Rejected::ChangesQuorum(id) => {
-            format!("whether {} votes changes the size of the quorum; use `bruit roster set`", name(id))
+            format!("changing the vote of {} would change the quorum size; use `bruit roster set`", name(id))
         }
         Rejected::RosterSleeps(tally) => {
             let missing = missing_voters(node).join(", ");
             format!(
-                "the roster of this agent's disk waits for its voters: {} of {} are back; missing: {missing}. If they are gone for \
-                 good, use `bruit roster set FILE --force`",
+                "the roster loaded from disk is still unverified: {} of {} voters are back; missing: \
+                 {missing}. If they are permanently lost, run `bruit roster set FILE --force`",
                 tally.up, tally.voters
             )
         }
         Rejected::OtherRoster(id) => format!(
-            "{0} cannot vote yet: it holds another roster, and takes this one within seconds; `bruit status` on {0} says more",
+            "{0} cannot become a voter yet: it has a different roster, and should adopt this one within \
+             seconds; run `bruit status` on {0} for details",
             name(id)
         ),
         other => harmless(&node.explain(other)),
@@ -49,7 +51,8 @@ pub(crate) fn of_roster(node: &Node, change: &RosterChange, rejected: &Rejected)
             let mut absent: Vec<_> = absent.map(|(_, seat)| harmless(&seat.name)).collect();
             absent.sort();
             format!(
-                "no majority of these voters runs, so that nobody could lead; start {}, or add --force",
+                "no majority of the new voters is running, so no leader could be elected; start {}, or add \
+                 --force",
                 absent.join(", ")
             )
         }
@@ -60,7 +63,7 @@ pub(crate) fn of_roster(node: &Node, change: &RosterChange, rejected: &Rejected)
                 before.symmetric_difference(&ids(roster)).map(|id| seat_label(node, roster, *id)).collect();
             changed.sort();
             format!(
-                "only one node may begin or cease to vote with each change, or two leaders could lead; these are {}: {}",
+                "add or remove only one voter at a time, to prevent split brain; this change affects {}: {}",
                 changed.len(),
                 changed.join(", ")
             )
@@ -76,8 +79,12 @@ fn voters(roster: &Roster) -> impl Iterator<Item = (&NodeId, &Seat)> {
 /// Who leads, or why nobody does.
 pub(crate) fn leader(node: &Node) -> String {
     match node.election().leadership() {
-        Leadership::Following { leader, addr, .. } => format!("{} at {addr} leads", node_label(node, leader)),
-        Leadership::Leading { .. } | Leadership::Vacant | Leadership::NoQuorum => "nobody leads".to_owned(),
+        Leadership::Following { leader, addr, .. } => {
+            format!("the leader is {} at {addr}", node_label(node, leader))
+        }
+        Leadership::Leading { .. } | Leadership::Vacant | Leadership::NoQuorum => {
+            "there is no leader".to_owned()
+        }
         other => other.to_string(),
     }
 }
@@ -85,7 +92,7 @@ pub(crate) fn leader(node: &Node) -> String {
 fn not_leader(node: &Node) -> String {
     match (node.election().leadership(), node.missing_votes()) {
         (Leadership::Vacant | Leadership::NoQuorum, Some(missing)) => format!(
-            "nobody leads: {}. If they are gone for good: bruit roster set FILE --force",
+            "no leader: {}. If the missing voters are permanently lost, run `bruit roster set FILE --force`",
             harmless(&missing)
         ),
         _ => harmless(&node.explain(&Rejected::NotLeader)),

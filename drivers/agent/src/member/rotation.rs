@@ -20,10 +20,11 @@ pub(crate) fn rotate(bruit: &Bruit, retire: Retire, within: Duration) -> Result<
     let (key, replaces) = bruit.rotate_keys(retire).map_err(|error| {
         let text = in_full(&error);
         let by_hand =
-            "add a key to all files with `bruit keygen --add`, and delete the old one when all have it";
+            "add a new key to every key file with `bruit keygen --add`, and remove the old key once all \
+             members have the new one";
         match error {
             RotateError::NoKeyFile => {
-                format!("{text}; {by_hand}. Keys in a variable take two rounds of restarts")
+                format!("{text}; {by_hand}. Keys passed in an environment variable need two rolling restarts")
             }
             RotateError::File(KeyFileError::Io { .. }) => format!("{text}; {by_hand}"),
             RotateError::File(_) | RotateError::Key(_) | _ => text,
@@ -54,24 +55,24 @@ mod tests {
 
     #[test]
     fn a_rotation_says_who_has_the_key_and_what_is_left_to_do() {
-        let made = "made 0c77d1e4, which replaces 5f3a19c2, 81aa03ff\n";
+        let made = "generated 0c77d1e4, which replaces 5f3a19c2, 81aa03ff\n";
         assert_eq!(
             view(&[], &["web-7"], Some(86_400_000), false),
             format!(
-                "{made}12 of 12 live members have it\nMembers that are away come back by themselves for 1d 0h more. New members need the \
-                 key file of a present one.\n"
+                "{made}12 of 12 live members have it\nOffline members can rejoin automatically for another \
+                 1d 0h. New members need a copy of a current member's key file.\n"
             )
         );
         assert_eq!(
             view(&[], &["web-7"], None, true),
             format!(
-                "{made}12 of 12 live members have it, and the old keys have ended\n\
-                 web-7 is down and lacks it: copy the key file to it before you start it\n"
+                "{made}12 of 12 live members have it, and the old keys are retired\nweb-7 is down and is \
+                 missing the new key: copy the key file to it before restarting it\n"
             )
         );
         assert_eq!(
             view(&["db-3"], &[], None, false),
-            format!("{made}11 of 12 live members have it; lacking: db-3\n")
+            format!("{made}11 of 12 live members have it; missing on: db-3\n")
         );
     }
 }

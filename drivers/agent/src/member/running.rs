@@ -85,7 +85,7 @@ impl Running {
         })?;
         let Cli { does: Does::Agent(args), .. } = cli else { return Err("this is no agent".to_owned()) };
         if given.file.is_none() {
-            return Err("the agent runs without --config, so there is no file to read again".to_owned());
+            return Err("no configuration file to reload: the agent was started without --config".to_owned());
         }
         let plan = Plan::of(&args, &given).map_err(|failure| failure.to_string())?;
         let settings = config::in_force(&given, &plan.preset, &plan.config, &self.chosen);

@@ -82,11 +82,11 @@ impl Signals {
 pub(crate) fn leaving(signal: i32) -> Line {
     let name = signal_name(signal).unwrap_or("a signal");
     let why = if signal == SIGHUP {
-        "; it reloads the configuration only of an agent with --config that has no terminal"
+        " (SIGHUP reloads the configuration only if the agent has --config and no terminal)"
     } else {
         ""
     };
-    Line::new("signal", format!("{name} makes this member leave{why}"), json!({ "signal": name }))
+    Line::new("signal", format!("received {name}, leaving the cluster{why}"), json!({ "signal": name }))
 }
 
 /// The reason why the agent ends.

@@ -25,7 +25,7 @@ impl Answerer {
         let wants_none = write.expect.as_deref() == Some("");
         let version = self.bruit.write([write.write()?]).map_err(|rejected| {
             if wants_none && matches!(rejected, Rejected::Conflict { .. }) {
-                return format!("this member has a value for {} already", quoted(&key));
+                return format!("this member already has a value for {}", quoted(&key));
             }
             self.refused(&rejected)
         })?;
@@ -84,7 +84,7 @@ impl Answerer {
         caller: &Caller<'_>,
     ) -> Result<Reply, String> {
         let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::StoreChanged));
-        let mut notices = self.hub.read(is_change).ok_or("too many callers listen to this agent already")?;
+        let mut notices = self.hub.read(is_change).ok_or("too many clients are subscribed to this agent")?;
         caller.wait_without_limit().map_err(|error| error.to_string())?;
         let mut follower = Follower::new(prefix.to_owned());
         let current: Vec<_> = self.bruit.read(|node| match follower.next(node.store()) {
@@ -106,7 +106,7 @@ impl Answerer {
                     changes.into_iter().try_for_each(&send)?;
                 }
                 Err(RecvError::Timeout) if caller.is_listening() => {}
-                Err(RecvError::Timeout) => return Err("the caller has gone".to_owned()),
+                Err(RecvError::Timeout) => return Err("the client has disconnected".to_owned()),
                 Err(RecvError::Ended) => return Ok(Reply::Ended {}),
             }
         }
@@ -128,11 +128,13 @@ fn must_have(node: &Node, key: &str) -> Result<(), String> {
     Err(match owners.as_slice() {
         [] => format!("no member has a value for {}", quoted(key)),
         [one] => format!(
-            "{me} has no value for {}; {one} has, and only its own agent deletes that; `bruit kv` is for keys that anybody may delete",
+            "{me} has no value for {}; {one} has one, which only its own agent can delete; use `bruit kv` \
+             for keys that any member may delete",
             quoted(key)
         ),
         some => format!(
-            "{me} has no value for {}; {} have, and only their own agents delete those; `bruit kv` is for keys that anybody may delete",
+            "{me} has no value for {}; {} have values, which only their own agents can delete; use `bruit \
+             kv` for keys that any member may delete",
             quoted(key),
             some.join(", ")
         ),

@@ -17,8 +17,8 @@ use crate::protocol::{Reply, Response};
 /// The interval at which the agent checks that a listener without deliveries is still connected.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-pub(crate) const TOO_MANY: &str = "too many callers listen to this agent already";
-pub(crate) const ENDED: &str = "the node has stopped";
+pub(crate) const TOO_MANY: &str = "too many clients are subscribed to this agent";
+pub(crate) const ENDED: &str = "this member has stopped";
 
 impl Answerer {
     /// Sends a broadcast. With a report, sends its replies to the caller and returns the last one.
@@ -43,7 +43,7 @@ impl Answerer {
             let reached = match notice {
                 DriverNotice::Node(Notice::Report { id: of, reached }) if of == id => reached,
                 DriverNotice::Lagged { .. } if self.bruit.read(|node| node.report(id).is_none()) => {
-                    return Err("the report has ended, but its result was not read in time".to_owned());
+                    return Err("the delivery report was dropped because it was read too slowly".to_owned());
                 }
                 DriverNotice::Node(_) | DriverNotice::Trouble(_) | DriverNotice::Lagged { .. } => continue,
             };
@@ -54,7 +54,7 @@ impl Answerer {
                 Reached::Majority => self.send(caller, Reply::Majority { id })?,
                 Reached::All { without } => return Ok(Reply::All { id, without: labels(without) }),
                 Reached::TimedOut { missing } => return Ok(Reply::TimedOut { id, missing: labels(missing) }),
-                other => return Err(format!("this agent does not know the report {other:?}")),
+                other => return Err(format!("unknown delivery report {other:?}")),
             }
         }
         Err(ENDED.to_owned())
@@ -80,7 +80,7 @@ impl Answerer {
                     }
                 }
                 Err(RecvError::Timeout) if caller.is_listening() => {}
-                Err(RecvError::Timeout) => return Err("the caller has gone".to_owned()),
+                Err(RecvError::Timeout) => return Err("the client has disconnected".to_owned()),
                 Err(RecvError::Ended) => return Ok(Reply::Ended {}),
             }
         }
@@ -95,7 +95,7 @@ impl Answerer {
             match lines.recv_timeout(LOOK_EVERY) {
                 Ok(line) => self.send(caller, Reply::Line(line))?,
                 Err(RecvTimeoutError::Timeout) if caller.is_listening() => {}
-                Err(_) => return Err("the caller has gone".to_owned()),
+                Err(_) => return Err("the client has disconnected".to_owned()),
             }
             if let missed @ 1.. = lines.take_missed() {
                 self.send(caller, Reply::Missed { notices: missed })?;

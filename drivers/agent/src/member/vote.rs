@@ -1,4 +1,4 @@
-//! What a leave means for the vote of the member, in the words of whoever has typed it.
+//! Messages that explain how a leave affects this member's vote.
 
 use bruit_udp::LeftForGood;
 use bruit_udp::core::quorum::Reason;
@@ -12,32 +12,32 @@ use crate::member::refusals::{in_words, missing_voters};
 pub(crate) fn kept(node: &Node) -> Option<String> {
     let rest = if let Reason::Votes(tally) = node.quorum().reason() {
         let (up, needed) = (tally.up.saturating_sub(1), tally.needed());
-        format!(": {up} of {} voters run, and {needed} must", tally.voters)
+        format!(": {up} of {} voters are running, and a quorum needs {needed}", tally.voters)
     } else {
         String::new()
     };
     votes(node, node.id()).then(|| {
         let name = node_label(node, node.id());
         if other_voters(node) == 0 {
-            return format!("{name} still votes, as no other member does");
+            return format!("{name} is still a voter, because it is the only one");
         }
-        format!("{name} still votes{rest}. To give up the vote as well: bruit leave --for-good")
+        format!("{name} is still a voter{rest}. To also remove its vote, use `bruit leave --permanent`")
     })
 }
 
-/// The vote of a member that has left for good.
+/// Describes the vote of a member that has left permanently.
 pub(crate) fn given_up(node: &Node, left: LeftForGood) -> String {
     let name = node_label(node, node.id());
     match left {
-        LeftForGood { votes: false, .. } => format!("{name} does not vote any more"),
-        _ if other_voters(node) == 0 => format!("{name} still votes, as no other member does"),
+        LeftForGood { votes: false, .. } => format!("{name} is no longer a voter"),
+        _ if other_voters(node) == 0 => format!("{name} is still a voter, because it is the only one"),
         LeftForGood { acknowledged: false, .. } => format!(
-            "{name} still votes, and perhaps no other member knows that it has given up its vote: if `bruit status` on one goes \
-             on showing it, take its vote away with `bruit roster set`"
+            "{name} is still a voter, and its request to be removed may not have reached any member: if \
+             `bruit status` on another member keeps listing it, remove it with `bruit roster set`"
         ),
         LeftForGood { .. } => format!(
-            "{name} still votes: the leader has not taken the vote away in time, and does so as soon as it can; \
-             `bruit status` on another member shows the voters"
+            "{name} is still a voter: the leader did not remove its vote in time, but will as soon as it \
+             can; check with `bruit status` on another member"
         ),
     }
 }
@@ -49,14 +49,14 @@ fn other_voters(node: &Node) -> usize {
 /// Why a member cannot give up its vote.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the others are those of any command")]
 pub(crate) fn refused(node: &Node, rejected: &Rejected) -> String {
-    let instead = "or leave without --for-good";
+    let instead = "or leave without --permanent";
     match rejected {
         Rejected::LastVoter => format!(
-            "this member is the only voter, and without it nobody could change the roster; let another one vote with \
-             `bruit roster set`, {instead}"
+            "this member is the only voter, and the roster cannot be changed without one; add another \
+             voter with `bruit roster set`, {instead}"
         ),
         Rejected::TooFewVoters => format!(
-            "without the vote of this member no majority would run; missing: {}. Start one of them, \
+            "removing this member's vote would lose the quorum; missing voters: {}. Start one of them, \
              {instead}",
             missing_voters(node).join(", ")
         ),

@@ -63,10 +63,10 @@ pub(crate) fn voters(node: &Node, names: &[String]) -> Option<ConcernView> {
             let other = if own.is_empty() || names.contains(&own) {
                 String::new()
             } else {
-                format!("; this member is {}, and no voter: see --name", harmless(&own))
+                format!("; this member, {}, is not in --voters: check --name", harmless(&own))
             };
             let missing = harmless(&missing.join(", "));
-            format!("{NO_VOTERS_YET}: a majority of --voters must run; missing: {missing}{other}")
+            format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{other}")
         }
         FirstRoster::Exists => {
             let held = quorum.nodes().filter(|node| node.seat.voter).map(|node| node.seat.name.as_str());
@@ -76,7 +76,10 @@ pub(crate) fn voters(node: &Node, names: &[String]) -> Option<ConcernView> {
                 return None;
             }
             let held: Vec<_> = held.into_iter().map(harmless).collect();
-            format!("the voters are not those of --voters, but {}: the roster counts", held.join(", "))
+            format!(
+                "--voters differs from the roster, which takes precedence; the voters are {}",
+                held.join(", ")
+            )
         }
         FirstRoster::Own(_) | FirstRoster::Other(_) | _ => return None,
     };
@@ -89,7 +92,7 @@ pub(crate) fn nobody_stands(node: &Node) -> Option<String> {
     let elects = node.config().election.mode != ElectionMode::Off;
     let runs = node.phase() == Phase::Running;
     (runs && elects && is_vacant && !node.election().has_candidate()).then(|| {
-        "nobody stands for election, because all have resigned: `bruit elect` at one of them".to_owned()
+        "no election candidates: all members have resigned; run `bruit elect` on one of them".to_owned()
     })
 }
 
@@ -99,5 +102,5 @@ pub(crate) fn clock_ahead(node: &Node, id: NodeId) -> Option<String> {
     let Member { incarnation, .. } = node.member(id)?;
     let ahead = Duration::from_nanos(incarnation.epoch).checked_sub(now).filter(|ahead| *ahead > AHEAD)?;
     let (name, ahead) = (node_label(node, id), span(millis(ahead)));
-    Some(format!("the clock of {name} is {ahead} ahead of that of this machine: one of the two is wrong"))
+    Some(format!("clock skew: the wall clock of {name} is {ahead} ahead of this host's; check both clocks"))
 }

@@ -34,7 +34,8 @@ impl LeaderView {
         let is_over = matches!(leadership, Leadership::Leading { .. });
         let reason = if is_over { Leadership::Vacant } else { leadership };
         let no_voters = leadership == Leadership::NoQuorum && node.quorum().roster().is_none();
-        let hint = if no_voters { "; `bruit roster set` names the voters".to_owned() } else { String::new() };
+        let hint =
+            if no_voters { "; set the voters with `bruit roster set`".to_owned() } else { String::new() };
         let hint = nobody_stands(node).map_or(hint, |why| format!("; {why}"));
         Self {
             leader: leader.map(|(id, ..)| node_label(node, id)),

@@ -5,7 +5,7 @@
 //! - It runs, and has joined, or has nobody to join through and begins a cluster.
 //! - It hears another member, or knows none but such that have left.
 //! - It is in the quorum, if there is a roster.
-//! - It knows the keys of the cluster.
+//! - It has completed the initial KV sync.
 //!
 //! The judgement is [`Node::readiness`]; this file has the words.
 
@@ -32,16 +32,20 @@ impl HealthView {
             probation::sentences(node, now).iter().map(|told| format!("; {told}")).collect();
         let reason = match node.readiness(now) {
             Readiness::Ready => return Self { healthy: true, reason: well(node) + &on_probation },
-            Readiness::NotStarted => "it has not joined yet: its lines say which members it asks".to_owned(),
+            Readiness::NotStarted => {
+                "not joined yet: the agent's log lists the seeds being contacted".to_owned()
+            }
             Readiness::NotUp(reason) => format!("{reason}{on_probation}"),
             Readiness::Isolated { silence } => isolated(node, silence),
             Readiness::Unanswered => {
-                "it hears others, and hardly any of them answers: what it sends may not arrive".to_owned()
+                "this member receives traffic, but few members respond to it: its outgoing datagrams may \
+                 be lost"
+                    .to_owned()
             }
             Readiness::MetNobody => {
-                "it has met none of the members that it was told of: its lines say why".to_owned()
+                "none of the expected members has been reached: see the agent's log".to_owned()
             }
-            Readiness::LacksKeys => "it may lack keys of the cluster: it asks the other members".to_owned(),
+            Readiness::LacksKeys => "initial KV sync in progress".to_owned(),
             other => format!("{other:?}"),
         };
         Self { healthy: false, reason }
@@ -65,10 +69,10 @@ fn well(node: &Node) -> String {
         (all + 1, suspected + usize::from(member.state == MemberState::Suspect))
     });
     let members = match (all, suspected) {
-        (0 | 1, _) => "it is the only member".to_owned(),
+        (0 | 1, _) => "this is the only member".to_owned(),
         (all, 0) => format!("{all} members are alive"),
         (all, suspected) => {
-            format!("{} of {all} members are alive, and {suspected} suspected", all - suspected)
+            format!("{} of {all} members are alive, {suspected} suspected", all - suspected)
         }
     };
     let quorum = node.quorum();
@@ -81,10 +85,13 @@ fn isolated(node: &Node, silence: Option<Duration>) -> String {
     let others = || node.members().filter(|it| it.id != node.id() && it.state != MemberState::Left);
     let since = silence.map_or_else(String::new, |it| format!(" for {}", span(millis(it))));
     let gone = if others().all(|member| member.state == MemberState::Down) {
-        "; only if all the others are gone for good: bruit force-leave NAME --yes"
+        "; only if all other members are permanently lost, remove them with `bruit force-leave NAME --yes`"
     } else {
         ""
     };
-    let whom = if others().count() == 1 { "not heard the other member" } else { "heard none of the others" };
-    format!("it has {whom}{since}: they are down, or nothing that they send arrives here{gone}")
+    let whom = if others().count() == 1 { "the other member" } else { "any other member" };
+    format!(
+        "isolated: nothing received from {whom}{since}; check for crashed members or a network \
+         partition{gone}"
+    )
 }

@@ -49,10 +49,10 @@ impl KeyView {
             let Self { key, held, members, lacking } = view;
             let mut notes = Vec::new();
             if !lacking.is_empty() {
-                notes.push(format!("lacking: {}", lacking.join(", ")));
+                notes.push(format!("missing on: {}", lacking.join(", ")));
             }
             if !held {
-                notes.push("this agent does not have it".to_owned());
+                notes.push("not in this agent's keyring".to_owned());
             }
             let is_last_step =
                 key == "unsealed" && keys.iter().any(|key| key.key != "unsealed" && key.lacking.is_empty());
@@ -79,7 +79,7 @@ mod tests {
         let text = KeyView::table(&[view("81aa03ff", 2, &["web-7 (down)"]), view("unsealed", 3, &[])]);
         assert_eq!(
             text,
-            "KEY       MEMBERS  NOTE\n81aa03ff  2 of 3   lacking: web-7 (down)\nunsealed  3 of 3\n"
+            "KEY       MEMBERS  NOTE\n81aa03ff  2 of 3   missing on: web-7 (down)\nunsealed  3 of 3\n"
         );
         let text = KeyView::table(&[view("81aa03ff", 3, &[]), view("unsealed", 3, &[])]);
         assert!(

@@ -70,7 +70,7 @@ pub(crate) fn locks_text(locks: &[LockView]) -> String {
         }
     }
     if rows.is_empty() {
-        "nobody holds a lock\n".to_owned()
+        "no locks are held\n".to_owned()
     } else {
         table(["LOCK", "HOLDER", "ASKED", "TOKEN", "WAITING"], &rows)
     }
@@ -102,6 +102,6 @@ mod tests {
                 .collect::<Vec<_>>(),
             ["LOCK HOLDER ASKED TOKEN WAITING", "a one 2.0s 7 two (2.0s), six (2.0s)", "b - - - n1 (2.0s)"]
         );
-        assert_eq!(locks_text(&[]), "nobody holds a lock\n");
+        assert_eq!(locks_text(&[]), "no locks are held\n");
     }
 }

@@ -67,7 +67,7 @@ pub(crate) fn values_text(values: &[ValueView]) -> String {
         let state = if value.on_probation { ON_PROBATION } else { &value.state };
         [label(&value.name, &value.owner), state.to_owned(), bytes, life, value.version.clone()]
     };
-    table(["MEMBER", "STATE", "VALUE", "ENDS IN", "VERSION"], &values.iter().map(row).collect::<Vec<_>>())
+    table(["MEMBER", "STATE", "VALUE", "EXPIRES IN", "VERSION"], &values.iter().map(row).collect::<Vec<_>>())
 }
 
 /// A write of one key, as a caller asks for it.
@@ -102,7 +102,7 @@ impl WriteView {
 /// Maps by the names of their owners.
 pub(crate) type SnapshotView = BTreeMap<String, BTreeMap<String, Bytes>>;
 
-/// A key of the cluster, for display and for backups.
+/// A KV entry, for display and for backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KvView {
     pub(crate) key: String,
@@ -144,7 +144,7 @@ pub(crate) fn entries_text(entries: &[KvView]) -> String {
         let value = entry.value.as_ref().map_or_else(String::new, shortened);
         [harmless(&entry.key), value, entry.life_ms.map_or_else(String::new, span)]
     };
-    table(["KEY", "VALUE", "ENDS IN"], &entries.iter().map(row).collect::<Vec<_>>())
+    table(["KEY", "VALUE", "EXPIRES IN"], &entries.iter().map(row).collect::<Vec<_>>())
 }
 
 /// What a watch sends first.

@@ -69,9 +69,9 @@ impl LostView {
         let Self { origin, name, first, last, .. } = self;
         let from = label(name, origin);
         if first == last {
-            format!("broadcast {first} of {from}: no member within reach has it")
+            format!("broadcast {first} from {from}: no reachable member has it")
         } else {
-            format!("broadcasts {first} to {last} of {from}: no member within reach has them")
+            format!("broadcasts {first} to {last} from {from}: no reachable member has them")
         }
     }
 }
@@ -97,29 +97,34 @@ pub(crate) fn levels(node: &Node) -> Vec<LevelView> {
     };
     let bytes = |max: u32| Some(u64::from(max));
     vec![
-        level("pending", pending.messages, None, "Own broadcasts that wait to be sent."),
+        level("pending", pending.messages, None, "Local broadcasts waiting to be sent."),
         level(
             "pending_bytes",
             pending.bytes,
             bytes(settings.pending_bytes_max),
-            "Bytes of the own broadcasts that wait to be sent.",
+            "Bytes of local broadcasts waiting to be sent.",
         ),
-        level("queued", usage.queued, Some(limits::QUEUE_MAX as u64), "Transmissions that wait to be sent."),
-        level("cached", usage.cached, None, "Broadcasts kept to serve requests."),
+        level("queued", usage.queued, Some(limits::QUEUE_MAX as u64), "Transmissions waiting to be sent."),
+        level("cached", usage.cached, None, "Broadcasts cached for repair requests."),
         level(
             "cached_bytes",
             usage.cached_bytes,
             bytes(settings.cache_bytes_max),
-            "Bytes of the broadcasts kept to serve requests.",
+            "Bytes of broadcasts cached for repair requests.",
         ),
-        level("held_back", usage.held_back, None, "Broadcasts held for an earlier one or for the disk."),
+        level(
+            "held_back",
+            usage.held_back,
+            None,
+            "Broadcasts waiting for an earlier broadcast or a disk write.",
+        ),
         level("missing", usage.gaps, None, "Ranges of missing broadcasts."),
-        level("wanted", usage.wanted, None, "Missing broadcasts that were announced or asked for."),
+        level("wanted", usage.wanted, None, "Missing broadcasts that were announced or requested."),
         level(
             "reassembling",
             usage.reassemblies,
             Some(limits::REASSEMBLIES_MAX as u64),
-            "Long broadcasts that have arrived in part.",
+            "Fragmented broadcasts that are partially received.",
         ),
     ]
 }

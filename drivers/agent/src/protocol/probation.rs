@@ -42,7 +42,7 @@ pub(crate) fn left_ms(node: &Node, id: NodeId, now: Time) -> Option<u64> {
 
 /// What a probation of this time means.
 pub(crate) fn meaning(left_ms: u64) -> String {
-    format!("it is alive, and shown as up in {}", span(left_ms))
+    format!("it is alive, and will be shown as up in {}", span(left_ms))
 }
 
 /// A sentence about each member on probation, by name.

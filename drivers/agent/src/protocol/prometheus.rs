@@ -34,14 +34,14 @@ pub(crate) fn render(stats: &StatsView, whose: Labels) -> String {
         push(name, "gauge", help, &[(labels.to_owned(), *value)]);
     }
     let version = env!("CARGO_PKG_VERSION");
-    push("info", "gauge", "The member.", &[(format!("{member},version=\"{version}\""), 1)]);
+    push("info", "gauge", "Identity of this member.", &[(format!("{member},version=\"{version}\""), 1)]);
     let separator = if labels.is_empty() { "" } else { "," };
     let mut kinds: Vec<&str> = stats.concerns.iter().map(|concern| concern.kind.as_str()).collect();
     kinds.sort_unstable();
     kinds.dedup();
     let concerns: Vec<_> =
         kinds.iter().map(|kind| (format!("{labels}{separator}kind=\"{}\"", escaped(kind)), 1)).collect();
-    push("concern", "gauge", "What an operator should look at; `bruit health` says more.", &concerns);
+    push("concern", "gauge", "Active health warnings, by kind; `bruit health` shows the details.", &concerns);
     text
 }
 

@@ -36,7 +36,7 @@ impl ReplyView {
         match self {
             Self { failed: Some(reason), .. } => Ok(core::Reply::Failed(reason)),
             Self { answer: Some(answer), .. } => {
-                Ok(answer.to_vec().ok_or("the answer is not hexadecimal")?.into())
+                Ok(answer.to_vec().ok_or("the response is not hexadecimal")?.into())
             }
             Self { .. } => Ok(core::Reply::Nothing),
         }
@@ -86,7 +86,7 @@ impl AnsweredView {
     pub(crate) fn text(&self) -> String {
         let name = label(&self.member, &self.id);
         if let Some(reason) = &self.reply.failed {
-            return format!("{name}: its command failed ({})\n", harmless(reason));
+            return format!("{name}: the handler failed ({})\n", harmless(reason));
         }
         let Some(answer) = &self.reply.answer else { return String::new() };
         let bytes = answer.to_vec().unwrap_or_default();
@@ -122,20 +122,21 @@ impl EndView {
         let Self { answered, without, failed, silent, unable } = self;
         let all = answered + without.len() + failed.len() + silent.len() + unable.len();
         let mut text = match (all, answered) {
-            (0, _) => return "no member is like that, so nobody was asked".to_owned(),
+            (0, _) => return "no member matches the filter, so none was queried".to_owned(),
             (_, 0) if without.len() == all => {
                 return format!(
-                    "nobody answers {}; see bruit agent --on-query and bruit answer",
+                    "no member has a handler for the query {}; see `bruit agent --on-query` and `bruit \
+                     answer`",
                     quoted(name)
                 );
             }
-            _ => format!("{answered} of {all} members have answered"),
+            _ => format!("{answered} of {all} members responded"),
         };
         for (what, names) in [
             ("failed", failed),
-            ("without an answer", without),
-            ("silent", silent),
-            ("cannot answer, because of an earlier version", unable),
+            ("no handler", without),
+            ("timed out", silent),
+            ("older version without queries", unable),
         ] {
             if !names.is_empty() {
                 text += &format!("; {what}: {}", some(names));

@@ -52,22 +52,27 @@ impl RotatedView {
     pub(crate) fn text(&self) -> String {
         let Self { key, replaces, members, lacking, away, replaced_for_ms, ended } = self;
         let replaces = replaces.join(", ");
-        let mut text = format!("made {key}, which replaces {replaces}\n");
+        let mut text = format!("generated {key}, which replaces {replaces}\n");
         text += &format!("{} of {members} live members have it", members - lacking.len());
         match replaced_for_ms {
-            _ if !lacking.is_empty() => text += &format!("; lacking: {}\n", lacking.join(", ")),
-            None if *ended => text += ", and the old keys have ended\n",
-            None => text += "; the old keys end when this agent has run for ten minutes beside others\n",
+            _ if !lacking.is_empty() => text += &format!("; missing on: {}\n", lacking.join(", ")),
+            None if *ended => text += ", and the old keys are retired\n",
+            None => {
+                text += "; the old keys will be retired once this agent has run with other members for ten minutes\n"
+            }
             Some(left) => {
                 text += &format!(
-                    "\nMembers that are away come back by themselves for {} more. New members need the key file of a present one.\n",
+                    "\nOffline members can rejoin automatically for another {}. New members need a copy of \
+                     a current member's key file.\n",
                     span(*left)
                 );
             }
         }
         let must_copy = replaced_for_ms.is_none();
         for name in away.iter().filter(|_| must_copy) {
-            text += &format!("{name} is down and lacks it: copy the key file to it before you start it\n");
+            text += &format!(
+                "{name} is down and is missing the new key: copy the key file to it before restarting it\n"
+            );
         }
         text
     }

@@ -31,7 +31,7 @@ pub(crate) fn strangers_text(strangers: &[StrangerView]) -> String {
     };
     let rows: Vec<_> = strangers.iter().map(row).collect();
     format!(
-        "\nignored, because they send under no key of this agent:\n{}",
+        "\nignored senders (unknown key or unencrypted):\n{}",
         table(["SENDER", "KEY", "NOTICED", "AS MEMBER"], &rows)
     )
 }

@@ -71,7 +71,8 @@ fn draw_head(frame: &mut Frame<'_>, area: Rect, state: &State) {
         Contact::Live if view.health.healthy => ("healthy", Color::Green, harmless(&view.health.reason)),
         Contact::Live => ("NOT HEALTHY", Color::Red, harmless(&view.health.reason)),
         Contact::Silent(time) => {
-            let text = format!("the agent is silent for {}, and all this is as old", span(millis(*time)));
+            let text =
+                format!("no response from the agent for {}; the data below is stale", span(millis(*time)));
             ("OLD", Color::Red, text)
         }
         Contact::Lost(reason) => ("WAITING", Color::Red, harmless(reason)),
@@ -312,7 +313,7 @@ mod tests {
         state.look(now + Duration::from_secs(4));
         assert!(matches!(state.contact, Contact::Silent(_)));
         state.contact = Contact::Silent(Duration::from_secs(65));
-        let silent = "OLD: the agent is silent for 1m 5s, and all this is as old";
+        let silent = "OLD: no response from the agent for 1m 5s; the data below is stale";
         assert_eq!(second(&mut state).as_deref(), Some(silent));
         state.lose("it has\u{1b}[2J ended".to_owned());
         state.look(now + Duration::from_secs(70));

@@ -165,7 +165,7 @@ fn a_broadcast_that_cannot_be_sent_is_refused_with_a_reason() {
     refused(&a.ask(&["broadcast", "--topic", "bruit.x", "hello"]), 1, "reserved");
     refused(&a.ask(&["broadcast", "--topic", &"t".repeat(65), "hello"]), 1, "at most 64");
     refused(&ask_with_input(&a, &["broadcast", "-"], &[1; 65_537]), 1, "at most 65536");
-    refused(&ask_with_input(&a, &["broadcast", "-"], &[1; 1 << 20]), 1, "no settings allow");
+    refused(&ask_with_input(&a, &["broadcast", "-"], &[1; 1 << 20]), 1, "the maximum for any configuration");
     assert_eq!(ask_with_input(&a, &["broadcast", "-"], &[1; 65_536]).status.code(), Some(0));
     refused(&a.ask(&["broadcast"]), 3, "TEXT");
     refused(&a.ask(&["broadcast", "--report", "soon", "hello"]), 3, "soon");

@@ -63,7 +63,7 @@ fn every_command_answers() {
         (&json["members"][0]["route"], &json["members"][1]["route"]),
         (&Value::Null, &"direct".into())
     );
-    assert!(a.ask_ok(&["ping", "b"]).contains("answered after"));
+    assert!(a.ask_ok(&["ping", "b"]).contains("responded in"));
     assert_eq!(a.ask_ok(&["peers", "add", &b.addr]), "");
     assert!(a.ask_ok(&["peers", "list"]).contains(&b.addr));
     assert!(a.ask_ok(&["stats"]).contains("datagrams_sent"));
@@ -205,7 +205,7 @@ fn a_failed_start_names_the_reason_and_has_an_exit_code() {
 
     let live = agent(&["--bind", "127.0.0.1:0", "--control", &a.control.display().to_string()]);
     assert_eq!(live.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&live.stderr).contains("listens at"));
+    assert!(String::from_utf8_lossy(&live.stderr).contains("already listening at"));
 
     let wrong_config = dir.path().join("wrong.toml");
     std::fs::write(&wrong_config, "mtu = 9").expect("written");
@@ -288,7 +288,7 @@ fn estimates_and_replays_need_no_agent() {
     let output = bruit().arg("replay").arg(&journal).arg("--events").output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text} {}", String::from_utf8_lossy(&output.stderr));
-    assert!(text.contains("replayed with equal actions") && text.contains("Leave"), "{text}");
+    assert!(text.contains("replayed with identical actions") && text.contains("Leave"), "{text}");
 }
 
 /// Runs `bruit replay` and returns its exit code, its lines, and what it says on stderr.
@@ -313,7 +313,7 @@ fn a_journal_of_another_release_is_listed_and_not_replayed() {
     assert_eq!(events.len(), 271);
     assert!(events[0].starts_with("1/1  ") && events.iter().any(|line| line.contains("<- 127.0.0.1:")));
     assert!(events.iter().all(|line| !line.contains("unreadable")), "{events:?}");
-    assert!(last.starts_with("271 events listed and not replayed: ") && last.ends_with(reason), "{last}");
+    assert!(last.starts_with("271 events listed but not replayed: ") && last.ends_with(reason), "{last}");
 
     let (code, lines, _) = replay(&journal, &["--events", "--json"]);
     let lines: Vec<Value> = lines.iter().map(|line| serde_json::from_str(line).expect("JSON")).collect();

@@ -80,35 +80,35 @@ fn one_file_is_enough_and_flags_win_over_variables_and_these_over_the_file() {
 fn a_wrong_line_is_named_with_its_file_number_and_remedy() {
     let dir = tempfile::tempdir().expect("a directory");
     for (line, parts) in [
-        ("bnid = 'x'", &["there is no option bnid", "it is called bind"][..]),
+        ("bnid = 'x'", &["unknown option bnid", "did you mean bind?"][..]),
         ("name = ''", &["name is empty"]),
-        ("name = true", &["name is a boolean", "text in quotes"]),
-        ("zone = 1.10", &["zone is a float", "text in quotes"]),
+        ("name = true", &["name is a boolean", "quoted string"]),
+        ("zone = 1.10", &["zone is a float", "quoted string"]),
         ("name = ['a']", &["one value, not a list"]),
         ("json = 'yes'", &["true or false"]),
-        ("state = 'data'", &["whole path"]),
-        ("advertise = 'web:1'", &["advertise is \"web:1\"", "host name does not do"]),
+        ("state = 'data'", &["absolute path"]),
+        ("advertise = 'web:1'", &["advertise is \"web:1\"", "not a host name"]),
         ("elect = 'raft'", &["elect is \"raft\"", "bully, lease"]),
         ("tag = ['role']", &["is not KEY=VALUE"]),
         ("join = ['web-1']", &["--join", "port is missing"]),
         ("priority = 5", &["--priority needs --elect"]),
-        ("config = '/etc/other'", &["cannot name another one"]),
+        ("config = '/etc/other'", &["cannot include another file"]),
         ("mtu = 5", &["mtu"]),
         ("bind = 'localhost'", &["--bind", "port is missing"]),
         ("bind = 7101", &["--bind", "port is missing"]),
         ("keyring = '/missing/keys'", &["--keyring", "/missing/keys"]),
         ("membership = { probe_interval = 5 }", &["probe_interval is 5"]),
         ("[membership]\nbind = ':1'", &["no setting membership.bind", "above the first [table]"]),
-        ("elect = 'lease'\nelection.mode = 'lease'", &["elect and election.mode are one thing"]),
+        ("elect = 'lease'\nelection.mode = 'lease'", &["elect and election.mode set the same value"]),
         (
             "elect = 'lease'\npriority = 5\nelection.priority = 5",
-            &["priority and election.priority are one thing"],
+            &["priority and election.priority set the same value"],
         ),
         (
             "multicast = '239.1.2.3:7947'\nbroadcast.first = { multicast = { group = '239.1.2.3:7947' } }",
-            &["multicast and broadcast.first.multicast.group are one thing"],
+            &["multicast and broadcast.first.multicast.group set the same value"],
         ),
-        ("peers-file = '/a'\npeers_file = '/b'", &["peers-file stands there twice"]),
+        ("peers-file = '/a'\npeers_file = '/b'", &["peers-file is set twice"]),
     ] {
         let file = written(dir.path(), &format!("cluster = 'shop'\n{line}\n"));
         let output = check(&file);
@@ -154,7 +154,7 @@ fn the_example_is_valid_as_it_is_and_with_every_default_in_force() {
     let example = text(&bruit().args(["config", "--example"]).output().expect("it runs"));
     assert_eq!(example.lines().find(|line| line.chars().count() > 80 && line.starts_with("# ")), None);
     let is_default = |line: &str| line.starts_with('#') && !line.starts_with("# ") && line.contains(" = ");
-    let (options, settings) = example.split_once("# Settings of the protocol").expect("two parts");
+    let (options, settings) = example.split_once("# Protocol settings").expect("two parts");
     assert!(options.lines().filter(|line| is_default(line)).count() > 15, "{options}");
     let in_force = settings.lines().map(|line| if is_default(line) { &line[1..] } else { line });
     let in_force = format!("{options}#{}\n", in_force.collect::<Vec<_>>().join("\n"));
@@ -183,7 +183,7 @@ fn an_estimate_takes_the_settings_and_the_preset_of_the_same_file() {
 fn a_variable_with_a_mistake_is_named() {
     for (name, value, part) in [
         ("BRUIT_PRIORITY", "5", "needs --elect"),
-        ("BRUIT_ADVERTISE", "web:1", "a host name does not do"),
+        ("BRUIT_ADVERTISE", "web:1", "not a host name"),
         ("BRUIT_JSON", "maybe", "neither true nor false"),
         ("BRUIT_TAG", "role", "is not KEY=VALUE"),
     ] {
@@ -219,10 +219,7 @@ fn a_reload_applies_what_it_can_and_names_the_rest() {
     written(dir.path(), "cluster = 'shop'\nmta = 1300\n");
     let refused = ask(&["reload"]);
     assert_eq!(refused.status.code(), Some(1));
-    assert!(
-        String::from_utf8_lossy(&refused.stderr).contains("line 2: there is no option mta"),
-        "{refused:?}"
-    );
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("line 2: unknown option mta"), "{refused:?}");
     signal(&child.0, "TERM");
     assert_eq!(child.0.wait().expect("it ends").code(), Some(0));
 }

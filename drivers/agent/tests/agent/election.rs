@@ -25,7 +25,7 @@ fn leader(agents: &[&Agent]) -> Option<(String, u64)> {
 fn assert_does_not_lead(output: &Output) {
     assert_eq!((output.status.code(), &output.stdout[..]), (Some(1), &b""[..]));
     let reason = String::from_utf8_lossy(&output.stderr);
-    assert!(reason.contains("this member does not lead"), "{reason}");
+    assert!(reason.contains("this member is not the leader"), "{reason}");
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_leader_that_was_stopped_past_its_lease_knows_that_it_does_not_lead() {
     let dir = tempfile::tempdir().expect("a directory");
     let agents = three(dir.path(), &["--elect", "lease"], "");
     let all = agents.each_ref();
-    assert!(all[0].ask_ok(&["leader"]).contains("`bruit roster set` names the voters"));
+    assert!(all[0].ask_ok(&["leader"]).contains("set the voters with `bruit roster set`"));
     let named = |name: &str| *all.iter().find(|agent| agent.name == name).expect("it is one of them");
     let without = |name: &str| all.into_iter().filter(|agent| agent.name != name).collect::<Vec<_>>();
     let file = dir.path().join("roster.toml");

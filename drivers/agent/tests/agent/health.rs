@@ -14,15 +14,15 @@ fn a_member_is_healthy_alone_or_with_others_and_not_if_it_has_not_joined() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = Agent::start(dir.path(), "first", &[]);
     assert!(
-        health(&first).1.starts_with("not healthy: it may lack keys"),
+        health(&first).1.starts_with("not healthy: initial KV sync in progress"),
         "others may be about to return with them"
     );
     let told = until("it is the first one", || Some(health(&first)).filter(|(code, _)| *code == Some(0))).1;
-    assert_eq!(told, "healthy: it is the only member\n");
+    assert_eq!(told, "healthy: this is the only member\n");
     let (_socket, nobody) = silent();
     let lost = Agent::start(dir.path(), "lost", &[&nobody]);
     let (code, told) = health(&lost);
-    assert!(code == Some(1) && told.starts_with("not healthy: it has not joined yet"), "{told}");
+    assert!(code == Some(1) && told.starts_with("not healthy: not joined yet"), "{told}");
     let json = lost.ask(&["health", "--json"]).stdout;
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     assert_eq!(json["health"]["healthy"], false);
@@ -50,7 +50,7 @@ fn a_member_on_probation_is_told_apart_from_one_that_is_down() {
     };
     until("b is on probation", || listed(&["members"]).0.then_some(()));
     let (is_told, status) = listed(&["status"]);
-    let sentence = "b is on probation: it is alive, and shown as up in ";
+    let sentence = "b is on probation: it is alive, and will be shown as up in ";
     assert!(is_told && status.contains(sentence), "{status}");
     let (code, told) = health(&a);
     assert!(code == Some(0) && told.contains(sentence), "{told}");
@@ -71,7 +71,7 @@ fn a_member_that_hears_nobody_is_not_healthy_with_and_without_a_roster() {
     until("all know the keys", || (health(&a) == well).then_some(()));
     [&b, &c].iter().for_each(|other| other.signal("STOP"));
     let told = until("a hears nobody", || Some(health(&a)).filter(|(code, _)| *code == Some(1))).1;
-    assert!(told.starts_with("not healthy: it has heard none of the others for "), "{told}");
+    assert!(told.starts_with("not healthy: isolated: nothing received from any other member for "), "{told}");
     a.wait_member("down", "b");
     a.wait_member("down", "c");
     assert!(health(&a).1.contains("force-leave"), "also when all are down: {}", health(&a).1);

@@ -31,7 +31,7 @@ fn probes_and_scrapers_read_and_nobody_writes() {
     let a = Agent::start_with(dir.path(), "a", &[], &["--http", &addr.to_string()], "");
     a.wait_member("up", "a");
     let health = || ask(addr, "GET /health").filter(|(status, ..)| *status == 200);
-    assert_eq!(until("it is healthy", health).2, "healthy: it is the only member\n");
+    assert_eq!(until("it is healthy", health).2, "healthy: this is the only member\n");
 
     let (status, head, body) = ask(addr, "GET /metrics").expect("an answer");
     assert!(status == 200 && head.contains("content-type: text/plain; version=0.0.4"), "{head}");
@@ -53,7 +53,7 @@ fn probes_and_scrapers_read_and_nobody_writes() {
     }
 
     let (status, head, body) = ask(addr, "HEAD /health").expect("an answer");
-    assert_eq!((status, body.as_str(), head.contains("content-length: 31")), (200, "", true), "{head}");
+    assert_eq!((status, body.as_str(), head.contains("content-length: 33")), (200, "", true), "{head}");
     let (status, head, _) = ask(addr, "POST /members").expect("an answer");
     assert!(status == 405 && head.contains("allow: get, head, options"), "{head}");
     let (status, _, body) = ask(addr, "GET /member").expect("an answer");
@@ -66,7 +66,10 @@ fn probes_and_scrapers_read_and_nobody_writes() {
         .output()
         .expect("it runs");
     let told = String::from_utf8_lossy(&second.stderr);
-    assert!(second.status.code() == Some(1) && told.contains("--http: another process listens at"), "{told}");
+    assert!(
+        second.status.code() == Some(1) && told.contains("is already in use; choose a different port"),
+        "{told}"
+    );
 }
 
 #[test]

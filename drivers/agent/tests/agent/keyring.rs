@@ -99,7 +99,7 @@ fn a_group_becomes_encrypted_and_back_by_its_key_files_without_a_restart() {
     };
     listed(&a, &[(&id, 2), ("unsealed", 3)]);
     listed(&b, &[(&id, 2), ("unsealed", 3)]);
-    assert!(a.ask_ok(&["keyring"]).contains("lacking: c"));
+    assert!(a.ask_ok(&["keyring"]).contains("missing on: c"));
 
     assert!(c.ask_ok(&["leave"]).starts_with("left"));
     assert_eq!(c.end(), Some(0));
@@ -110,7 +110,7 @@ fn a_group_becomes_encrypted_and_back_by_its_key_files_without_a_restart() {
     listed(&b, &[(&id, 2)]);
     write("unsealed\n");
     listed(&a, &[("unsealed", 2)]);
-    assert!(a.ask_ok(&["ping", "b"]).contains("answered after"));
+    assert!(a.ask_ok(&["ping", "b"]).contains("responded in"));
     a.signal("INT");
     b.wait("the end", |line| {
         assert_ne!(line["event"], "down", "nobody was called down meanwhile");
@@ -168,5 +168,5 @@ fn a_journal_of_an_encrypted_member_is_replayed_with_its_keys_only() {
     assert!(String::from_utf8_lossy(&without.stderr).contains(&id));
     let with = replay(&["--events", "--keyring", file]);
     let text = String::from_utf8(with.stdout).expect("text");
-    assert!(text.contains("replayed with equal actions") && text.contains(": join "), "{text}");
+    assert!(text.contains("replayed with identical actions") && text.contains(": join "), "{text}");
 }

@@ -1,4 +1,4 @@
-//! The keys of the cluster through the real binary.
+//! Tests of the KV store through the real binary.
 
 use std::io::Write;
 use std::process::Stdio;
@@ -28,8 +28,8 @@ fn anybody_writes_and_deletes_a_key_of_the_cluster_and_it_outlasts_its_writer() 
         assert_eq!((output.status.code(), output.stdout.as_slice()), (Some(1), &b""[..]), "{words:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    assert!(refused(&["kv", "get", "taste"]).contains("the cluster has no value for \"taste\""));
-    assert!(refused(&["kv", "put", "flags/dark", "off", "--if-absent"]).contains("has a value already"));
+    assert!(refused(&["kv", "get", "taste"]).contains("key \"taste\" not found in the KV store"));
+    assert!(refused(&["kv", "put", "flags/dark", "off", "--if-absent"]).contains("already has a value"));
     assert!(refused(&["kv", "put", "flags/dark", "off", "--if-version", "1.1"]).contains(&version));
     b.ask_ok(&["kv", "put", "flags/dark", "off", "--if-version", &version]);
 
@@ -44,7 +44,7 @@ fn anybody_writes_and_deletes_a_key_of_the_cluster_and_it_outlasts_its_writer() 
     assert_eq!(a.end(), Some(0));
     assert_eq!(b.ask_ok(&["kv", "get", "flags/dark"]), "off\n", "its writer has left");
     assert_eq!(b.ask_ok(&["kv", "delete", "flags/dark"]), "deleted\n");
-    assert_eq!(b.ask_ok(&["kv", "delete", "flags/dark"]), "deleted; there was no value here\n");
+    assert_eq!(b.ask_ok(&["kv", "delete", "flags/dark"]), "deleted; the key had no value on this member\n");
     lines.wait("the deletion", |line| line["kv_changed"]["value"].is_null());
     watching.kill().and_then(|()| watching.wait()).expect("it ends");
 }
@@ -65,7 +65,10 @@ fn a_backup_is_written_back_and_a_state_directory_keeps_the_keys() {
     let file = dir.path().join("backup");
     std::fs::write(&file, &backup).expect("written");
     let file = file.to_str().expect("text");
-    assert_eq!(a.ask_ok(&["kv", "import", "--if-absent", file]), "written    1 keys; 2 had a value\n");
+    assert_eq!(
+        a.ask_ok(&["kv", "import", "--if-absent", file]),
+        "written    1 keys; skipped 2 that already had a value\n"
+    );
     assert_eq!(a.ask_ok(&["kv", "get", "b"]), "new\n");
 
     let mut import = bruit();
@@ -82,7 +85,7 @@ fn a_backup_is_written_back_and_a_state_directory_keeps_the_keys() {
     std::fs::write(file, "{\"key\":\"a\"}\n").expect("written");
     let wrong = a.ask(&["kv", "import", file]);
     assert_eq!(wrong.status.code(), Some(3));
-    assert!(String::from_utf8_lossy(&wrong.stderr).contains("line 1: it has no value"));
+    assert!(String::from_utf8_lossy(&wrong.stderr).contains("line 1: the value is missing"));
 
     a.signal("INT");
     assert_eq!(a.end(), Some(0));

@@ -59,7 +59,7 @@ fn a_command_runs_under_a_lock_and_each_end_has_its_exit_code() {
     let waits = lock(&one, &["job", "--wait", "1s", "--", "true"]);
     let told = String::from_utf8_lossy(&waits.stderr).into_owned();
     assert!(
-        waits.status.code() == Some(124) && told.contains("another user of this agent holds it"),
+        waits.status.code() == Some(124) && told.contains("another client of this agent holds it"),
         "{told}"
     );
     // Who is killed leaves nothing behind that works without the lock.
@@ -88,7 +88,10 @@ fn voters_that_all_name_alike_need_no_roster_and_a_lock_moves_on_with_its_agent(
     let c = Agent::start_as(dir.path(), "c", &[&a.addr], &["--voters", "a,b,d"]);
     c.wait("a leader", leads);
     let told = c.ask_ok(&["status"]);
-    assert!(told.contains("the voters are not those of --voters, but a, b, c"), "{told}");
+    assert!(
+        told.contains("--voters differs from the roster, which takes precedence; the voters are a, b, c"),
+        "{told}"
+    );
 
     let mut holder = bruit();
     holder.args(["lock", "job", "--control"]).arg(&c.control).args(["--", "sleep", "60"]);

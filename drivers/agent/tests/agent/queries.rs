@@ -21,17 +21,19 @@ fn members_answer_a_query_by_a_command_and_by_a_caller() {
         (expected.iter().map(String::as_str).collect(), Some(0)),
         "{told}"
     );
-    assert_eq!(told, "3 of 3 members have answered\n");
+    assert_eq!(told, "3 of 3 members responded\n");
 
     let nobody = a.ask(&["query", "txet", "--within", "1s"]);
     assert_eq!((nobody.status.code(), nobody.stdout.len()), (Some(1), 0));
-    assert!(String::from_utf8_lossy(&nobody.stderr).contains("nobody answers \"txet\""));
+    assert!(
+        String::from_utf8_lossy(&nobody.stderr).contains("no member has a handler for the query \"txet\"")
+    );
     let failed = a.ask(&["query", "fails", "--within", "30s"]);
     let told = String::from_utf8_lossy(&failed.stderr);
     let mut lines: Vec<&str> = told.lines().collect();
-    assert_eq!(lines.pop(), Some("bruit: 0 of 3 members have answered; failed: a, b, c"));
+    assert_eq!(lines.pop(), Some("bruit: 0 of 3 members responded; failed: a, b, c"));
     lines.sort_unstable();
-    let expected = ["a", "b", "c"].map(|name| format!("{name}: its command failed (exit status 3)"));
+    let expected = ["a", "b", "c"].map(|name| format!("{name}: the handler failed (exit status 3)"));
     assert_eq!(lines, expected);
     assert_eq!((failed.status.code(), failed.stdout.len()), (Some(1), 0), "a pipe gets answers alone");
     let told = b.wait("a failed command", |line| line["event"] == "command");
@@ -44,7 +46,7 @@ fn members_answer_a_query_by_a_command_and_by_a_caller() {
     until("the caller's command fails", || {
         let asked = a.ask(&["--json", "query", "long", "--within", "1s"]);
         let out = String::from_utf8_lossy(&asked.stdout);
-        let reason = "\"failed\":\"it has printed 2000 bytes, and at most 1024 fit\"";
+        let reason = "\"failed\":\"output too large: 2000 bytes, maximum 1024\"";
         (out.contains(reason) && out.contains("\"failed\":[\"b\"]")).then_some(())
     });
     assert_eq!(a.ask(&["query", "text", "--zone", "moon", "--within", "1s"]).status.code(), Some(1));
@@ -131,7 +133,7 @@ fn the_command_of_a_change_overtakes_broadcasts_and_what_is_dropped_at_the_end_i
     // The gate ends the command that is left.
     std::fs::write(&gate, "").expect("written");
     let text = dropped["text"].as_str().expect("a text");
-    let count = text.strip_prefix("events dropped at the end of the agent, because it was busy: ");
+    let count = text.strip_prefix("events dropped at shutdown because the handler was busy: ");
     // The agent's own leave is an event as well.
     let count: u64 = count.and_then(|count| count.parse().ok()).unwrap_or_else(|| panic!("{text}"));
     assert!((3..6).contains(&count), "{text}");

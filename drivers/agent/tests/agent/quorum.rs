@@ -53,17 +53,18 @@ fn an_agent_that_leaves_for_good_does_not_vote_any_more() {
         ["a", "b", "c"].map(|name| shown.contains(&format!("nodes.{name}")))
     };
 
-    let in_vain = c.ask(&["leave", "--for-good", "--within", "1ms"]);
+    let in_vain = c.ask(&["leave", "--permanent", "--within", "1ms"]);
     let text = String::from_utf8_lossy(&in_vain.stdout);
     assert!(
-        in_vain.status.code() == Some(1) && text.contains("c still votes: "),
+        in_vain.status.code() == Some(1) && text.contains("c is still a voter: "),
         "its record has reached nobody before it leaves: {text}"
     );
     until("its vote is gone", || (voters() == [true, true, false]).then_some(()));
 
-    let left = b.ask_ok(&["leave", "--for-good"]);
-    assert!(left.contains("b does not vote any more"), "{left}");
+    let left = b.ask_ok(&["leave", "--permanent"]);
+    assert!(left.contains("b is no longer a voter"), "{left}");
     assert_eq!((b.end(), voters()), (Some(0), [true, false, false]));
+    // `--for-good` is the hidden alias of `--permanent`.
     let last = a.ask(&["leave", "--for-good"]);
     let text = String::from_utf8_lossy(&last.stderr);
     assert!(last.status.code() == Some(1) && text.contains("this member is the only voter"), "{text}");

@@ -25,7 +25,7 @@ fn one_command_gives_all_members_a_new_key() {
     a.wait_member("down", "c");
 
     let text = b.ask_ok(&["keyring", "rotate"]);
-    let new = text.split([' ', ',']).nth(1).expect("made ID").to_owned();
+    let new = text.split([' ', ',']).nth(1).expect("generated ID").to_owned();
     assert!(text.contains(&format!("which replaces {old}\n2 of 2 live members have it\n")), "{text}");
     let line = fs::read_to_string(&first).expect("read");
     assert!(line.contains(&format!("  replaces {old} since 20")), "the others write it into their files");

@@ -21,12 +21,12 @@ fn a_deletion_that_would_change_nothing_is_refused_and_one_that_shows_an_older_v
     b.ask_ok(&["put", "colour", "blue"]);
     let text = b.ask_ok(&["delete", "colour"]);
     assert!(
-        text.starts_with("written ") && text.ends_with("the value of a is read from now on: red\n"),
+        text.starts_with("written ") && text.ends_with("reads return the newer value from a: red\n"),
         "{text}"
     );
     b.ask_ok(&["put", "size", "-5"]);
     let text = b.ask_ok(&["delete", "size"]);
-    assert!(!text.contains("read from now on"), "{text}");
+    assert!(!text.contains("reads return"), "{text}");
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn what_one_agent_writes_the_others_read() {
     assert_eq!(b.ask_ok(&["get", "colour"]), "red\n");
     assert_eq!(b.ask_ok(&["get", "colour", "--owner", "a"]), "red\n");
     b.ask_ok(&["put", "colour", "blue"]);
-    lines.wait("the own change", |line| line["changed"]["value"]["text"] == "blue");
+    lines.wait("the local change", |line| line["changed"]["value"]["text"] == "blue");
     let all = b.ask_ok(&["get", "colour", "--all"]);
     assert!(all.contains("red") && all.contains("blue") && all.contains(&version), "{all}");
     assert_eq!(b.ask_ok(&["keys", "col"]), "colour\n");
@@ -53,7 +53,7 @@ fn what_one_agent_writes_the_others_read() {
     let refused = |words: &[&str]| a.ask(words).status.code() == Some(1);
     assert!(refused(&["put", "colour", "green", "--if-absent"]));
     let absent = a.ask(&["put", "colour", "green", "--if-absent"]).stderr;
-    assert_eq!(String::from_utf8_lossy(&absent), "bruit: this member has a value for \"colour\" already\n");
+    assert_eq!(String::from_utf8_lossy(&absent), "bruit: this member already has a value for \"colour\"\n");
     assert!(refused(&["put", "colour", "green", "--if-version", "1.1"]));
     assert!(refused(&["get", "taste"]));
     a.ask_ok(&["put", "colour", "green", "--if-version", &version]);

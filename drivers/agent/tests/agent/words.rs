@@ -1,4 +1,4 @@
-//! What the real binary says to whoever has typed something: a name twice, a list with a comma too many, a long name.
+//! Tests of the binary's messages for unusual input: a duplicate name, a trailing comma, a long name.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -18,7 +18,7 @@ fn a_name_that_two_agents_have_is_told_to_both() {
     let told = a.wait("the twin", |line| line["event"] == "trouble");
     let text = told["text"].as_str().expect("a text");
     assert!(text.contains(&twin.addr) && text.contains("the name a") && text.contains("--name"), "{text}");
-    assert!(twin.ask_ok(&["members"]).contains("waits for its name"), "there is no member to list");
+    assert!(twin.ask_ok(&["members"]).contains("waiting for its name"), "there is no member to list");
 }
 
 #[test]
@@ -27,10 +27,7 @@ fn the_level_debug_prints_what_its_help_names() {
     let help = bruit().args(["agent", "--help"]).output().expect("it runs");
     let help = String::from_utf8(help.stdout).expect("text");
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(
-        help.contains("`debug` also prints to standard error why a datagram could not be sent"),
-        "{help}"
-    );
+    assert!(help.contains("`debug` also logs datagram send errors to standard error"), "{help}");
     for (level, is_told) in [("info", false), ("debug", true)] {
         let mut command = bruit();
         command.args(["agent", "--cluster", "test", "--preset", "local", "--bind", "127.0.0.1:0", "--json"]);
@@ -58,10 +55,10 @@ fn seeds_are_lists_with_spaces_and_one_of_the_other_family_is_told() {
     assert!(text.contains("[::1]:9 has only IPv6 addresses") && text.contains("bind [::]:"), "{text}");
     b.wait_member("up", "a");
     let peers = b.ask_ok(&["peers", "list"]);
-    assert!(peers.contains("[::1]:9 (not reachable from the address of this agent)"), "{peers}");
+    assert!(peers.contains("[::1]:9 (not reachable from this agent's address)"), "{peers}");
     let c = Agent::start(dir.path(), "c", &[""]);
     c.wait("an empty list", |line| line["event"] == "no-seed");
-    assert!(c.ask_ok(&["broadcast", "hello"]).contains("there is no other member now"));
+    assert!(c.ask_ok(&["broadcast", "hello"]).contains("this is currently the only member"));
     assert_eq!(c.ask_ok(&["join", &format!("{},", a.addr)]).lines().count(), 1);
     c.wait_member("up", "a");
     assert_eq!(c.ask(&["join", " ,"]).status.code(), Some(3));
@@ -113,12 +110,15 @@ fn default_sockets_fit_differ_and_are_found() {
     let by_name =
         |name: &str| in_runtime(dir.path()).args(["members", "--control", name]).output().expect("it runs");
     let two = by_name("eu-1");
-    assert!(stderr(&two).contains("several agents have the name eu-1; choose one by --control: "), "{two:?}");
+    assert!(
+        stderr(&two).contains("several agents have the name eu-1; select one with --control: "),
+        "{two:?}"
+    );
     let (depot, _) = &mut agents[3];
     depot.kill().and_then(|()| depot.wait()).expect("it ends, and leaves its socket");
     assert!(String::from_utf8_lossy(&by_name("eu-1").stdout).contains("eu-1"), "the name will do");
     let unclear = by_name("nobody");
-    assert!(stderr(&unclear).contains("has the path of its socket"), "{}", stderr(&unclear));
+    assert!(stderr(&unclear).contains("logs its socket path"), "{}", stderr(&unclear));
     let several = in_runtime(dir.path()).arg("members").output().expect("it runs");
     assert!(
         agents[..3].iter().all(|(_, control)| stderr(&several).contains(control)),
@@ -142,7 +142,7 @@ fn a_socket_that_cannot_be_made_leads_to_the_option() {
     for words in [&agent[..], &["members"]] {
         let long = bruit().args(words).arg("--control").arg(&long).output().expect("it runs");
         assert_eq!(long.status.code(), Some(3));
-        assert!(stderr(&long).contains("the path of a socket has at most"), "{}", stderr(&long));
+        assert!(stderr(&long).contains("socket path too long"), "{}", stderr(&long));
     }
 }
 
@@ -153,9 +153,9 @@ fn a_silent_member_has_its_name_and_a_frozen_agent_is_told_in_words() {
     let [a, b] = two(dir.path());
     b.signal("STOP");
     let silent = stderr(&a.ask(&["ping", "b"]));
-    assert!(silent.contains(&format!("b at {} did not answer", b.addr)), "{silent}");
+    assert!(silent.contains(&format!("b at {} did not respond", b.addr)), "{silent}");
     let frozen = stderr(&b.ask(&["members"]));
-    assert!(frozen.contains("has not answered within 10.0s"), "{frozen}");
+    assert!(frozen.contains("did not respond within 10.0s"), "{frozen}");
     b.signal("CONT");
 }
 
@@ -178,13 +178,13 @@ fn voters_that_have_left_are_named_and_so_is_the_way_out() {
     for agent in [&b, &c] {
         let left = agent.ask_ok(&["leave"]);
         assert!(
-            left.contains(&format!("{} still votes: ", agent.name)) && left.contains("--for-good"),
+            left.contains(&format!("{} is still a voter: ", agent.name)) && left.contains("--permanent"),
             "{left}"
         );
     }
     until("nobody leads", || a.ask_ok(&["leader"]).starts_with("none").then_some(()));
     let status = a.ask_ok(&["status"]);
-    assert!(status.contains("b     left") && status.contains("b, c have left and still count"), "{status}");
+    assert!(status.contains("b     left") && status.contains("b, c have left but still count"), "{status}");
     std::fs::write(&file, "a\n").expect("written");
     let refused = stderr(&a.ask(&set));
     assert!(
@@ -200,7 +200,10 @@ fn voters_that_have_left_are_named_and_so_is_the_way_out() {
 fn an_empty_selection_and_an_estimate_without_a_name_are_no_trouble() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
-    assert_eq!(a.ask_ok(&["members", "--status", "down"]), "none of 1 members is like that\n");
+    assert_eq!(
+        a.ask_ok(&["members", "--status", "down"]),
+        "none of the 1 known members matches the filter\n"
+    );
     assert!(a.ask_ok(&["members", "--status", "up"]).contains("this agent"));
     let settings = dir.path().join("settings.toml");
     std::fs::write(&settings, "\u{feff}[membership]\r\nprobe_interval = '1s'\r\n").expect("written");
@@ -211,7 +214,7 @@ fn an_empty_selection_and_an_estimate_without_a_name_are_no_trouble() {
 }
 
 #[test]
-fn a_container_that_is_made_anew_keeps_the_name_of_its_directory() {
+fn a_container_that_is_recreated_keeps_the_name_of_its_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut former = Agent::start(dir.path(), "old-host", &[]);
     former.ask_ok(&["leave"]);
@@ -219,13 +222,16 @@ fn a_container_that_is_made_anew_keeps_the_name_of_its_directory() {
     let mut command = bruit();
     command.args(["agent", "--json", "--cluster", "test", "--bind", "127.0.0.1:0", "--control"]);
     command.arg(dir.path().join("new.sock")).arg("--state").arg(dir.path().join("old-host"));
-    let mut anew = command.stdout(Stdio::piped()).spawn().expect("it starts");
-    let lines = Lines::of(&mut anew);
+    let mut recreated = command.stdout(Stdio::piped()).spawn().expect("it starts");
+    let lines = Lines::of(&mut recreated);
     let named = lines.wait("the name", |line| line["event"] == "named");
-    assert!(named["text"].as_str().is_some_and(|text| text.starts_with("named old-host, as in")), "{named}");
+    assert!(
+        named["text"].as_str().is_some_and(|text| text.starts_with("using the name old-host from")),
+        "{named}"
+    );
     lines.wait("up", |line| line["event"] == "up" && line["member"]["name"] == "old-host");
-    anew.kill().expect("it runs");
-    anew.wait().expect("it ends");
+    recreated.kill().expect("it runs");
+    recreated.wait().expect("it ends");
 }
 
 #[test]
@@ -234,8 +240,8 @@ fn what_can_have_no_effect_is_refused_with_its_reason() {
     let a = Agent::start(dir.path(), "a", &[]);
     for (words, reason) in [
         (&["put", "", "x"][..], "the key is empty"),
-        (&["put", "k", "x", "--ttl", "0s"], "a millisecond at least"),
-        (&["broadcast", "--report", "0s", "x"], "a millisecond at least"),
+        (&["put", "k", "x", "--ttl", "0s"], "must be at least 1ms"),
+        (&["broadcast", "--report", "0s", "x"], "must be at least 1ms"),
     ] {
         let refused = a.ask(words);
         assert_eq!((refused.status.code(), refused.stdout.as_slice()), (Some(3), &b""[..]), "{words:?}");
@@ -260,7 +266,7 @@ fn the_rosters_of_two_clusters_are_chosen_by_name() {
     }
     let a = Agent::start_with(dir.path(), "a", &[], &["--cluster", "prod"], "");
     let aside = |words: &[&str]| {
-        let output = bruit().args(["aside", "--state"]).arg(dir.path().join("a")).args(words).output();
+        let output = bruit().args(["archived", "--state"]).arg(dir.path().join("a")).args(words).output();
         output.expect("it runs")
     };
     let take = |listed: &Output| {
@@ -271,7 +277,7 @@ fn the_rosters_of_two_clusters_are_chosen_by_name() {
         let refused = take(&aside(words));
         assert_eq!(refused.status.code(), Some(3));
         assert!(
-            stderr(&refused).contains("choose one with `bruit aside --state DIR --cluster "),
+            stderr(&refused).contains("select one with `bruit archived --state DIR --cluster "),
             "{refused:?}"
         );
         let taken = take(&aside(&[words, &["--cluster", "staging"]].concat()));
@@ -279,15 +285,11 @@ fn the_rosters_of_two_clusters_are_chosen_by_name() {
     }
     assert_eq!(aside(&["--key", "both", "--cluster", "staging"]).stdout, b" in staging\n", "byte for byte");
     assert_eq!(aside(&["--key", "only-test-2"]).stdout, b"x");
-    assert!(stderr(&aside(&["--key", "both"])).contains("choose one by --cluster: "));
-    assert!(stderr(&aside(&["--key", "other"])).contains("no map that is left aside has the key \"other\""));
+    assert!(stderr(&aside(&["--key", "both"])).contains("select one with --cluster: "));
+    assert!(stderr(&aside(&["--key", "other"])).contains("key \"other\" not found in the archived state"));
     let none = aside(&["--cluster", "stagin"]);
     assert_eq!(none.status.code(), Some(1));
-    assert!(
-        stderr(&none).contains("there is only ") && stderr(&none).contains("staging"),
-        "{}",
-        stderr(&none)
-    );
+    assert!(stderr(&none).contains("available: ") && stderr(&none).contains("staging"), "{}", stderr(&none));
 }
 
 #[test]
@@ -297,6 +299,7 @@ fn json_is_json_whatever_else_is_asked_for() {
     let stats = a.ask_ok(&["--json", "stats", "--format", "prometheus"]);
     let stats: serde_json::Value = serde_json::from_str(&stats).expect("JSON");
     assert_eq!(stats["stats"]["name"], "a");
+    // `aside` is the hidden alias of `archived`.
     let aside =
         bruit().args(["--json", "aside", "--state"]).arg(dir.path().join("a")).output().expect("it runs");
     let aside: serde_json::Value = serde_json::from_slice(&aside.stdout).expect("JSON");
@@ -307,10 +310,10 @@ fn json_is_json_whatever_else_is_asked_for() {
 fn a_wrong_number_is_told_in_words_and_no_range_of_20_digits() {
     let agent = ["agent", "--cluster", "test", "--bind", "127.0.0.1:0"];
     for (words, reason) in [
-        (&["--id", "0"][..], "an id is a whole number from 1, such as 42 or n42"),
-        (&["--id", "x"], "an id is a whole number from 1, such as 42 or n42"),
-        (&["--priority", "high"], "a priority is a whole number from 0"),
-        (&["--priority", "-1"], "a priority is a whole number from 0"),
+        (&["--id", "0"][..], "an id must be a positive integer, such as 42 or n42"),
+        (&["--id", "x"], "an id must be a positive integer, such as 42 or n42"),
+        (&["--priority", "high"], "a priority must be a non-negative integer"),
+        (&["--priority", "-1"], "a priority must be a non-negative integer"),
         (&["--name", &"x".repeat(65)], "--name has 65 bytes, but must have 0 to 64"),
     ] {
         let wrong = bruit().args(agent).args(words).output().expect("it runs");
@@ -319,7 +322,7 @@ fn a_wrong_number_is_told_in_words_and_no_range_of_20_digits() {
     let long = bruit().args(["agent", "--cluster", &"x".repeat(65)]).output().expect("it runs");
     assert!(stderr(&long).starts_with("bruit: --cluster has 65 bytes"), "{}", stderr(&long));
     let none = bruit().args(["estimate", "--nodes", "0"]).output().expect("it runs");
-    assert!(stderr(&none).contains("it must be a number from 1"), "{}", stderr(&none));
+    assert!(stderr(&none).contains("must be a positive integer"), "{}", stderr(&none));
 }
 
 #[test]

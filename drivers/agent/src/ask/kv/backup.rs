@@ -73,17 +73,19 @@ impl Backup {
         if line.trim().is_empty() {
             return Ok(());
         }
-        let Record { key, value, life_ms, others } = serde_json::from_str(line).map_err(|error| {
-            format!("this is no line of `bruit kv export`: {error}; a valid line is {EXAMPLE}")
-        })?;
+        let Record { key, value, life_ms, others } = serde_json::from_str(line)
+            .map_err(|error| format!("invalid backup entry: {error}; a valid line is {EXAMPLE}"))?;
         if key.is_empty() {
             return Err("the key is empty".to_owned());
         }
-        let value = bytes_of(value.ok_or("it has no value")?)?;
+        let value = bytes_of(value.ok_or("the value is missing")?)?;
         let len = value.to_vec().ok_or("the value is not hexadecimal")?.len();
         let bytes = ENTRY_BYTES + key.len() + len;
         if key.len() > KEY_BYTES_MAX || bytes > WRITE_BYTES_MAX {
-            return Err(format!("the key or the value is too long: {} and {len} bytes", key.len()));
+            return Err(format!(
+                "key or value too long: the key is {} bytes and the value is {len} bytes",
+                key.len()
+            ));
         }
         self.bytes += bytes;
         if self.bytes > TOTAL_BYTES_MAX {
@@ -120,7 +122,7 @@ fn next_line(input: &mut impl BufRead) -> Result<Option<String>, String> {
         return Err("line too long: the limit is 1 MiB; write one JSON object per line".to_owned());
     }
     if str::from_utf8(&line).is_err() {
-        return Err("it is not UTF-8; save the file as UTF-8".to_owned());
+        return Err("invalid UTF-8; save the file as UTF-8".to_owned());
     }
     (len > 0).then(|| decode(&line)).transpose()
 }
@@ -191,7 +193,7 @@ mod tests {
     #[test]
     fn an_invalid_or_endless_line_is_refused_with_its_number() {
         for (text, reason) in [
-            ("\n{\"key\":\"k\"}", "line 2: it has no value"),
+            ("\n{\"key\":\"k\"}", "line 2: the value is missing"),
             ("{\"key\":\"k\",\"value\":1}", "must be a string"),
             ("{", EXAMPLE),
         ] {

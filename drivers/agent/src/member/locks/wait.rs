@@ -225,7 +225,7 @@ fn obstacle(node: &Node, name: &str, state: Option<LockState>) -> Obstacle {
     let member_state = locks.state(name);
     // Without a request of the member, the client ahead has lost the lock and its job is stopping.
     if state.is_none() && !matches!(member_state, Some(LockState::Waiting { .. })) {
-        return Obstacle::Held("another user of this agent holds it".to_owned());
+        return Obstacle::Held("another client of this agent holds it".to_owned());
     }
     let leader = match node.election().leadership() {
         Leadership::Leading { .. } => node_label(node, node.id()),
