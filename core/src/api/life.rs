@@ -66,7 +66,7 @@ impl Life {
 
     /// The life after an operator has forced a roster; `None` after the last turn.
     pub(crate) fn forced(self) -> Option<Self> {
-        Some(Self(self.0 + 1)).filter(|next| next.turn() > 0)
+        self.0.checked_add(1).map(Self).filter(|next| next.turn() > 0)
     }
 }
 
@@ -168,5 +168,10 @@ mod tests {
         let forced = drawn.forced().expect("the first turn");
         assert_eq!((forced.origin(), forced.turn()), (drawn.origin(), 1));
         assert_eq!(Life(drawn.0 | 0xFFFF).forced(), None, "no turn leads to another origin");
+    }
+
+    #[test]
+    fn the_greatest_life_cannot_be_forced() {
+        assert_eq!(Life(u64::MAX).forced(), None);
     }
 }

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::{Entry, State};
+use super::entry::{Entry, STAMP_END, State};
 use super::table::id_of;
 use super::unsaved::{Since, Unsaved};
 use super::{Kv, Timer};
@@ -71,6 +71,15 @@ impl Disk {
     }
 }
 
+/// Refuses a slot with a stamp that no write can exceed and that peers would reject (rule A3).
+fn check_stamps(slot: Slot, entries: KvEntries<'_>) -> Result<(), ConfigError> {
+    if entries.iter().all(|item| item.stamp < STAMP_END) {
+        Ok(())
+    } else {
+        Err(ConfigError::Restored { slot })
+    }
+}
+
 impl Kv {
     /// Makes the smallest slot tiny, so that simulations with few keys use all three slots.
     pub(crate) const fn shrink_limits(&mut self) {
@@ -88,6 +97,7 @@ impl Kv {
         let Some(table) = content(Slot::Kv) else { return Ok(()) };
         self.disk.waits = content(Slot::Roster).is_some();
         let entries = KvEntries::read(table).map_err(|_| ConfigError::Restored { slot: Slot::Kv })?;
+        check_stamps(Slot::Kv, entries)?;
         entries.iter().for_each(|item| self.restore_entry(&item, config, now));
         let hash = KvChanges::hash_of(table);
         self.disk.unsaved = self.disk.unsaved.take().map(|_| Unsaved::restored(hash));
@@ -96,6 +106,7 @@ impl Kv {
             let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { continue };
             let changes = KvChanges::read(bytes).map_err(|_| ConfigError::Restored { slot })?;
             if changes.belong_to(hash) {
+                check_stamps(slot, changes.entries)?;
                 for item in changes.entries.iter() {
                     self.restore_entry(&item, config, now);
                     self.disk.unsaved.iter_mut().for_each(|unsaved| unsaved.note(&item.key.into()));

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::entries::Entry;
 use super::map::Map;
 use super::replica::Replica;
-use super::{Store, Timer};
+use super::{STAMP_END, Store, Timer};
 use crate::api::command::{Answer, Write};
 use crate::base::id::{Slot, Version};
 use crate::base::key::{ENTRY_BYTES, Key};
@@ -251,6 +251,9 @@ impl Store {
         let segment = Segment::read(bytes).ok()?;
         let mut map = Map::new(self.own.epoch, self.secret);
         for part in segment.parts() {
+            if part.stamp >= STAMP_END {
+                return None;
+            }
             self.stamp = self.stamp.max(part.stamp);
             // Nobody knows how long the process was away, so that a value with a time to live ends with it (rule D5).
             let Some(value) = part.value.filter(|_| part.life.is_none()) else { continue };

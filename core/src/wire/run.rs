@@ -46,7 +46,7 @@ impl fmt::Display for Run {
 }
 
 /// Numbers of broadcasts lie below this one.
-pub(super) const SEQ_END: u64 = 1 << 63;
+pub(crate) const SEQ_END: u64 = 1 << 63;
 
 /// A list of runs, checked when it was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

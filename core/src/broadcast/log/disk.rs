@@ -12,7 +12,7 @@ use crate::base::id::{Incarnation, NodeId};
 use crate::base::limits::RANGES_MAX;
 use crate::base::time::Time;
 use crate::config::{Order, PersistSeen};
-use crate::wire::{Put as _, Reader};
+use crate::wire::{Put as _, Reader, SEQ_END};
 
 const VERSION: u8 = 2;
 
@@ -122,6 +122,9 @@ impl Log {
         }
         while reader.remaining() > 0 {
             let (origin, epoch, top) = (reader.id().ok()?, reader.u64().ok()?, reader.u64().ok()?);
+            if !(1..SEQ_END).contains(&top) {
+                return None;
+            }
             let count = usize::from(reader.u16().ok()?);
             let (mut missing, mut after) = (Vec::new(), 1);
             for _ in 0..count {
@@ -134,7 +137,7 @@ impl Log {
             }
             let known = &mut self.origins.of(origin).epochs;
             let ascending = known.last().is_none_or(|older| older.epoch < epoch);
-            let sane = origin != NodeId::NOBODY && epoch < Incarnation::EPOCH_END && top > 0;
+            let sane = origin != NodeId::NOBODY && epoch < Incarnation::EPOCH_END;
             if !sane || count > RANGES_MAX + 1 || known.len() == 2 || !ascending {
                 return None;
             }
