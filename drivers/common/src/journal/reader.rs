@@ -114,7 +114,7 @@ pub fn replay_or_list_with(
     let (mut replay, mut others) = (Replay::new(keys), Vec::new());
     let mut next = None;
     for_each_segment(dir, |number, path, bytes| {
-        if next.replace(number + 1).is_some_and(|next| next != number) {
+        if next.replace(number.wrapping_add(1)).is_some_and(|next| next != number) {
             others.push(Listing::gap(number, path.clone()));
         }
         let torn = replay.report.torn;
@@ -236,7 +236,7 @@ impl Replay {
         let is_whole = run.is_ok() && !segment.frames.torn;
         self.before = Some(Before {
             boot: segment.head.boot,
-            next: is_whole.then_some(number + 1),
+            next: number.checked_add(1).filter(|_| is_whole),
             hash: segment.hash,
             node: (segment.has_scopes && !segment.lost_scopes).then_some(segment.node),
         });
