@@ -11,8 +11,11 @@ mod group;
 mod kv;
 mod locks;
 mod node;
+mod peer;
 mod quorum;
+mod slots;
 mod store;
+mod voters;
 mod wire;
 
 pub use broadcast::broadcast;
@@ -21,7 +24,9 @@ pub use election::election;
 pub use kv::kv;
 pub use locks::locks;
 pub use node::node;
+pub use peer::peer;
 pub use quorum::quorum;
+pub use slots::slots;
 pub use store::store;
 pub use wire::wire;
 
@@ -30,6 +35,12 @@ fn keyring(unsealed: bool) -> bruit_core::Keyring {
     let key = bruit_core::Key::new([7; 32]).expect("it has an id");
     let text = if unsealed { key.reveal() + "\nunsealed" } else { key.reveal() };
     text.parse().expect("it is a key file")
+}
+
+/// Encodes a message with a valid length field and an arbitrary body.
+fn message(tag: u8, body: &[u8]) -> Vec<u8> {
+    let len = u16::try_from(body.len()).expect("a body is shorter than 64 KiB");
+    [&[tag][..], &len.to_le_bytes(), body].concat()
 }
 
 #[cfg(test)]

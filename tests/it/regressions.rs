@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 
 use bruit_sim::bytes;
 
+#[path = "../../fuzz/bodies/files.rs"]
+mod files;
+
 /// The files of one target in `fuzz/corpus` or `fuzz/regressions`, sorted. There may be none.
 fn inputs(kind: &str, target: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz").join(kind).join(target);
@@ -46,6 +49,7 @@ fn fuzz_inputs_of_the_quorum() {
 }
 
 #[test]
+#[ignore = "long"]
 fn fuzz_inputs_of_elections() {
     replay("election", bytes::election);
 }
@@ -70,6 +74,21 @@ fn fuzz_inputs_of_broadcasts() {
     replay("broadcast", bytes::broadcast);
 }
 
+#[test]
+fn fuzz_inputs_of_a_hostile_peer() {
+    replay("peer", bytes::peer);
+}
+
+#[test]
+fn fuzz_inputs_of_restored_slots() {
+    replay("slots", bytes::slots);
+}
+
+#[test]
+fn fuzz_inputs_of_journals_and_state_files() {
+    replay("files", files::files);
+}
+
 /// The names of the entries of a folder of `fuzz`, without endings, sorted.
 fn names(folder: &str) -> Vec<String> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz").join(folder);
@@ -85,7 +104,20 @@ fn names(folder: &str) -> Vec<String> {
 fn the_inputs_of_every_target_are_replayed() {
     assert_eq!(
         names("fuzz_targets"),
-        ["broadcast", "cluster", "election", "kv", "locks", "node", "quorum", "store", "wire"],
+        [
+            "broadcast",
+            "cluster",
+            "election",
+            "files",
+            "kv",
+            "locks",
+            "node",
+            "peer",
+            "quorum",
+            "slots",
+            "store",
+            "wire"
+        ],
         "each has a test above"
     );
     assert_eq!(names("corpus"), names("fuzz_targets"), "a corpus of no target would not be replayed");

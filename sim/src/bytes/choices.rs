@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use bruit_core::Reply;
+use bruit_core::wire::Kind;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Choices<'a> {
@@ -36,9 +37,39 @@ impl<'a> Choices<'a> {
     /// The next bytes, up to `most`; their number is a choice as well.
     pub(super) fn bytes(&mut self, most: usize) -> &'a [u8] {
         let wanted = usize::from(self.byte()) | usize::from(self.byte()) << 8;
-        let (taken, rest) = self.rest.split_at((wanted % (most + 1)).min(self.rest.len()));
+        self.take(wanted % (most + 1))
+    }
+
+    /// Returns the next `len` bytes, or all remaining bytes if there are fewer.
+    fn take(&mut self, len: usize) -> &'a [u8] {
+        let (taken, rest) = self.rest.split_at(len.min(self.rest.len()));
         self.rest = rest;
         taken
+    }
+
+    /// Returns the tag of any message kind, or an unknown tag. A byte that is a known tag selects that tag,
+    /// so such inputs keep their meaning when a kind is added.
+    pub(super) fn tag(&mut self) -> u8 {
+        let byte = self.byte();
+        if Kind::ALL.iter().any(|kind| kind.tag() == Some(byte)) {
+            return byte;
+        }
+        Kind::ALL[usize::from(byte) % Kind::ALL.len()].tag().unwrap_or(byte)
+    }
+
+    /// Truncates `bytes`, or inserts, fills or overwrites up to 16 bytes.
+    pub(super) fn patch(&mut self, bytes: &mut Vec<u8>) {
+        let how = self.byte() % 8;
+        let len = 1 + self.position(16);
+        let at = usize::from(u16::from_le_bytes([self.byte(), self.byte()])) % (bytes.len() + 1);
+        let end = bytes.len().min(at + len);
+        match how {
+            0 => bytes.truncate(at),
+            1 => drop(bytes.splice(at..at, self.take(len).iter().copied())),
+            2 => bytes[at..end].fill(0xff),
+            3 => bytes[at..end].fill(0),
+            _ => bytes[at..].iter_mut().zip(self.take(len)).for_each(|(byte, new)| *byte = *new),
+        }
     }
 
     /// A reply to a query, with up to `most` bytes; a little more if they are no text.

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::wire::{
@@ -16,24 +17,16 @@ const NAMES: [&str; 2] = ["x", "y"];
 /// The most old datagrams that may come again.
 const OLD_MAX: usize = 64;
 
+/// The election takes longer than most inputs, so it runs once.
+static ELECTED: LazyLock<Trio> = LazyLock::new(Trio::elected);
+
 /// The body of the fuzz target `locks`. Two members want names, hold them and give them up, as a correct member does. So does the leader itself.
 ///
 /// # Panics
 /// Two of them hold one name at a time, or a token does not rise.
 pub fn locks(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
-    let mut config = Config::lan(CLUSTER);
-    config.election.mode = ElectionMode::Lease;
-    let Group { node, others, now, .. } = Group::acquainted(&config);
-    let out = Outbox::new();
-    let mut group =
-        Trio { node, others, now, out, own: BTreeMap::new(), highest: BTreeMap::new(), old: Vec::new() };
-    let nodes = [(NodeId(1), Seat::voter("n1"))].into();
-    let roster = RosterChange::Replace(Roster { nodes, ..Roster::default() });
-    group.give(Event::Command(Command::ChangeRoster(roster)), true);
-    while group.node.election().token(group.now).is_none() {
-        group.run(Duration::from_millis(500));
-    }
+    let mut group = ELECTED.clone();
     while !choices.is_empty() {
         group.step(&mut choices);
     }
@@ -48,6 +41,7 @@ struct Own {
     wants: bool,
 }
 
+#[derive(Clone)]
 struct Trio {
     node: Node,
     others: Vec<Header>,
@@ -61,6 +55,23 @@ struct Trio {
 }
 
 impl Trio {
+    /// Forms the group and waits until the node leads.
+    fn elected() -> Self {
+        let mut config = Config::lan(CLUSTER);
+        config.election.mode = ElectionMode::Lease;
+        let Group { node, others, now, .. } = Group::acquainted(&config);
+        let out = Outbox::new();
+        let mut group =
+            Self { node, others, now, out, own: BTreeMap::new(), highest: BTreeMap::new(), old: Vec::new() };
+        let nodes = [(NodeId(1), Seat::voter("n1"))].into();
+        let roster = RosterChange::Replace(Roster { nodes, ..Roster::default() });
+        group.give(Event::Command(Command::ChangeRoster(roster)), true);
+        while group.node.election().token(group.now).is_none() {
+            group.run(Duration::from_millis(500));
+        }
+        group
+    }
+
     fn step(&mut self, choices: &mut Choices<'_>) {
         let (place, name) = (choices.position(2), NAMES[choices.position(2)]);
         // An answer is lost now and then.

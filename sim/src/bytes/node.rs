@@ -11,7 +11,7 @@ use bruit_core::{
 };
 
 use super::choices::Choices;
-use super::keyring;
+use super::{keyring, message};
 use crate::process::NO_DISTANCE;
 
 const CLUSTER: &str = "fuzz";
@@ -84,22 +84,16 @@ impl Fuzzed {
         }
     }
 
-    /// Messages with valid tags and lengths, and chosen bodies.
+    /// Returns messages of any kind, with valid lengths and arbitrary bodies.
     fn messages(&self, choices: &mut Choices<'_>) -> Vec<u8> {
-        const TAGS: [u8; 17] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 32, 33, 34, 35, 48, 99];
         let mut messages = Vec::new();
         for _ in 0..=choices.byte() % 3 {
-            let tag = match choices.byte() {
-                gossip @ 244.. => 64 + (gossip - 244),
-                other => TAGS[usize::from(other) % TAGS.len()],
-            };
+            let tag = choices.tag();
             let mut body = choices.bytes(400).to_vec();
             if let (9, Some(cookie), Some(start)) = (tag, self.cookies.last(), body.first_chunk_mut::<8>()) {
                 *start = cookie.to_le_bytes();
             }
-            messages.push(tag);
-            messages.extend(u16::try_from(body.len()).expect("at most 400").to_le_bytes());
-            messages.extend(body);
+            messages.extend(message(tag, &body));
         }
         messages
     }

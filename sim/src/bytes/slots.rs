@@ -1,0 +1,44 @@
+//! A voter that restarts from corrupted slots.
+
+use core::time::Duration;
+
+use bruit_core::quorum::RosterChange;
+use bruit_core::{Broadcast, Command, ConfigError, Slot, Write};
+
+use super::choices::Choices;
+use super::voters::{CONTENDED_LOCK, Voters, roster};
+
+const PATCHES_MAX: usize = 4;
+const RUN: Duration = Duration::from_millis(1_500);
+
+/// Runs the fuzz target `slots`. A voter restarts from corrupted slots. Either `Node::new` refuses a slot,
+/// or the voter rejoins its cluster and executes commands.
+///
+/// # Panics
+/// A node panics, violates an invariant, or sends a datagram that is unreadable or exceeds the MTU.
+pub fn slots(bytes: &[u8]) {
+    let mut choices = Choices::new(bytes);
+    let first = choices.byte();
+    let mut voters = if first & 1 == 0 { Voters::small() } else { Voters::large() };
+    for _ in 0..PATCHES_MAX {
+        if choices.is_empty() {
+            break;
+        }
+        // The low four bits are an index, so that a new slot does not change the meaning of most inputs.
+        let slot = Slot::ALL[choices.position(16) % Slot::ALL.len()];
+        choices.patch(voters.disks[0].entry(slot).or_default());
+    }
+    if let Err(error) = voters.restart(0) {
+        assert!(matches!(error, ConfigError::Restored { .. }), "only the slots are invalid, but: {error}");
+        return;
+    }
+    if first & 2 != 0 {
+        voters.command(0, Command::ChangeRoster(RosterChange::Force(roster())));
+    }
+    voters.run(RUN);
+    voters.command(0, Command::Kv(vec![Write::put("k1", "w")]));
+    voters.command(0, Command::Write(vec![Write::put("m", "w")]));
+    voters.command(0, Command::Broadcast(Broadcast::new("t", b"w")));
+    voters.command(0, Command::Lock(CONTENDED_LOCK.into()));
+    voters.run(RUN);
+}

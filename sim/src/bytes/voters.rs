@@ -1,0 +1,236 @@
+//! A running cluster of three voters with a leader, KV keys, member maps, held locks and disks.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use bruit_core::broadcast::PersistSeen;
+use bruit_core::quorum::{Roster, RosterChange, Seat};
+use bruit_core::wire::{self, Header, Kind, cluster_tag};
+use bruit_core::{
+    Action, Boot, Broadcast, Command, Config, ConfigError, ElectionMode, Event, Node, NodeId, Slot, Time,
+    Write, virtual_addr,
+};
+
+use super::group::CLUSTER;
+
+/// The number of voters. Their ids start at 1.
+pub(super) const VOTERS: u8 = 3;
+/// The name of the lock that all voters request.
+pub(super) const CONTENDED_LOCK: &str = "x";
+const LATENCY: Duration = Duration::from_millis(2);
+/// The length of a message's tag and length fields.
+const MESSAGE_HEADER_BYTES: usize = 3;
+
+/// The latest content of each slot.
+pub(super) type Disk = BTreeMap<Slot, Vec<u8>>;
+
+/// A direction between two voters, by their indices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Route {
+    pub(super) from: usize,
+    pub(super) to: usize,
+}
+
+/// The cluster. Forming it takes much longer than one input, so it is built once and cloned.
+#[derive(Clone)]
+pub(super) struct Voters {
+    pub(super) nodes: Vec<Node>,
+    pub(super) disks: Vec<Disk>,
+    /// The body of the latest message of each kind on each route.
+    pub(super) samples: BTreeMap<(Kind, Route), Vec<u8>>,
+    /// The header of the latest datagram on each route.
+    headers: BTreeMap<Route, Header>,
+    /// The datagrams in transit, each with its sender's index and its destination.
+    in_transit: Vec<(usize, SocketAddr, Vec<u8>)>,
+    now: Time,
+}
+
+impl Voters {
+    /// Returns a cluster whose KV store fits one slot.
+    pub(super) fn small() -> Self {
+        static SMALL: LazyLock<Voters> = LazyLock::new(|| Voters::elected().used());
+        SMALL.clone()
+    }
+
+    /// Returns a cluster whose KV store exceeds 64 KiB, so that its voters also write the incremental slots.
+    pub(super) fn large() -> Self {
+        static LARGE: LazyLock<Voters> = LazyLock::new(|| {
+            let mut voters = Voters::elected();
+            for i in 0..70 {
+                voters.command(0, Command::Kv(vec![Write::put(format!("large/{i}"), vec![7; 1_000])]));
+                voters.run(Duration::from_millis(20));
+            }
+            let voters = voters.used();
+            assert!(voters.disks[0].contains_key(&Slot::KvLatest), "a large store is written incrementally");
+            voters
+        });
+        LARGE.clone()
+    }
+
+    /// Forms the cluster and waits for a leader.
+    fn elected() -> Self {
+        let start = |at| Node::new(boot(at, 1, &Disk::new()), config(), Time::ZERO).expect("it is valid");
+        let mut voters = Self {
+            nodes: indices().map(start).collect(),
+            disks: vec![Disk::new(); VOTERS.into()],
+            samples: BTreeMap::new(),
+            headers: BTreeMap::new(),
+            in_transit: Vec::new(),
+            now: Time::ZERO,
+        };
+        indices().for_each(|at| voters.command(at, Command::Join { seeds: vec![addr(0)] }));
+        voters.run(Duration::from_secs(5));
+        voters.command(0, Command::ChangeRoster(RosterChange::Replace(roster())));
+        voters.run(Duration::from_secs(60));
+        voters
+    }
+
+    /// Uses every feature on every voter, which fills the disks and the samples.
+    fn used(mut self) -> Self {
+        self.run(Duration::from_secs(3));
+        for at in indices() {
+            let expiring = Write::put("ttl", "v").ttl(Duration::from_secs(900));
+            for command in [
+                Command::Lock(CONTENDED_LOCK.into()),
+                Command::Lock(format!("own{at}")),
+                Command::Kv(vec![Write::put(format!("k{at}"), "v"), Write::delete("k0"), expiring]),
+                Command::Kv(vec![Write::put(format!("j{at}"), "v")]),
+                Command::Write(vec![Write::put("m", "v")]),
+                Command::Broadcast(Broadcast::new("t", vec![1; 2_000])),
+                Command::ListLocks { from: String::new(), skip: 0 },
+            ] {
+                self.command(at, command);
+            }
+            self.run(Duration::from_millis(1_500));
+        }
+        let holds = |node: &Node| node.locks().token(CONTENDED_LOCK, self.now).is_some();
+        assert!(self.nodes.iter().any(holds), "a cluster without faults grants a lock");
+        self
+    }
+
+    pub(super) fn command(&mut self, at: usize, command: Command) {
+        self.give(at, Event::Command(command));
+    }
+
+    /// Restarts a voter from its disk.
+    pub(super) fn restart(&mut self, at: usize) -> Result<(), ConfigError> {
+        self.nodes[at] = Node::new(boot(at, 2, &self.disks[at]), config(), self.now)?;
+        self.nodes[at].check();
+        self.command(at, Command::Join { seeds: indices().map(addr).collect() });
+        Ok(())
+    }
+
+    /// Delivers encoded messages under the latest header of a route.
+    pub(super) fn inject(&mut self, route: Route, messages: &[u8]) {
+        let Some(header) = self.headers.get(&route) else { return };
+        let bytes = wire::compose(header, messages);
+        self.give(route.to, Event::Datagram { from: addr(route.from), bytes: &bytes });
+    }
+
+    /// Runs the cluster without loss, then checks the invariants of every node.
+    pub(super) fn run(&mut self, duration: Duration) {
+        let until = self.now + duration;
+        while self.now < until {
+            self.now = if self.in_transit.is_empty() {
+                let wake = self.nodes.iter().filter_map(Node::next_wake).min();
+                wake.unwrap_or(until).clamp(self.now, until)
+            } else {
+                self.now + LATENCY
+            };
+            for (from, to, bytes) in core::mem::take(&mut self.in_transit) {
+                if let Some(to) = indices().find(|at| addr(*at) == to) {
+                    self.sample(Route { from, to }, &bytes);
+                    self.give(to, Event::Datagram { from: addr(from), bytes: &bytes });
+                }
+            }
+            indices().for_each(|at| self.tick_if_due(at));
+        }
+        self.nodes.iter().for_each(Node::check);
+    }
+
+    fn tick_if_due(&mut self, at: usize) {
+        let now = self.now;
+        let is_due = |node: &Node| node.next_wake().is_some_and(|wake| wake <= now);
+        if is_due(&self.nodes[at]) {
+            let actions = self.nodes[at].handle(Event::Tick, now);
+            assert!(!is_due(&self.nodes[at]), "after a tick at {now} the next one is in the future");
+            self.perform(at, actions);
+        }
+    }
+
+    fn sample(&mut self, route: Route, bytes: &[u8]) {
+        let datagram = wire::open(bytes, cluster_tag(CLUSTER)).expect("a node sends readable datagrams");
+        self.headers.insert(route, datagram.header);
+        for message in datagram.messages {
+            let message = message.expect("a node sends readable messages");
+            let mut encoded = Vec::new();
+            message.encode(&mut encoded);
+            self.samples.insert((message.kind(), route), encoded.split_off(MESSAGE_HEADER_BYTES));
+        }
+    }
+
+    fn give(&mut self, at: usize, event: Event<'_>) {
+        let actions = self.nodes[at].handle(event, self.now);
+        self.perform(at, actions);
+    }
+
+    fn perform(&mut self, at: usize, actions: Vec<Action<'_>>) {
+        for action in actions {
+            match action {
+                Action::Send { to, bytes } => {
+                    assert!(
+                        bytes.len() <= usize::from(self.nodes[at].config().mtu),
+                        "a datagram fits the mtu"
+                    );
+                    self.in_transit.push((at, to, bytes.into_owned()));
+                }
+                Action::Store { slot, serial, bytes } => {
+                    self.disks[at].insert(slot, bytes.into_owned());
+                    self.give(at, Event::Stored { slot, serial });
+                }
+                Action::Reseed => self.give(at, Event::Seed([self.now.as_nanos().to_le_bytes()[2]; 32])),
+                Action::Answer(_) | Action::Notify(_) | Action::WakeAt(_) => {}
+            }
+        }
+    }
+}
+
+/// Returns the roster that names all voters.
+pub(super) fn roster() -> Roster {
+    let nodes = indices().map(|at| (id(at), Seat::voter(name(at)))).collect();
+    Roster { nodes, ..Roster::default() }
+}
+
+fn indices() -> impl Iterator<Item = usize> {
+    0..VOTERS.into()
+}
+
+const fn id(at: usize) -> NodeId {
+    NodeId(at as u64 + 1)
+}
+
+fn name(at: usize) -> String {
+    format!("n{}", id(at).0)
+}
+
+fn addr(at: usize) -> SocketAddr {
+    virtual_addr(id(at).0)
+}
+
+fn config() -> Config {
+    let mut config = Config::local(CLUSTER);
+    config.election.mode = ElectionMode::Lease;
+    config.election.durable = true;
+    config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
+    config
+}
+
+/// Returns a voter's boot with this number, counted from 1.
+fn boot(at: usize, number: u8, disk: &Disk) -> Boot {
+    let seed = [id(at).0.to_le_bytes()[0] + number * VOTERS; 32];
+    let mut boot = Boot::new(id(at), name(at), addr(at), u64::from(number) << 30, seed);
+    boot.restore(|slot| disk.get(&slot).cloned());
+    boot
+}
