@@ -12,8 +12,10 @@ use crate::node::Node;
 use crate::quorum::{NodeStatus, Reason};
 
 impl Node {
-    /// Why this node has refused a command, for whoever gave it: with the names of the members concerned, and with the one that leads if only the
-    /// leader can do it.
+    /// Explains a rejected command to its user.
+    ///
+    /// Unlike the error's `Display`, the message uses member names instead of ids, and names the leader if
+    /// only the leader accepts the command.
     ///
     /// ```
     /// use bruit_core::quorum::{Roster, RosterChange};
@@ -61,7 +63,9 @@ impl Node {
         )
     }
 
-    /// Which voters are missing for a majority, and what to do; `None` if there is one, or if something else keeps this node from seeing one.
+    /// Returns a message that names the voters missing from a majority and suggests a remedy.
+    ///
+    /// Returns `None` if there is a majority, or if this node has no quorum for a different reason.
     #[must_use]
     pub fn missing_votes(&self) -> Option<String> {
         let Reason::Votes(tally) = self.quorum().reason() else { return None };

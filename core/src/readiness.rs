@@ -1,5 +1,4 @@
-//! Whether a member is ready: whoever replaces the members of a group one by one may go on with the next
-//! one (rule D15).
+//! Readiness: whether a rolling restart may proceed to the next member (rule D15).
 
 use core::time::Duration;
 
@@ -15,27 +14,31 @@ use crate::standing::{Reason, Standing};
 /// The silence of all others, in probe intervals, that counts as isolation if the settings name none.
 const SILENT_PERIODS: u8 = 4;
 
-/// Whether a member is ready. The first reason against it counts.
+/// The result of a readiness check, for readiness probes and rolling restarts.
+///
+/// If a member is not ready for several reasons, only the first is reported.
+#[doc(alias("readiness probe", "health check", "rolling restart"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Readiness {
-    /// The member is in its group, and has all that a member must have: the next one may be stopped.
+    /// The member has joined and is in sync. A rolling restart may stop the next member.
     Ready,
-    /// It has not started, or its id may be that of another process.
+    /// The member has not started, or is still checking that no other process uses its id.
     NotStarted,
-    /// It does not see the quorum, has met no member, or does not run any more.
+    /// The member has no quorum, has not reached another member, or has stopped.
     NotUp(Reason),
-    /// There are others, and none of them was heard lately.
+    /// Other members exist, but nothing has been received from them recently.
     Isolated {
-        /// For how long; `None` if none was ever heard.
+        /// The time since the last datagram, or `None` if none has ever arrived.
         silence: Option<Duration>,
     },
-    /// It hears others, and hardly any of them answers: what it sends may not arrive.
+    /// The member receives traffic, but most of its probes go unanswered. Its outgoing datagrams may be lost.
     Unanswered,
-    /// It was told of other members ([`Command::ExpectMembers`](crate::Command::ExpectMembers)), and has met none yet.
+    /// The member expects other members ([`Command::ExpectMembers`](crate::Command::ExpectMembers)) and has
+    /// not reached any yet.
     MetNobody,
-    /// It may lack keys of the cluster ([`Keys::is_complete`](crate::kv::Keys::is_complete)). They would be lost with the last member that has
-    /// them.
+    /// The initial KV sync is in progress ([`Keys::is_complete`](crate::kv::Keys::is_complete)). Stopping
+    /// other members now could lose keys.
     LacksKeys,
 }
 
@@ -51,7 +54,7 @@ impl Node {
         self.live_members().any(|member| member.id != self.id()).then_some(stall)
     }
 
-    /// Whether this member is ready at a time by its clock.
+    /// Returns whether this member is ready at `now`. Use it to serve a readiness probe.
     ///
     /// ```
     /// use bruit_core::{Boot, Command, Config, Event, Node, NodeId, Readiness, Time};
@@ -63,6 +66,7 @@ impl Node {
     /// assert_eq!(node.readiness(Time::ZERO), Readiness::LacksKeys); // others may be about to return with them
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    #[doc(alias = "readiness probe")]
     #[must_use]
     pub fn readiness(&self, now: Time) -> Readiness {
         if matches!(self.phase(), Phase::Idle | Phase::Waiting) {

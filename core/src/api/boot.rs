@@ -21,50 +21,57 @@ const BOOT_EPOCH_END: u64 = Incarnation::EPOCH_END - (1 << 32);
 /// Every epoch below this one is credible whatever the clock of a member says: the year 2043 in nanoseconds since 1970.
 pub(crate) const EPOCH_CREDIBLE: u64 = 1 << 61;
 
-/// The identity of a member, and the epoch, the seed and the restored bytes of this start of its process. One
-/// process start is one boot.
+/// The inputs for one process start (a *boot*): member identity, epoch, random seed and restored state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Boot {
-    /// The id of this member, not zero. It must be unique in the cluster: of two running processes with one id, one
-    /// stops (rule A2).
+    /// The member id. It must be non-zero and unique in the cluster: if two running processes share an id,
+    /// one of them stops (rule A2).
     pub id: NodeId,
-    /// A name for people, at most 64 bytes.
+    /// A human-readable name, at most 64 bytes.
     pub name: String,
-    /// The address at which others reach this member. An unspecified address (`0.0.0.0`, `[::]`) is replaced by the
-    /// one that the join shows (rule A6).
+    /// The address to advertise. An unspecified address (`0.0.0.0`, `[::]`) is replaced by the address that a
+    /// member observes during the join (rule A6).
     pub addr: SocketAddr,
-    /// The failure zone of this member, such as a rack or a data centre, at most 32 bytes; empty for none.
+    /// The failure zone, such as a rack or a data centre, at most 32 bytes. Empty for none.
     pub zone: String,
-    /// Opaque bytes of the application, which all members see, at most 512.
-    /// [`Command::SetMeta`](crate::Command::SetMeta) changes them later.
+    /// Opaque application metadata that is visible to all members, at most 512 bytes. Change it later with
+    /// [`Command::SetMeta`](crate::Command::SetMeta).
     pub meta: Vec<u8>,
-    /// Tags that all members see, such as `role=db`; see [`Tags`](crate::Tags) for their limits.
-    /// [`Command::SetTags`](crate::Command::SetTags) changes them later.
+    /// Tags that are visible to all members, such as `role=db`. See [`Tags`](crate::Tags) for the limits.
+    /// Change them later with [`Command::SetTags`](crate::Command::SetTags).
     pub tags: BTreeMap<String, String>,
-    /// The least epoch of this boot, below 2⁶³ − 2³². Drivers take the clock in nanoseconds. The node begins a random distance
-    /// above this epoch and the stored one, and above every epoch of its id that the members it joins through know (rules A1
-    /// and A2a).
+    /// A lower bound for the epoch of this boot, below 2⁶³ − 2³². Drivers pass the wall clock in nanoseconds.
+    ///
+    /// The node starts a random distance above both this value and the stored epoch, and above every epoch
+    /// that its seeds know for this id (rules A1 and A2a).
+    ///
+    /// The value is also the node's only source of wall-clock time. If it is a constant, concurrent KV writes
+    /// are not ordered by time, and without a disk fencing tokens can repeat after a restart.
     pub epoch: u64,
-    /// The seed of all random numbers of this node. It must come from the operating system's randomness, and never
-    /// be used twice (rule F1). Simulations derive it from their own seed.
+    /// The seed for the node's random number generator. It must come from the operating system and must never
+    /// be reused (rule F1). Simulations derive it from their own seed.
     pub seed: [u8; 32],
-    /// The latest bytes of each slot that an earlier boot of this member stored, if the driver has a disk. [`restore`](Self::restore)
-    /// fills it.
+    /// The last stored contents of each slot, if the driver has a disk. Fill it with
+    /// [`restore`](Self::restore).
     pub restored: Vec<(Slot, Vec<u8>)>,
 }
 
 impl Boot {
-    /// A boot without zone, metadata, tags and restored slots.
+    /// Creates a boot with no zone, metadata, tags or restored state.
     #[must_use]
     pub fn new(id: NodeId, name: impl Into<String>, addr: SocketAddr, epoch: u64, seed: [u8; 32]) -> Self {
         let (zone, meta, tags, restored) = (String::new(), Vec::new(), BTreeMap::new(), Vec::new());
         Self { id, name: name.into(), addr, zone, meta, tags, epoch, seed, restored }
     }
 
-    /// Takes what the disk has: `read` returns the latest bytes of a slot, or `None` if it was never written.
+    /// Loads persisted state. `read` must return the last bytes stored in a slot, or `None` if the slot was
+    /// never written.
     ///
-    /// The node learns from it that the driver will restore every slot. It then writes small slots after small changes of the
-    /// cluster's keys, and otherwise all of the keys each time (rule D14).
+    /// Calling this also tells the node that the driver restores every slot. The node then persists small KV
+    /// changes incrementally, instead of rewriting the whole KV store each time (rule D14).
+    ///
+    /// Pass exactly the bytes of [`Action::Store`](crate::Action::Store), and protect them with a checksum on
+    /// disk. The state files of bruit's own drivers have a header, so the example cannot read them.
     ///
     /// ```
     /// use bruit_core::{Boot, NodeId};
@@ -124,27 +131,27 @@ impl Boot {
     }
 }
 
-/// The phase of a node's life cycle.
+/// The lifecycle phase of a node.
 ///
 /// ```text
 /// Idle ──Join──► Waiting ──the id is free──► Running ──Leave──► Leaving ──acknowledged, or timed out──► Left
-///                 ▲   └────the id stays held────► Ended ◄──removed, or has a rival──┘ (from Running)      │
+///                 ▲   └───the id stays in use───► Ended ◄──removed, or duplicate id─┘ (from Running)      │
 ///                 └──────────────────────────────Join─────────────────────────────────────────────────────┘
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Phase {
-    /// The node was made and sends nothing. [`Command::Join`](crate::Command::Join) starts it.
+    /// The node is new and sends nothing. [`Command::Join`](crate::Command::Join) starts it.
     Idle,
-    /// The node asks whether its id is free, and publishes nothing under it (rule A2a).
+    /// The node is checking that no other process uses its id, and publishes nothing yet (rule A2a).
     Waiting,
-    /// The node runs.
+    /// The node is running.
     Running,
-    /// The node has announced that it leaves and waits for acknowledgements.
+    /// The node has announced its leave and is waiting for acknowledgements.
     Leaving,
     /// The node has left. [`Command::Join`](crate::Command::Join) starts it again.
     Left,
-    /// The node was removed by an operator, or another process holds its id. This is final.
+    /// The node has stopped permanently, because an operator removed it or another process uses its id.
     Ended,
 }
 

@@ -10,41 +10,48 @@ use crate::base::time::nanos;
 use crate::config::{Config, LEASE_RENEWALS};
 use crate::wire::{CRC_BYTES, HEADER_BYTES, LEASE_ASK_BYTES, PROBE_BYTES};
 
-/// The expected figures of a cluster, without loss, and without faults except one crash.
+/// The expected timings and traffic of a cluster, assuming no packet loss and a single crash.
 ///
-/// They help to choose settings; they are not bounds. The simulator computes the bounds that hold under faults.
+/// Use these estimates to choose settings. They are not bounds: the simulator computes the bounds that hold
+/// under faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Estimate {
-    /// The mean time from a crash to the first suspicion: e/(e−1) periods (SWIM §4.3). With `ring_probes` it is about as long,
-    /// and its greatest values are shorter.
+    /// The mean time from a crash to the first suspicion: e/(e−1) periods (SWIM §4.3). `ring_probes` leaves
+    /// the mean about the same and shortens the tail.
     pub first_suspicion: Duration,
     /// The longest time between two probes of a given member by one observer: 2n − 1 periods, times `ring_probes` + 1.
     pub probed_within: Duration,
-    /// Lifeguard's least suspicion time: α · max(1, log₁₀ n) periods.
+    /// Lifeguard's minimum suspicion timeout: α · max(1, log₁₀ n) periods.
     pub suspicion_min: Duration,
-    /// Lifeguard's greatest suspicion time: β times the least.
+    /// Lifeguard's maximum suspicion timeout: β times the minimum.
     pub suspicion_max: Duration,
-    /// The time from one member to all: the gossip rounds of a push with the configured fan-out.
+    /// The time for gossip to spread an update from one member to all, with the configured fan-out.
     pub spread: Duration,
-    /// The mean time from a crash until all members know: first suspicion, least suspicion time and spread.
+    /// The mean time from a crash until all members know of it: `first_suspicion` + `suspicion_min` +
+    /// `spread`.
     pub known_by_all: Duration,
-    /// The longest time from a cut until a member that hears nobody any more doubts that it has the quorum (rule B6), if there is a roster of voters. A
-    /// side of several members doubts it when it has found the others failed. `quorum.timeout` later the quorum is lost.
+    /// The maximum time from a partition until a fully isolated member suspects that it has lost the quorum,
+    /// if there is a roster of voters (rule B6).
+    ///
+    /// A minority of several members suspects it once it has detected the others as failed. The quorum is
+    /// lost `quorum.timeout` later.
     pub quorum_doubted: Duration,
-    /// With leases, the time from a crash of the leader until another one leads (mean): the old lease must have ended, and the failure must be
-    /// known. After a leader that resigns or leaves it is three round trips.
+    /// The mean failover time after the leader crashes, with leases. The old lease must expire and the
+    /// failure must be detected. If the leader resigns or leaves, failover takes three round trips.
+    #[doc(alias = "failover")]
     pub leader_replaced: Duration,
     /// How many times one member sends one update.
     pub transmissions: u32,
-    /// The payload bytes that a settled member sends in a second: its own ping, and its answer to another member's.
+    /// The payload bytes per second that a member sends in steady state: its own pings and its acks.
     pub settled_bytes_per_second: u64,
-    /// The payload bytes that a leader sends to each voter in a second to keep its lease. Each voter answers with less.
+    /// The payload bytes per second that the leader sends to each voter to renew its lease. The responses are
+    /// smaller.
     pub lease_bytes_per_second: u64,
 }
 
 impl Estimate {
-    /// Computes the figures of `config` in a group of `members`.
+    /// Computes the estimates for a cluster of `members` members that uses `config`.
     #[must_use]
     pub fn new(config: &Config, members: u32) -> Self {
         let settings = &config.membership;

@@ -5,26 +5,27 @@ use core::net::SocketAddr;
 use crate::api::command::Command;
 use crate::base::id::Slot;
 
-/// An event outside the node, given to [`Node::handle_into`](crate::Node::handle_into).
+/// An input to the node, passed to [`Node::handle_into`](crate::Node::handle_into).
 ///
-/// The enum is exhaustive on purpose: a driver produces every kind.
+/// The enum is deliberately exhaustive: a driver must be able to produce every variant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
-    /// A datagram arrived. Any bytes from any source are fine: the node checks and counts them
-    /// ([`Stats`](crate::Stats)), and never panics.
+    /// A datagram has arrived. Any bytes from any source are safe to pass: the node validates them, counts
+    /// what it drops in [`Stats`](crate::Stats), and never panics.
     Datagram {
         /// The source address that the socket reported.
         from: SocketAddr,
         /// The whole payload of the datagram.
         bytes: &'a [u8],
     },
-    /// Time has passed. Only a tick fires deadlines, all that are due. Late and needless ticks are normal.
+    /// Time has passed. A tick fires all timers that are due, and no other event does. Late and spurious
+    /// ticks are allowed.
     Tick,
-    /// The application requests something. The same call answers it with exactly one
+    /// A command from the application. The same call produces exactly one
     /// [`Action::Answer`](crate::Action::Answer).
     Command(Command),
-    /// The write that an [`Action::Store`](crate::Action::Store) asked for is durable now. A driver without a disk
-    /// never sends it.
+    /// The write requested by an [`Action::Store`](crate::Action::Store) is now durable. A driver without a
+    /// disk never sends this event.
     ///
     /// ```
     /// use bruit_core::broadcast::PersistSeen;
@@ -54,11 +55,13 @@ pub enum Event<'a> {
     Stored {
         /// The slot that was written.
         slot: Slot,
-        /// The serial that the action carried.
+        /// The serial number from the action.
         serial: u64,
     },
-    /// New randomness from the operating system. It answers [`Action::Reseed`](crate::Action::Reseed), and a driver that
-    /// resumes a serialised node **always** gives it before any other event: the bytes may have been resumed elsewhere,
-    /// too. The node draws a new boot number from it and moves to a new epoch (rule A2c).
+    /// Fresh randomness from the operating system, in response to [`Action::Reseed`](crate::Action::Reseed).
+    ///
+    /// A driver that resumes a serialised node **must** send this before any other event, because the same
+    /// bytes may also have been resumed elsewhere. The node picks a new boot number and moves to a new epoch
+    /// (rule A2c).
     Seed([u8; 32]),
 }

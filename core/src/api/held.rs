@@ -12,7 +12,8 @@ const AHEAD_MAX: u32 = 1 << 16;
 /// The roster that a member holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Held {
-    /// `None` if the member names none, because it knows nothing of lives. What it holds continues the life of whoever takes it.
+    /// `None` if the member's release has no generations. Its roster then takes the generation of the member
+    /// that adopts it.
     pub(crate) life: Option<Life>,
     pub(crate) version: RosterVersion,
     /// Whether the member follows the roster. One from a disk sleeps at first.
@@ -50,7 +51,8 @@ impl Held {
         }
     }
 
-    /// This one in a member that holds `own` so far: whoever knows nothing of lives never does.
+    /// Returns this roster as adopted by a member that currently has `own`. A member without generations
+    /// never gains one.
     pub(crate) fn in_place_of(self, own: Self) -> Self {
         if own.life.is_some() { self } else { Self { life: None, ..self } }
     }

@@ -21,28 +21,31 @@ const TURN_BITS: u32 = 16;
 /// The bit that tells a life that was drawn from one that was made from a roster.
 const DRAWN: u64 = 1 << 63;
 
-/// A life of a cluster: its *origin*, a random number that the first roster draws, and its *turn*, which rises when an operator forces a
-/// roster. Of two lives with one origin the greater one is the later one.
+/// A cluster generation, which distinguishes current persisted state from stale or foreign state.
+///
+/// It consists of an *origin*, a random number chosen with the first roster, and a *turn*, which increases
+/// each time an operator forces a roster. If two generations have the same origin, the greater is the newer.
+#[doc(alias = "generation")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Life(pub u64);
 
 impl Life {
-    /// The life of a member that knows none.
+    /// The value for a member that does not know its generation.
     pub const UNKNOWN: Self = Self(0);
 
-    /// The part that all rosters of one life have in common.
+    /// Returns the origin, which all rosters of one cluster share.
     #[must_use]
     pub const fn origin(self) -> u64 {
         self.0 >> TURN_BITS
     }
 
-    /// How often an operator has forced a roster in this life.
+    /// Returns how many times an operator has forced a roster.
     #[must_use]
     pub const fn turn(self) -> u64 {
         self.0 & ((1 << TURN_BITS) - 1)
     }
 
-    /// Whether nothing is known of it.
+    /// Returns whether the generation is unknown.
     #[must_use]
     pub const fn is_unknown(self) -> bool {
         self.0 == 0
@@ -76,13 +79,15 @@ impl fmt::Display for Life {
     }
 }
 
-/// The content of the slot [`Life`](crate::Slot::Life): to whom and to which lives the other slots belong.
+/// The contents of the [`Life`](crate::Slot::Life) slot: the cluster, member and generations that wrote the
+/// other slots.
+#[doc(alias = "generations")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lives {
-    /// The life in which the map was written.
+    /// The generation in which the member map was written.
     pub map: Life,
-    /// The life of each version of the roster that the slot [`Roster`](crate::Slot::Roster) can have: the former one and the next one. The
-    /// slots are written one after the other, so either may be there after a crash.
+    /// The generations of the previous and the next roster version. Slots are written one at a time, so after
+    /// a crash the [`Roster`](crate::Slot::Roster) slot may contain either version.
     pub rosters: Vec<(RosterVersion, Life)>,
     /// The name of the cluster.
     pub cluster: String,
@@ -91,13 +96,13 @@ pub struct Lives {
 }
 
 impl Lives {
-    /// The life of a version of the roster; unknown if none is written down.
+    /// Returns the generation of a roster version. It is unknown if the version is not recorded.
     #[must_use]
     pub fn of(&self, version: RosterVersion) -> Life {
         self.rosters.iter().find(|(known, _)| *known == version).map_or(Life::UNKNOWN, |(_, life)| *life)
     }
 
-    /// The bytes of the slot.
+    /// Encodes the slot.
     #[must_use]
     pub fn bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -114,10 +119,10 @@ impl Lives {
         out
     }
 
-    /// Reads [`bytes`](Self::bytes).
+    /// Decodes the output of [`bytes`](Self::bytes).
     ///
     /// # Errors
-    /// The bytes are not those of this slot.
+    /// Fails if the bytes are not a valid encoding of this slot.
     pub fn read(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let map = Life(reader.u64()?);

@@ -5,25 +5,25 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-/// What a member replies to a query. The bytes of a response become one, and so does an `Option` of them.
+/// A member's reply to a query. It can be converted from the response bytes, or from an `Option` of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The response, at most `limits::QUERY_BYTES_MAX` (1 024) bytes.
+    /// The response, at most `limits::QUERY_BYTES_MAX` (1,024) bytes.
     This(Vec<u8>),
-    /// Nobody responds to this query here. The asker need not wait.
+    /// This member has no response to the query, so the requester need not wait for it.
     Nothing,
-    /// The response has failed. The reason is a text for people, and has at most `limits::QUERY_BYTES_MAX` bytes.
+    /// The handler failed. The human-readable reason is at most `limits::QUERY_BYTES_MAX` bytes.
     Failed(String),
 }
 
 impl Reply {
-    /// The bytes of the response, if there is one.
+    /// Returns the response bytes, if any.
     #[must_use]
     pub fn payload(&self) -> Option<&[u8]> {
         if let Self::This(payload) = self { Some(payload) } else { None }
     }
 
-    /// The number of bytes that others must take: those of the response, or of the reason.
+    /// Returns the length of the response or failure reason, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {

@@ -13,7 +13,8 @@ use crate::base::limits::{NAME_BYTES_MAX, ROSTER_BYTES_MAX, ZONE_BYTES_MAX};
 use crate::error::{DecodeError, Field, Rejected};
 use crate::wire::{Put as _, Reader};
 
-/// The nodes that belong to a group, and how they form a quorum. All members hold the same one.
+/// The configured nodes of a cluster, which of them vote, and how they form a quorum. It is replicated to all
+/// members.
 ///
 /// ```
 /// use bruit_core::quorum::{Roster, Seat};
@@ -22,18 +23,19 @@ use crate::wire::{Put as _, Reader};
 /// roster.add(Seat::new("web-1").domain("east"));
 /// assert_eq!(roster.nodes.values().filter(|seat| seat.voter).count(), 3);
 /// ```
+#[doc(alias("voters", "voter set"))]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
     /// How the quorum is formed.
     pub rule: Rule,
-    /// Whether the local view leaves out all members that the roster does not name.
+    /// Whether the local view hides members that are not in the roster.
     pub closed: bool,
-    /// Whether the voters grant leases, so that only the leader changes the roster. A member whose mode is
-    /// [`Lease`](crate::ElectionMode::Lease) sets it with each change.
+    /// Whether the voters grant leases, in which case only the leader can change the roster. A member in
+    /// [`Lease`](crate::ElectionMode::Lease) mode sets this flag with every change.
     pub leased: bool,
     /// The nodes, by id.
     pub nodes: BTreeMap<NodeId, Seat>,
-    /// The domains that are inactive; all others are active. It matters with [`Rule::ActiveDomains`] only.
+    /// The inactive domains. All other domains are active. Used only with [`Rule::ActiveDomains`].
     pub inactive: BTreeSet<String>,
 }
 
@@ -45,14 +47,14 @@ pub enum Rule {
     /// More than half of all voters must be up.
     #[default]
     Majority,
-    /// More than half of the voters in active domains must be up. The nodes of an inactive domain leave the group, and join it again when
-    /// the domain is active.
+    /// More than half of the voters in active domains must be up. Nodes in an inactive domain leave the
+    /// cluster, and rejoin when the domain is activated.
     ActiveDomains,
-    /// Every node that runs is in the quorum.
+    /// Every running node has a quorum.
     Always,
 }
 
-/// One node of a [`Roster`].
+/// A node's entry in a [`Roster`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seat {
     /// The name of the node, at most 64 bytes.
@@ -61,33 +63,35 @@ pub struct Seat {
     pub voter: bool,
     /// The domain of the node, such as a data centre, at most 32 bytes; empty for none.
     pub domain: String,
-    /// An address of the node. Members join and heal through it, and ask there whether a domain that is silent still runs.
+    /// The node's address. Members use it to join, to heal partitions, and to check whether an unreachable
+    /// domain is still running.
     pub addr: Option<SocketAddr>,
-    /// Whether the node was removed without a change of the quorum: if it votes, it counts as a voter that is not up.
+    /// Whether the node was removed without resizing the quorum. A removed voter counts as a voter that is
+    /// down.
     pub removed: bool,
 }
 
 impl Seat {
-    /// A node of this name that does not vote.
+    /// Creates an entry for a non-voting node.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), ..Self::default() }
     }
 
-    /// A node of this name that votes.
+    /// Creates an entry for a voter.
     #[must_use]
     pub fn voter(name: impl Into<String>) -> Self {
         Self { voter: true, ..Self::new(name) }
     }
 
-    /// This node in a domain.
+    /// Sets the node's domain.
     #[must_use]
     pub fn domain(mut self, domain: impl Into<String>) -> Self {
         self.domain = domain.into();
         self
     }
 
-    /// This node with an address.
+    /// Sets the node's address.
     #[must_use]
     pub const fn addr(mut self, addr: SocketAddr) -> Self {
         self.addr = Some(addr);
@@ -95,44 +99,50 @@ impl Seat {
     }
 }
 
-/// A change of the roster. Each one gives the roster a new version, which then spreads to all members.
+/// A change to the roster. Each change creates a new roster version, which replicates to all members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RosterChange {
-    /// Replace the roster. The size of the quorum follows from its voters.
+    /// Replaces the roster. The new voters determine the quorum size.
     ///
-    /// With [`ElectionMode::Lease`](crate::ElectionMode::Lease) only the leader changes the roster, except the first one, which must be given
-    /// to one node with that mode. One node may begin or cease to vote with each change, and the next such change must wait until a majority has adopted
-    /// this one and a lease has passed ([`Rejected::RosterUnsettled`](crate::Rejected::RosterUnsettled)).
+    /// With [`ElectionMode::Lease`](crate::ElectionMode::Lease), submit the first roster to one node in that
+    /// mode. After that, only the leader can change the roster. Each change may add or remove at most one
+    /// voter. The next change of voters must wait until a majority has adopted this one and one lease has
+    /// passed ([`Rejected::RosterUnsettled`](crate::Rejected::RosterUnsettled)).
     Replace(Roster),
-    /// Replace the roster, whichever voters change: a majority of them is gone for good. If it is only cut off, it has a leader of its own until it
-    /// hears of this roster.
+    /// Replaces the roster without safety checks, to recover from the permanent loss of a majority of the
+    /// voters.
+    ///
+    /// This risks split brain: if the old majority is only partitioned, it keeps its own leader until it
+    /// receives this roster.
+    #[doc(alias = "split brain")]
     Force(Roster),
-    /// Add a node, or replace what the roster says of it. The quorum keeps its size: only a node that votes already may vote.
+    /// Adds a node or replaces its entry. The quorum size does not change, so only an existing voter may be
+    /// given a vote.
     Add {
         /// The id of the node.
         id: NodeId,
-        /// What the roster says of it.
+        /// The node's entry.
         seat: Seat,
     },
-    /// Remove a node. The quorum keeps its size: a voter that was removed counts as one that is not up.
+    /// Removes a node. The quorum size does not change, so a removed voter counts as down.
     Remove(NodeId),
-    /// Make a domain active, or inactive.
+    /// Activates or deactivates a domain.
     SetActive {
         /// The name of the domain.
         domain: String,
         /// Whether it is active.
         active: bool,
     },
-    /// Move this node to another domain.
+    /// Moves this node to a different domain.
     Move {
         /// The name of the domain.
         domain: String,
     },
 }
 
-/// The version of a roster: a number that rises with each change, and a hash that tells two changes apart that were made at the same time.
-/// Of two versions the greater one wins (rule E12).
+/// A roster version: a number that increases with each change, and a hash that orders concurrent changes. The
+/// greater version wins (rule E12).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RosterVersion(pub(crate) u32);
 
@@ -140,26 +150,27 @@ pub struct RosterVersion(pub(crate) u32);
 const HASH_BITS: u32 = 12;
 
 impl RosterVersion {
-    /// The version of no roster.
+    /// The version that means that there is no roster.
     pub const NONE: Self = Self(0);
 
     /// The greatest number of a version.
     pub(crate) const NUMBER_MAX: u32 = u32::MAX >> HASH_BITS;
 
-    /// The version of the roster with these [bytes](Roster::bytes) after so many changes, at most 2²⁰ − 1.
+    /// Computes the version of a roster from its change number (at most 2²⁰ − 1) and its
+    /// [bytes](Roster::bytes).
     #[must_use]
     pub fn of(number: u32, bytes: &[u8]) -> Self {
         let hash = u32::try_from(hash64(bytes) >> (u64::BITS - HASH_BITS)).expect("a few bits");
         Self(number << HASH_BITS | hash)
     }
 
-    /// The version as the records of members name it.
+    /// Returns the version as encoded in member records.
     #[must_use]
     pub const fn bits(self) -> u32 {
         self.0
     }
 
-    /// The number of changes that have led to it.
+    /// Returns the number of changes that led to this version.
     #[must_use]
     pub const fn number(self) -> u32 {
         self.0 >> HASH_BITS
@@ -178,7 +189,7 @@ const INACTIVE: u8 = 4;
 const HAS_ADDR: u8 = 8;
 
 impl Roster {
-    /// A roster of voters with these names.
+    /// Creates a roster in which all of the named nodes vote.
     #[must_use]
     pub fn of_voters<N: Into<String>>(names: impl IntoIterator<Item = N>) -> Self {
         let mut roster = Self::default();
@@ -186,7 +197,7 @@ impl Roster {
         roster
     }
 
-    /// Adds a node, whose id is made from its name as the drivers do it.
+    /// Adds a node. Its id is derived from its name, as in the drivers.
     pub fn add(&mut self, seat: Seat) {
         self.nodes.insert(NodeId::from_name(&seat.name), seat);
     }
@@ -196,8 +207,8 @@ impl Roster {
         self.nodes.get(&id).is_some_and(|seat| seat.voter)
     }
 
-    /// This roster without the vote of a node. Where the rest of its entry has a meaning, that stays: whoever is in a closed roster is shown,
-    /// and a domain may be inactive (rule E18).
+    /// Returns this roster without a node's vote. The rest of the entry stays if it matters: a closed roster
+    /// shows only listed nodes, and a domain may be inactive (rule E18).
     pub(crate) fn without_vote(&self, id: NodeId) -> Self {
         let mut roster = self.clone();
         if roster.closed || roster.rule == Rule::ActiveDomains {
@@ -227,19 +238,19 @@ impl Roster {
         self.voters().filter(|(_, seat)| self.is_active(&seat.domain))
     }
 
-    /// The domain of a node that the roster names.
+    /// Returns the domain of a roster node.
     #[must_use]
     pub fn domain(&self, id: NodeId) -> Option<&str> {
         self.nodes.get(&id).map(|seat| seat.domain.as_str())
     }
 
-    /// Whether the voters of this domain count, and its nodes take part in the group.
+    /// Returns whether a domain is active, so that its voters count and its nodes take part in the cluster.
     #[must_use]
     pub fn is_active(&self, domain: &str) -> bool {
         self.rule != Rule::ActiveDomains || !self.inactive.contains(domain)
     }
 
-    /// Whether a node must be silent, because its domain is inactive.
+    /// Returns whether a node must stop sending because its domain is inactive.
     #[must_use]
     pub fn is_silent(&self, id: NodeId) -> bool {
         self.domain(id).is_some_and(|domain| !self.is_active(domain))
@@ -311,7 +322,8 @@ impl Roster {
         at_most(Field::Roster, self.bytes().len(), ROSTER_BYTES_MAX)
     }
 
-    /// The bytes of the roster, as members send it (`docs/internals/wire-format.md`, §8). Equal rosters have equal bytes.
+    /// Encodes the roster in its wire format (`docs/internals/wire-format.md`, §8). Equal rosters have equal
+    /// encodings.
     #[must_use]
     pub fn bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();

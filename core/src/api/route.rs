@@ -6,13 +6,13 @@ use core::net::SocketAddr;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub enum Route {
-    /// At the address in the member's record.
+    /// Directly, at the member's advertised address.
     #[default]
     Direct,
-    /// At this address, because the one in the member's record does not answer.
+    /// At this alternative address, because the advertised address does not respond.
     At(SocketAddr),
-    /// Not known: the member has not answered a probe of this node yet. Datagrams go to the address in its record.
+    /// Unknown, because the member has not responded to a probe yet. Datagrams go to its advertised address.
     Untried,
-    /// Only through other members: it answers none of the probes of this node, and it is alive.
+    /// Only through other members. The member is alive but responds to none of this node's direct probes.
     ThroughOthers,
 }

@@ -6,13 +6,14 @@ use crate::error::{DecodeError, Misbehavior};
 
 macro_rules! stats {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
-        /// The counters of a node since it was made. They only rise. Each drop has a counter of its own reason.
+        /// Monotonic counters since the node was created. Dropped input is counted separately for each
+        /// reason.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
         #[non_exhaustive]
         pub struct Stats { $($(#[doc = $doc])+ pub $name: u64,)+ }
 
         impl Stats {
-            /// Each counter with its name and its meaning, in a fixed order.
+            /// Returns the name, value and description of each counter, in a fixed order.
             pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64, &'static str)> {
                 [$((stringify!($name), self.$name, concat!($($doc),+).trim_ascii()),)+].into_iter()
             }
@@ -21,121 +22,121 @@ macro_rules! stats {
 }
 
 stats! {
-    /// Datagrams given to the node.
+    /// Datagrams received.
     datagrams_received,
-    /// Bytes of the datagrams given to the node.
+    /// Bytes received in datagrams.
     bytes_received,
-    /// Datagrams that the node asked to send.
+    /// Datagrams passed to the driver for sending.
     datagrams_sent,
-    /// Bytes of the datagrams that the node asked to send.
+    /// Bytes passed to the driver for sending.
     bytes_sent,
-    /// Datagrams or messages dropped because they are too short, or a length in them points past the end.
+    /// Datagrams or messages dropped because they are truncated.
     dropped_truncated,
-    /// Datagrams dropped because they have another version of the format.
+    /// Datagrams dropped because their wire format version is unsupported.
     dropped_version,
-    /// Datagrams dropped because they belong to another cluster.
+    /// Datagrams dropped because they belong to a different cluster.
     dropped_other_cluster,
     /// Datagrams dropped because the checksum does not match.
     dropped_checksum,
-    /// Datagrams dropped because they are encrypted and this node has no keys, or not this cipher.
+    /// Encrypted datagrams dropped because this member has no keys or does not support the cipher.
     dropped_sealed,
     /// Datagrams dropped because they are encrypted with a key that is not in the key file.
     dropped_unknown_key,
-    /// Datagrams dropped because they are not what was encrypted under their key: they are forged, or damaged.
+    /// Encrypted datagrams dropped because authentication failed: they are forged or corrupt.
     dropped_forged,
-    /// Encrypted datagrams that have come before, or were meant for a former process of this node. Only their questions are answered
-    /// (rule F5).
+    /// Encrypted datagrams that were replayed or addressed to an earlier process of this member. Only the
+    /// requests in them are handled.
     repeated,
-    /// Datagrams dropped because they are not encrypted, and the key file does not say `unsealed`.
+    /// Unencrypted datagrams dropped because the key file does not contain `unsealed`.
     dropped_unsealed,
-    /// Datagrams or messages dropped because a field has an impossible value.
+    /// Datagrams or messages dropped because a field has an invalid value.
     dropped_invalid,
-    /// Datagrams dropped because they were meant for another member (rule A5).
+    /// Datagrams dropped because they were addressed to a different member.
     dropped_wrong_receiver,
-    /// Datagrams dropped because they are this node's own and came back.
+    /// Datagrams dropped because this member sent them itself.
     dropped_own,
-    /// Datagrams dropped because the node does not run.
+    /// Datagrams dropped because this member is not running.
     dropped_stopped,
-    /// Messages ignored because the sender is not a member (rule B10).
+    /// Messages ignored because the sender is not a member.
     ignored_unknown_sender,
-    /// Messages ignored because they are of an earlier epoch of the sender (rule A4).
+    /// Messages ignored because they come from an earlier epoch of the sender.
     ignored_stale,
-    /// Messages ignored because this version does not know their kind or table (rule G5).
+    /// Messages ignored because this release does not know their kind or table.
     ignored_unknown,
-    /// Members, or verdicts on unknown ids, ignored because the table is full (`membership.members_max`,
-    /// `membership.tombstones_max`).
+    /// New members, or Down and Left reports for unknown ids, ignored because the member table is full
+    /// (`membership.members_max`, `membership.tombstones_max`).
     ignored_table_full,
-    /// Indirect probes not served because too many are under way.
+    /// Indirect probe requests ignored because too many are in flight.
     ignored_relays_full,
-    /// Misbehaviour: incarnations beyond their range (rule A3).
+    /// Protocol violations: incarnations out of range.
     misbehavior_incarnation,
-    /// Rosters that did not match their version, or whose number was far ahead.
+    /// Protocol violations: rosters that do not match their version, or whose version is too far ahead.
     misbehavior_roster,
-    /// Misbehaviour: different records of one member with one incarnation and boot (rule B4).
+    /// Protocol violations: conflicting records for the same member, incarnation and boot.
     misbehavior_two_contents,
-    /// Misbehaviour: broadcasts longer than `broadcast.payload_bytes_max`.
+    /// Protocol violations: broadcasts larger than `broadcast.payload_bytes_max`.
     misbehavior_oversized,
-    /// Misbehaviour: writes to the store with a timestamp beyond the valid range (rule D6).
+    /// Protocol violations: writes to the store with a timestamp out of range.
     misbehavior_stamp,
-    /// Broadcasts that the application of this node submitted.
+    /// Broadcasts submitted by the local application.
     broadcasts_submitted,
-    /// Broadcasts received, repeated ones included.
+    /// Broadcasts received, including duplicates.
     broadcasts_received,
-    /// Broadcasts received that this node had already.
+    /// Duplicate broadcasts received.
     broadcasts_duplicate,
-    /// Broadcasts delivered to the application, own ones included.
+    /// Broadcasts delivered to the application, including its own.
     broadcasts_delivered,
-    /// Broadcasts given up because no reachable member could serve them.
+    /// Broadcasts declared lost because no reachable member could supply them.
     broadcasts_lost,
-    /// Broadcasts that this node asked other members for.
+    /// Missing broadcasts requested from other members.
     broadcasts_requested,
-    /// Broadcasts that this node sent because another member asked for them.
+    /// Broadcasts sent in response to repair requests.
     broadcasts_served,
-    /// Requests not served because their round is over, or they exceed what a round may serve.
+    /// Repair requests ignored because their round had ended or its budget was used up.
     requests_ignored,
-    /// Transmissions of broadcasts left to the repair because the queue was full.
+    /// Broadcast transmissions left to repair because the send queue was full.
     broadcasts_unqueued,
-    /// Maps of the store that this node asked other members for, in whole or in part.
+    /// Member maps requested from other members, in whole or in part.
     maps_pulled,
-    /// Maps, or parts of them, that this node sent because another member asked for them.
+    /// Member maps sent on request, in whole or in part.
     maps_served,
-    /// Times that another member had other content at the same version of a map: two processes have written it.
+    /// Conflicting copies of one version of a member map, which means that two processes wrote to it.
     maps_divided,
-    /// Parcels of the cluster's keys that this node sent because another member lacked them.
+    /// Batches of KV entries sent to members that were missing them.
     kv_served,
-    /// Keys of the cluster not taken because all together would be longer than four times `store.quota_bytes`.
+    /// KV entries dropped because the KV store would exceed four times `store.quota_bytes`.
     kv_refused,
-    /// Queries that came after their deadline, so that this node does not respond.
+    /// Queries ignored because they arrived after their deadline.
     queries_late,
-    /// Queries ignored because too many of the same member, or of all, wait for a response of this node.
+    /// Queries ignored because too many are awaiting a response, from one member or in total.
     queries_refused,
-    /// Questions for locks that this leader has not taken, because so many members hold or want one already.
+    /// Lock requests ignored by this member as leader because it has too many holders and waiters.
     locks_refused,
     /// Responses ignored because the query had ended.
     responses_late,
-    /// Responses ignored because the same member had responded already.
+    /// Duplicate responses ignored.
     responses_repeated,
-    /// Responses ignored because this node has asked no such query, or not of this member.
+    /// Responses ignored because the query is unknown or was not sent to that member.
     responses_unasked,
-    /// Probes of members that this node started.
+    /// Probes started.
     probes,
-    /// Probes that failed because neither the member nor a helper answered in time.
+    /// Probes that received neither a direct nor an indirect ack in time.
     probes_failed,
-    /// Suspicions that this node held, its own and those it heard.
+    /// Suspicions raised locally or received from other members.
     suspicions,
-    /// Members that this node itself declared Down.
+    /// Members that this member declared Down.
     downs_declared,
-    /// Verdicts postponed because this node heard nobody and may itself be isolated (rule B6).
+    /// Down declarations postponed because this member received no traffic and may be isolated.
     verdicts_postponed,
-    /// Wake-ups so late that the deadlines of verdicts were moved (rule B7).
+    /// Wake-ups so late that the failure detector's deadlines were extended.
     late_wakes,
-    /// Times that this node refuted an accusation of itself.
+    /// Suspicions and Down reports about this member that it refuted.
     refutations,
-    /// Reconciliations that this node started.
+    /// Anti-entropy reconciliations started.
     reconciliations,
-    /// Records and verdicts sent in reconciliations.
+    /// Member records and states sent in reconciliations.
     reconciled_sent,
-    /// Members learnt or changed by reconciliations.
+    /// Members added or updated by reconciliations.
     reconciled_changes,
 }
 

@@ -5,42 +5,42 @@ use core::fmt;
 use super::base64::KEY_CHARS;
 use crate::base::limits::KEYRING_LINES_MAX as LINES_MAX;
 
-/// Why a text is no keyring. It shows no part of a key.
+/// An error from parsing a keyring or creating a key. It never contains key material.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeyringError {
-    /// The crate was built without the feature `seal`.
+    /// The crate was built without the `seal` feature.
     NoCipher,
-    /// The key has id 0, which stands for unencrypted datagrams. Make another one.
+    /// The key's id is 0, which is reserved for unencrypted datagrams. Generate a different key.
     NoId,
-    /// There is neither a key nor `unsealed`.
+    /// The input contains neither a key nor `unsealed`.
     Empty,
-    /// A line has another length than a key.
+    /// A line has the wrong length for a key.
     Length {
-        /// The number of the line, from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// Its characters.
+        /// The number of characters found.
         chars: usize,
     },
-    /// A line is as long as a key, and is no base64.
+    /// A line has the length of a key but is not valid base64.
     NotBase64 {
-        /// The number of the line, from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
-    /// Behind the key stands something else than the keys that it replaces.
+    /// A key is followed by something other than a valid `replaces` clause.
     NotReplaced {
-        /// The number of the line, from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
     /// There are more than five lines with keys or `unsealed`.
     TooMany {
-        /// The number of the first line that is too much, from 1.
+        /// The number of the first excess line, starting at 1.
         line: usize,
     },
 }
 
 impl KeyringError {
-    /// The number of the line that is wrong, from 1, if it is one line.
+    /// Returns the number of the invalid line, starting at 1, if the error concerns a single line.
     #[must_use]
     pub const fn line(&self) -> Option<usize> {
         match self {

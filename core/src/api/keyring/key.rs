@@ -9,9 +9,9 @@ use super::cipher::{Cipher, NONCE_BYTES, TAG_BYTES};
 use super::error::KeyringError;
 use crate::base::key_id::KeyId;
 
-/// A key of the group: 32 random bytes. Whoever has it can do everything that a member can.
+/// An encryption key of 32 random bytes. Anyone who has the key can do everything that a member can.
 ///
-/// Copies share one place in memory, which is wiped when the last one is dropped.
+/// Clones share one allocation, which is zeroed when the last clone is dropped.
 #[derive(Clone)]
 pub struct Key(Arc<Secret>);
 
@@ -22,10 +22,11 @@ struct Secret {
 }
 
 impl Key {
-    /// A key of these bytes, which must come from the operating system's randomness.
+    /// Creates a key from 32 bytes, which must come from the operating system's random number generator.
     ///
     /// # Errors
-    /// The crate was built without the feature `seal`; or the key has id 0, as one in four billion has.
+    /// Fails if the crate was built without the `seal` feature, or if the key's id is 0 (one key in four
+    /// billion).
     pub fn new(bytes: [u8; 32]) -> Result<Self, KeyringError> {
         let cipher = Cipher::new(&bytes).ok_or(KeyringError::NoCipher)?;
         let [a, b, c, d, ..] = cipher.seal([0; NONCE_BYTES], b"bruit key id", &mut []);
@@ -34,13 +35,13 @@ impl Key {
         if id == KeyId::UNSEALED { Err(KeyringError::NoId) } else { Ok(Self(Arc::new(secret))) }
     }
 
-    /// The id of the key.
+    /// Returns the id of the key.
     #[must_use]
     pub fn id(&self) -> KeyId {
         self.0.id
     }
 
-    /// The key as it stands in a key file: 44 characters of base64.
+    /// Returns the secret key in key-file format: 44 base64 characters.
     #[must_use]
     pub fn reveal(&self) -> String {
         base64::encode(&self.0.bytes)

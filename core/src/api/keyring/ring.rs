@@ -9,9 +9,9 @@ use super::rotation::Rotation;
 use crate::base::key_id::KeyId;
 use crate::base::limits::KEYRING_LINES_MAX;
 
-/// What a member reads: up to five keys, or four and unencrypted datagrams.
+/// The encryption keys that a member accepts: up to five keys, or four keys and unencrypted datagrams.
 ///
-/// The text of a key file is parsed into one:
+/// Parse a keyring from the contents of a key file:
 ///
 /// ```
 /// use bruit_core::{Key, Keyring, KeyId};
@@ -24,7 +24,9 @@ use crate::base::limits::KEYRING_LINES_MAX;
 /// # Ok::<(), bruit_core::KeyringError>(())
 /// ```
 ///
-/// It is serialised as ids. What is read back can neither seal nor open until [`unlock`](Self::unlock) gives it the keys.
+/// Serialisation writes only the key ids. A deserialised keyring cannot encrypt or decrypt until
+/// [`unlock`](Self::unlock) restores the keys.
+#[doc(alias = "encryption")]
 #[derive(Clone, Eq)]
 pub struct Keyring {
     lines: Vec<Line>,
@@ -34,7 +36,7 @@ pub struct Keyring {
     read_at: u64,
 }
 
-/// When it was read makes no difference.
+/// Ignores the time at which the keyring was read.
 impl PartialEq for Keyring {
     fn eq(&self, other: &Self) -> bool {
         (&self.lines, &self.rotations) == (&other.lines, &other.rotations)
@@ -62,10 +64,10 @@ impl Line {
 }
 
 impl Keyring {
-    /// The most lines.
+    /// The maximum number of entries.
     pub const LINES_MAX: usize = KEYRING_LINES_MAX;
 
-    /// A keyring of one key.
+    /// Creates a keyring with one key.
     #[must_use]
     pub fn of(key: Key) -> Self {
         Self::from_lines(alloc::vec![Line::Key(key)], Vec::new())
@@ -79,15 +81,16 @@ impl Keyring {
         Self { rotations, ..self }
     }
 
-    /// Says when the keys were read, in seconds since 1970, so that a node knows how long ago one of them has replaced others. Without
-    /// this it takes the time that it has them.
+    /// Sets when the keys were read, in seconds since 1970, so that a node can compute the age of a key
+    /// rotation. Otherwise the node counts from when it received the keyring.
     #[must_use]
     pub const fn read_at(mut self, seconds: u64) -> Self {
         self.read_at = seconds;
         self
     }
 
-    /// The keys of both, for tools that read what was sealed at several times. A node takes at most [`LINES_MAX`](Self::LINES_MAX) lines.
+    /// Merges two keyrings, for tools that decrypt traffic recorded across key rotations. A node accepts at
+    /// most [`LINES_MAX`](Self::LINES_MAX) entries.
     #[must_use]
     pub fn and(mut self, other: &Self) -> Self {
         let new = other.lines.iter().filter(|line| !self.lines.contains(line));
@@ -95,7 +98,7 @@ impl Keyring {
         self
     }
 
-    /// The keys that replace others, and which they replace.
+    /// Returns each key that replaces other keys, with its rotation.
     pub fn rotations(&self) -> impl Iterator<Item = (KeyId, Rotation)> {
         self.rotations.iter().copied()
     }
@@ -109,18 +112,18 @@ impl Keyring {
         &self.lines
     }
 
-    /// The ids of the keys in their order; [`KeyId::UNSEALED`] stands for unencrypted datagrams.
+    /// Returns the key ids in order. [`KeyId::UNSEALED`] represents unencrypted datagrams.
     pub fn ids(&self) -> impl Iterator<Item = KeyId> {
         self.lines.iter().map(Line::id)
     }
 
-    /// Whether there is a key, and not only `unsealed`.
+    /// Returns whether the keyring contains a key, rather than only `unsealed`.
     #[must_use]
     pub fn has_keys(&self) -> bool {
         self.ids().any(|id| id != KeyId::UNSEALED)
     }
 
-    /// Whether unencrypted datagrams are read.
+    /// Returns whether unencrypted datagrams are accepted.
     #[must_use]
     pub fn reads_unsealed(&self) -> bool {
         self.lines.contains(&Line::Unsealed)
@@ -133,10 +136,10 @@ impl Keyring {
         })
     }
 
-    /// Puts the keys of another keyring in the place of their ids.
+    /// Restores the keys of a deserialised keyring by looking up their ids in `keys`.
     ///
     /// # Errors
-    /// The other keyring lacks the key with this id. Nothing has changed.
+    /// Returns an id that is missing from `keys`, and leaves this keyring unchanged.
     pub fn unlock(&mut self, keys: &Self) -> Result<(), KeyId> {
         let unlocked = |line: &Line| match line {
             Line::Locked(id) => keys.key(*id).cloned().map(Line::Key).ok_or(*id),
@@ -147,7 +150,7 @@ impl Keyring {
     }
 }
 
-/// The ids, such as `Keyring(81aa03ff, unsealed)`.
+/// Prints only the ids, such as `Keyring(81aa03ff, unsealed)`.
 impl fmt::Debug for Keyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Keyring(")?;

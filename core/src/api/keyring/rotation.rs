@@ -8,12 +8,12 @@ use super::key::Key;
 use crate::base::key_id::KeyId;
 use crate::wire::KeyIds;
 
-/// That a key replaces others.
+/// A key rotation: the older keys that a new key replaces, and since when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rotation {
     /// The replaced keys.
     pub replaces: KeyIds,
-    /// When the new key was made, in seconds since 1970.
+    /// When the new key was generated, in seconds since 1970.
     pub since: u64,
 }
 
@@ -30,7 +30,7 @@ impl Rotation {
     }
 }
 
-/// The words behind the key in its line.
+/// Formats the clause that follows the key in a key file.
 impl fmt::Display for Rotation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("replaces")?;
@@ -39,20 +39,20 @@ impl fmt::Display for Rotation {
     }
 }
 
-/// What a node wants to be changed in its key file (rule F4).
+/// A change that the driver should make to the key file during a key rotation (rule F4).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeyChange {
-    /// A member has passed on a new key. It belongs at the top of the file, with what it replaces.
+    /// Add a key received from another member at the top of the file, with the keys that it replaces.
     Add {
         /// The key.
         key: Key,
         /// The keys that it replaces.
         replaces: KeyIds,
-        /// How long ago it was made.
+        /// How long ago the key was generated.
         age: Duration,
     },
-    /// Nobody needs this key any more. Its line is to be deleted.
+    /// Remove this key, because no member needs it any more.
     End(KeyId),
 }
 

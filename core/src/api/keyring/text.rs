@@ -53,7 +53,8 @@ fn read(entry: &str, line: usize) -> Result<(Line, Option<Rotation>), KeyringErr
 }
 
 impl KeyChange {
-    /// The text of a key file after this change; `now` is in seconds since 1970. All other lines stay as they are.
+    /// Applies this change to the contents of a key file, and preserves all other lines. `now` is in seconds
+    /// since 1970.
     #[must_use]
     pub fn apply_to(&self, file: &str, now: u64) -> String {
         // With room for all of it no copy is left behind when the text grows.
