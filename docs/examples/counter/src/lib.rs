@@ -1,4 +1,5 @@
-//! A replicated counter: each member adds, and all of them show the same total. Its test finds a bug.
+//! A replicated counter: any member can increment it, and all should show the same total.
+//! This version has a deliberate bug, which its test finds.
 
 pub mod mended;
 

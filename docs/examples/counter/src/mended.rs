@@ -1,7 +1,7 @@
-//! The same counter without the bug. A broadcast is news: who is down misses it. So each member keeps what was added at itself,
-//! on its disk and in its map of the store, and the total is the sum over all members.
+//! The counter without the bug. A member that is down misses broadcasts, so this version does not use them.
+//! Each member keeps its own count on disk and in its member map, and the total is the sum over all maps.
 
-/// What was added at one member.
+/// One member's share of the counter.
 #[derive(Debug, Default)]
 pub struct Counter {
     pub own: u64,
@@ -22,7 +22,7 @@ mod tests {
 
     impl Counter {
         fn publish(&mut self, cx: &mut Context<'_>) {
-            cx.put("added", self.own.to_le_bytes()).expect("it is short");
+            cx.put("added", self.own.to_le_bytes()).expect("the value fits");
             self.sum(cx);
         }
 
@@ -44,7 +44,7 @@ mod tests {
             }
         }
 
-        /// Only what is durable is published, and confirmed to the client.
+        /// Publishes and confirms an increment only after it is durable.
         fn written(&mut self, _: &str, cx: &mut Context<'_>) {
             self.publish(cx);
             cx.note("added one");

@@ -1,4 +1,4 @@
-//! The program after the step "A flag for all" of docs/tutorial.md.
+//! The program after the step "A shared flag" of docs/tutorial.md.
 
 use std::{env, error::Error, io, thread, time::Duration};
 
@@ -22,7 +22,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 println!("{} at {}: {change:?}", member.name, member.addr);
             }
         }
-        raise(SIGTERM) // this member has stopped, so the program ends
+        raise(SIGTERM) // the member has stopped, so shut down the process
     });
 
     let [follower, keyboard] = [bruit.clone(), bruit.clone()];
@@ -38,14 +38,14 @@ fn is_paused(bruit: &Bruit) -> bool {
     bruit.kv().get("paused").is_some()
 }
 
-/// Tells of each change of the flag, whichever member has made it.
+/// Prints the flag whenever any member changes it.
 fn follow_flag(bruit: &Bruit) {
     for _ in bruit.kv().watch("paused") {
         println!("paused: {}", is_paused(bruit));
     }
 }
 
-/// Enter sets the flag, and the next Enter deletes it.
+/// Toggles the flag each time the user presses Enter.
 fn switch_flag(bruit: &Bruit) {
     for _ in io::stdin().lines() {
         let change = if is_paused(bruit) { Write::delete("paused") } else { Write::put("paused", "yes") };

@@ -1,4 +1,4 @@
-//! The program after the step "One machine at a time" of docs/tutorial.md.
+//! The program after the step "A lock with failover" of docs/tutorial.md.
 
 use std::{env, error::Error, io, thread, time::Duration};
 
@@ -23,7 +23,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 println!("{} at {}: {change:?}", member.name, member.addr);
             }
         }
-        raise(SIGTERM) // this member has stopped, so the program ends
+        raise(SIGTERM) // the member has stopped, so shut down the process
     });
 
     let [follower, keyboard] = [bruit.clone(), bruit.clone()];
@@ -48,14 +48,14 @@ fn is_paused(bruit: &Bruit) -> bool {
     bruit.kv().get("paused").is_some()
 }
 
-/// Tells of each change of the flag, whichever member has made it.
+/// Prints the flag whenever any member changes it.
 fn follow_flag(bruit: &Bruit) {
     for _ in bruit.kv().watch("paused") {
         println!("paused: {}", is_paused(bruit));
     }
 }
 
-/// Enter sets the flag, and the next Enter deletes it.
+/// Toggles the flag each time the user presses Enter.
 fn switch_flag(bruit: &Bruit) {
     for _ in io::stdin().lines() {
         let change = if is_paused(bruit) { Write::delete("paused") } else { Write::put("paused", "yes") };
@@ -67,13 +67,13 @@ fn switch_flag(bruit: &Bruit) {
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Sends orders while this member holds the lock. All others wait for it here.
+/// Waits for the lock, and sends orders while this member holds it.
 fn work(bruit: &Bruit) -> Result<(), Rejected> {
-    bruit.kv().complete(60 * SECOND); // a member that has just started does not know what is sent
+    bruit.kv().complete(60 * SECOND); // wait for the initial sync, which includes `orders/sent`
     loop {
         let lock = match bruit.lock("orders") {
             Err(Rejected::NoRoster) => {
-                thread::sleep(SECOND); // two of the three voters must run first
+                thread::sleep(SECOND); // two of the three voters must be running
                 continue;
             }
             lock => lock?,
@@ -88,7 +88,7 @@ fn work(bruit: &Bruit) -> Result<(), Rejected> {
             match job.next(bruit.kv().get("orders/sent").as_deref()) {
                 Step::Send(order) => {
                     println!("order {order}, token {token}");
-                    thread::sleep(SECOND); // here your service works
+                    thread::sleep(SECOND); // a real service would send the order here
                 }
                 Step::Tell(order) => {
                     bruit.kv().put("orders/sent", order.to_string())?;

@@ -22,7 +22,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 println!("{} at {}: {change:?}", member.name, member.addr);
             }
         }
-        raise(SIGTERM) // this member has stopped, so the program ends
+        raise(SIGTERM) // the member has stopped, so shut down the process
     });
 
     signals.forever().next();

@@ -1,11 +1,11 @@
-//! What decides which order is sent next. It has no clock, socket or thread, so that a test can run it under faults.
+//! Decides which order to send next. This logic uses no clock, socket or thread, so it can be simulated.
 
-/// What the member that works has to do.
+/// The next action for the lock holder.
 #[derive(Debug)]
 pub enum Step {
     /// Send the order with this number.
     Send(u64),
-    /// Tell the cluster that all orders up to this one are sent.
+    /// Record in the KV store that all orders up to this one have been sent.
     Tell(u64),
 }
 
@@ -16,7 +16,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// The next step. `sent` is what the cluster was told last.
+    /// Returns the next step. `sent` is the last order number recorded in the KV store.
     pub fn next(&mut self, sent: Option<&[u8]>) -> Step {
         let sent: u64 = sent.and_then(|text| str::from_utf8(text).ok()?.parse().ok()).unwrap_or(0);
         match self.sending.take() {
@@ -36,7 +36,7 @@ mod tests {
 
     use super::{Job, Step};
 
-    /// A simulated member. It does what `work` in `main.rs` does.
+    /// A simulated member, equivalent to `work` in `main.rs`.
     #[derive(Debug, Default)]
     struct Member {
         job: Job,
@@ -51,20 +51,20 @@ mod tests {
         fn wake(&mut self, cx: &mut Context<'_>) {
             cx.wake_in(Duration::from_secs(1));
             if cx.node().locks().state("orders").is_none() {
-                let _ = cx.lock("orders"); // refused until the voters have met
+                let _ = cx.lock("orders"); // fails until the roster exists
             }
             if cx.token("orders").is_none() {
                 *self = Self::default();
                 return;
             }
             if let Some(order) = self.sending.take() {
-                cx.note(order.to_string()); // the work has taken a second
+                cx.note(order.to_string()); // sending took one second
             }
             while self.sending.is_none() {
                 match self.job.next(cx.node().kv().get("orders/sent")) {
                     Step::Send(order) => self.sending = Some(order),
                     Step::Tell(order) => {
-                        cx.kv([Write::put("orders/sent", order.to_string())]).expect("it is short");
+                        cx.kv([Write::put("orders/sent", order.to_string())]).expect("the value fits");
                     }
                 }
             }

@@ -1,4 +1,4 @@
-//! Sends orders. It runs on several machines, and one of them at a time works. docs/tutorial.md builds it step by step.
+//! Sends orders from one host at a time, with failover. docs/tutorial.md builds this service step by step.
 
 use std::{env, error::Error, io, thread, time::Duration};
 
@@ -23,7 +23,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 println!("{} at {}: {change:?}", member.name, member.addr);
             }
         }
-        raise(SIGTERM) // this member has stopped, so the program ends
+        raise(SIGTERM) // the member has stopped, so shut down the process
     });
 
     let [follower, keyboard] = [bruit.clone(), bruit.clone()];
@@ -48,14 +48,14 @@ fn is_paused(bruit: &Bruit) -> bool {
     bruit.kv().get("paused").is_some()
 }
 
-/// Tells of each change of the flag, whichever member has made it.
+/// Prints the flag whenever any member changes it.
 fn follow_flag(bruit: &Bruit) {
     for _ in bruit.kv().watch("paused") {
         println!("paused: {}", is_paused(bruit));
     }
 }
 
-/// Enter sets the flag, and the next Enter deletes it.
+/// Toggles the flag each time the user presses Enter.
 fn switch_flag(bruit: &Bruit) {
     for _ in io::stdin().lines() {
         let change = if is_paused(bruit) { Write::delete("paused") } else { Write::put("paused", "yes") };
@@ -67,13 +67,13 @@ fn switch_flag(bruit: &Bruit) {
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Sends orders while this member holds the lock. All others wait for it here.
+/// Waits for the lock, and sends orders while this member holds it.
 fn work(bruit: &Bruit) -> Result<(), Rejected> {
-    bruit.kv().complete(60 * SECOND); // a member that has just started does not know what is sent
+    bruit.kv().complete(60 * SECOND); // wait for the initial sync, which includes `orders/sent`
     loop {
         let lock = match bruit.lock("orders") {
             Err(Rejected::NoRoster) => {
-                thread::sleep(SECOND); // two of the three voters must run first
+                thread::sleep(SECOND); // two of the three voters must be running
                 continue;
             }
             lock => lock?,
@@ -88,7 +88,7 @@ fn work(bruit: &Bruit) -> Result<(), Rejected> {
             match job.next(bruit.kv().get("orders/sent").as_deref()) {
                 Step::Send(order) => {
                     println!("order {order}, token {token}");
-                    thread::sleep(SECOND); // here your service works
+                    thread::sleep(SECOND); // a real service would send the order here
                 }
                 Step::Tell(order) => {
                     bruit.kv().put("orders/sent", order.to_string())?;
@@ -98,12 +98,12 @@ fn work(bruit: &Bruit) -> Result<(), Rejected> {
     }
 }
 
-/// The member of this machine. As a service it has a folder, with the key of the group.
+/// Configures this host's member. Under systemd it has a state directory and an encryption key.
 fn member(name: String) -> Builder {
     let Ok(folder) = env::var("STATE_DIRECTORY") else {
         return Bruit::builder(name, Config::local("orders"));
     };
     let mut config = Config::lan("orders");
-    config.election.durable = true; // tokens rise even if all machines start anew
+    config.election.durable = true; // fencing tokens increase even if all hosts restart
     Bruit::builder(name, config).state_dir(format!("{folder}/state")).keyring(format!("{folder}/keyring"))
 }

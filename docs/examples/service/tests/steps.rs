@@ -1,4 +1,4 @@
-//! The programs of docs/tutorial.md do what the page says.
+//! Tests that the programs of docs/tutorial.md behave as the page describes.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use std::{fs, thread};
 /// A busy machine may be slow.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A member that runs. It is killed with its test.
+/// A running member. It is killed when dropped.
 struct Member {
     child: Child,
     keyboard: ChildStdin,
@@ -18,7 +18,7 @@ struct Member {
     addr: String,
 }
 
-/// The program after a step: cargo puts examples beside the program itself.
+/// Returns the program for a tutorial step. Cargo builds examples next to the main binary.
 fn after(step: &str) -> Command {
     let program = Path::new(env!("CARGO_BIN_EXE_orders"));
     Command::new(
@@ -26,14 +26,14 @@ fn after(step: &str) -> Command {
     )
 }
 
-/// Starts a member at a free port of this machine, which joins through the others.
+/// Starts a member on a free local port, with `others` as its seeds.
 fn start(mut program: Command, name: &str, others: &[&Member]) -> Member {
     program.args([name, "127.0.0.1:0"]).args(others.iter().map(|other| &other.addr));
     let mut child = program.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program starts");
     let (keyboard, output) = (child.stdin.take().expect("piped"), child.stdout.take().expect("piped"));
     let ((sender, lines), (first, started)) = (channel(), channel());
     let (own, mut first) = (format!("{name} at "), Some(first));
-    // Other threads of the program may print before it names its address.
+    // Other threads of the program may print before it prints its address.
     thread::spawn(move || {
         BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| {
             first.take_if(|_| line.starts_with(&own)).as_ref().unwrap_or(&sender).send(line)
@@ -56,10 +56,10 @@ impl Member {
             }
             said.push(line);
         }
-        panic!("{text:?} does not come behind {said:#?}");
+        panic!("{text:?} was not printed; the output was {said:#?}");
     }
 
-    /// Ends the program as Ctrl-C and systemd do.
+    /// Stops the program with SIGTERM, as systemd does.
     fn end(mut self) {
         let kill = Command::new("kill").arg(self.child.id().to_string()).status();
         assert!(kill.expect("there is a command `kill`").success());
@@ -74,7 +74,7 @@ impl Drop for Member {
     }
 }
 
-/// The place of the member that sends the next order, and its number.
+/// Returns the index of the member that sends the next order, and the order number.
 fn next_order(members: &[Member]) -> (usize, u64) {
     let started = Instant::now();
     while started.elapsed() < PATIENCE {
@@ -126,7 +126,7 @@ fn another_member_goes_on_with_the_orders() {
     assert_eq!(first, 1);
     members[worker].says("order 2, token ");
     drop(members.remove(worker));
-    // What the others were not told is sent again.
+    // Orders whose record had not replicated are sent again.
     let (_, next) = next_order(&members);
     assert!((2..=4).contains(&next), "order {next}");
 }
