@@ -59,8 +59,9 @@ pub(crate) enum Does {
     /// SIGHUP reloads the configuration, like `bruit reload`, if the agent runs with --config and without a
     /// terminal, as a service does. Otherwise SIGHUP makes the agent leave the cluster.
     #[command(
-        after_help = "Each option can also be set in the --config file or in an environment variable, such as \
-             BRUIT_BIND for --bind. The command line overrides the environment, which overrides the file."
+        after_help = "Each option can also be set in the --config file or in an environment variable, \
+                      such as BRUIT_BIND for --bind. The command line overrides the environment, which \
+                      overrides the file."
     )]
     Agent(Box<AgentArgs>),
     #[command(flatten)]

@@ -71,7 +71,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Written { version, shown: Some(value) } => {
             let (owner, text) = (label(&value.name, &value.owner), value.value.as_ref().map(shortened));
             let text = text.unwrap_or_default();
-            format!("written    {version}; reads return the newer value from {owner}: {text}\n")
+            format!("written    {version}; reads now return the value from {owner}: {text}\n")
         }
         Reply::Value(value) => value.value.as_ref().map_or_else(String::new, |value| value.shown() + "\n"),
         Reply::Values(values) => values_text(values),
@@ -144,8 +144,8 @@ fn members_text(members: &[ListedView]) -> String {
     if rows.is_empty() { NO_MEMBERS.to_owned() } else { table(MEMBER_HEADS, &rows) }
 }
 
-const NO_MEMBERS: &str = "no members yet: this agent is waiting for its name to become free or for a seed to respond; see its \
-     log\n";
+const NO_MEMBERS: &str = "no members yet: this agent is waiting for its name to become free or for a \
+                          seed to respond; see its log\n";
 
 /// The table of members with their metadata, ids, incarnations and boots.
 pub(crate) fn long_members_text(members: &[ListedView]) -> String {

@@ -107,7 +107,7 @@ pub(crate) fn seed(text: &str) -> Result<String, BadSeed> {
 }
 
 /// Why the address of a group is refused.
-const GROUP: &str = "must be a host address, not a multicast or broadcast address; see --multicast";
+const GROUP: &str = "it is a multicast address; see --multicast";
 
 /// One word of `--trace`: a kind, or `all` for every kind.
 #[derive(Clone, Debug)]

@@ -39,8 +39,8 @@ pub(super) fn example() -> String {
         let value = default.map_or_else(|| option.placeholder(), |default| quoted(&default));
         let _ = writeln!(text, "#{} = {value}", option.name().replace('-', "_"));
     }
-    text += "\n# Protocol settings. Durations are strings such as \"500ms\".\n# Settings marked as shared must \
-         be the same on all members.\n";
+    text += "\n# Protocol settings. Durations are strings such as \"500ms\".\n\
+             # Settings marked as shared must be the same on all members.\n";
     let table = Table::try_from(Config::lan("my-cluster")).unwrap_or_default();
     let (parts, single): (Vec<_>, Vec<_>) = table.iter().partition(|(_, value)| value.is_table());
     for (name, value) in single.into_iter().filter(|(name, _)| *name != "cluster") {
@@ -59,8 +59,15 @@ fn setting(text: &mut String, part: &str, name: &str, value: &Value) {
     let full = format!("{part}{name}");
     let meaning = MEANINGS.lines().filter_map(|line| line.split_once('\t')).find(|(of, _)| *of == full);
     text.push('\n');
-    comment(text, meaning.map(|(_, meaning)| meaning).unwrap_or_default());
+    comment(text, &without_rule_id(meaning.map(|(_, meaning)| meaning).unwrap_or_default()));
     let _ = writeln!(text, "#{name} = {}", value_text(value));
+}
+
+/// Removes a reference to the protocol rules, which only contributors need.
+fn without_rule_id(meaning: &str) -> String {
+    let parts =
+        meaning.split_once(" (rule").and_then(|(before, rest)| Some((before, rest.split_once(')')?.1)));
+    parts.map_or_else(|| meaning.to_owned(), |(before, after)| format!("{before}{after}"))
 }
 
 /// Adds a text as comments, broken at its spaces.

@@ -57,9 +57,7 @@ impl RotatedView {
         match replaced_for_ms {
             _ if !lacking.is_empty() => text += &format!("; missing on: {}\n", lacking.join(", ")),
             None if *ended => text += ", and the old keys are retired\n",
-            None => {
-                text += "; the old keys will be retired once this agent has run with other members for ten minutes\n"
-            }
+            None => text += "; the old keys are retired once this agent has run with peers for ten minutes\n",
             Some(left) => {
                 text += &format!(
                     "\nOffline members can rejoin automatically for another {}. New members need a copy of \

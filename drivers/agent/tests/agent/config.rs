@@ -153,6 +153,7 @@ fn the_example_is_valid_as_it_is_and_with_every_default_in_force() {
     let dir = tempfile::tempdir().expect("a directory");
     let example = text(&bruit().args(["config", "--example"]).output().expect("it runs"));
     assert_eq!(example.lines().find(|line| line.chars().count() > 80 && line.starts_with("# ")), None);
+    assert!(!example.contains("(rule"), "{example}");
     let is_default = |line: &str| line.starts_with('#') && !line.starts_with("# ") && line.contains(" = ");
     let (options, settings) = example.split_once("# Protocol settings").expect("two parts");
     assert!(options.lines().filter(|line| is_default(line)).count() > 15, "{options}");

@@ -21,12 +21,12 @@ fn a_deletion_that_would_change_nothing_is_refused_and_one_that_shows_an_older_v
     b.ask_ok(&["put", "colour", "blue"]);
     let text = b.ask_ok(&["delete", "colour"]);
     assert!(
-        text.starts_with("written ") && text.ends_with("reads return the newer value from a: red\n"),
+        text.starts_with("written ") && text.ends_with("reads now return the value from a: red\n"),
         "{text}"
     );
     b.ask_ok(&["put", "size", "-5"]);
     let text = b.ask_ok(&["delete", "size"]);
-    assert!(!text.contains("reads return"), "{text}");
+    assert!(!text.contains("reads now return"), "{text}");
 }
 
 #[test]

@@ -188,9 +188,9 @@ fn voters_that_have_left_are_named_and_so_is_the_way_out() {
     std::fs::write(&file, "a\n").expect("written");
     let refused = stderr(&a.ask(&set));
     assert!(
-        refused.contains(
-            "nobody leads: 1 of 3 voters are up, and 2 must be; b and c have left. Start one of them"
-        ) && refused.contains("--force"),
+        refused
+            .contains("no leader: 1 of 3 voters are up, and 2 must be; b and c have left. Start one of them")
+            && refused.contains("--force"),
         "{refused}"
     );
     a.ask_ok(&[&set[..], &["--force"]].concat());

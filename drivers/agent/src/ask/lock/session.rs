@@ -72,8 +72,8 @@ impl Session {
             result => return result.map_err(|failure| earlier(failure, "locks")),
         }
         if request.min_hold_ms.is_some() {
-            let text = "the agent runs an older version that does not support --min-hold; upgrade and restart the \
-                 agent, or omit --min-hold and end the command with a `sleep`";
+            let text = "the agent runs an older version that does not support --min-hold; upgrade and \
+                        restart the agent, or omit --min-hold and end the command with a `sleep`";
             return Err(Failure::Refused(text.to_owned()));
         }
         let variable = std::env::var_os;
