@@ -1,5 +1,5 @@
-//! The tools of every other module: indices of processes, seeded randomness, the trace hash, and durations and groups of
-//! processes as text.
+//! Utilities for all other modules: process indices, seeded randomness, the trace hash, and parsing and
+//! formatting of durations and process groups.
 
 mod exponential;
 mod hash;

@@ -1,9 +1,11 @@
-//! The checks of every run, as `docs/internals/checks.md` lists them: those of the simulator itself (CS), of membership
-//! (CM), of the broadcast (CB), of the store and the cluster's keys (CK), of the quorum (CQ), of the election (CE) and of encrypted clusters (CF).
+//! The built-in invariant checks, which `docs/internals/checks.md` lists.
 //!
-//! [`Checks`] runs all of them, or a selection. Each is one type that implements [`Check`] for a `Scene`: the truth
-//! about the run, collected from the happenings, beside the nodes as they are. [`costs`] and [`timeline`] observe a run
-//! in the same way and never object.
+//! The prefix of a check's id names its area: the simulator itself (CS), membership (CM), broadcast (CB),
+//! member maps and the KV store (CK), quorum (CQ), leader election and locks (CE), and encryption (CF).
+//!
+//! [`Checks`] runs all checks or a selection. Each check implements [`Check`] for a `Scene`, which combines
+//! the current nodes with the ground truth collected from trace events. [`costs`] and [`timeline`] observe a
+//! run in the same way, but never fail.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -68,74 +70,74 @@ type BoxedCheck = Box<dyn for<'a> Check<Scene<'a>>>;
 const TABLE: [Row; 58] = [
     ("CS2", "every datagram is accounted for", new::<Conservation>),
     ("CS3", "no datagram arrives too early", new::<Causality>),
-    ("CS5", "a process that is down does nothing", new::<Silence>),
+    ("CS5", "a stopped process does nothing", new::<Silence>),
     ("CS8", "every datagram decodes and fits", new::<Codec>),
-    ("CS10", "the books of every node are in order", new::<Bookkeeping>),
-    ("CS11", "no process sends without end", new::<Pace>),
-    ("CM1", "every crash is noticed in time", new::<Completeness>),
-    ("CM2", "no healthy member is called Down", new::<Accuracy>),
-    ("CM3", "Down ends only with a new incarnation", new::<NoResurrection>),
-    ("CM4", "incarnations rise only for a reason", new::<Incarnations>),
-    ("CM5", "the order of updates does not matter", new::<Lattice>),
-    ("CM6", "wrong suspicions are refuted in time", new::<Refutation>),
+    ("CS10", "internal invariants hold", new::<Bookkeeping>),
+    ("CS11", "every send rate is bounded", new::<Pace>),
+    ("CM1", "every crash is detected in time", new::<Completeness>),
+    ("CM2", "no healthy member is marked down", new::<Accuracy>),
+    ("CM3", "recovery needs a new incarnation", new::<NoResurrection>),
+    ("CM4", "incarnations rise only with cause", new::<Incarnations>),
+    ("CM5", "update order does not matter", new::<Lattice>),
+    ("CM6", "false suspicions are refuted in time", new::<Refutation>),
     ("CM7", "connected members agree", new::<Agreement>),
-    ("CM8", "a leave is not called a failure", new::<Farewell>),
+    ("CM8", "a leave is not reported as a failure", new::<Farewell>),
     ("CM9", "traffic stays within its bounds", new::<Budget>),
     ("CM10", "every join completes in time", new::<Joining>),
-    ("CM11", "notices follow one grammar", new::<Order>),
-    ("CM12", "verdicts do not oscillate", new::<Stability>),
-    ("CM13", "of two processes with one id one stops", new::<Twins>),
-    ("CM14", "nobody stops without a reason", new::<Stopping>),
-    ("CM15", "who can be reached is pinged", new::<Contact>),
-    ("CM16", "who others reach is not doubted", new::<Doubts>),
-    ("CM17", "nobody can flood an address", new::<Reflection>),
-    ("CM18", "nobody steals a member's traffic", new::<Theft>),
-    ("CB1", "what is delivered was sent", new::<Integrity>),
-    ("CB2", "nothing is delivered twice", new::<Once>),
-    ("CB3", "gaps are announced and stay gaps", new::<Holes>),
-    ("CB4", "connected members get the same", new::<Delivery>),
+    ("CM11", "member notices are in a valid order", new::<Order>),
+    ("CM12", "member states do not flap", new::<Stability>),
+    ("CM13", "a duplicate id stops one process", new::<Twins>),
+    ("CM14", "no member stops without cause", new::<Stopping>),
+    ("CM15", "reachable members are probed", new::<Contact>),
+    ("CM16", "reachable members are not suspected", new::<Doubts>),
+    ("CM17", "no traffic amplification", new::<Reflection>),
+    ("CM18", "spoofing cannot redirect traffic", new::<Theft>),
+    ("CB1", "only sent messages are delivered", new::<Integrity>),
+    ("CB2", "no message is delivered twice", new::<Once>),
+    ("CB3", "gaps are reported and never filled", new::<Holes>),
+    ("CB4", "broadcasts reach connected members", new::<Delivery>),
     ("CB6", "broadcasts arrive in time", new::<Latency>),
-    ("CB7", "buffers keep their limits", new::<Limits>),
+    ("CB7", "buffers stay within their limits", new::<Limits>),
     ("CB10", "traffic ends after the last broadcast", new::<Quiet>),
-    ("CB11", "reports of deliveries are true", new::<Reports>),
-    ("CB12", "queries are responded to once", new::<Queries>),
-    ("CK1", "all copies of a map are equal", new::<Copies>),
-    ("CK2", "maps show only what was written", new::<Faithful>),
-    ("CK3", "a watcher misses nothing", new::<Watched>),
-    ("CK4", "members show the same cluster keys", new::<Shared>),
-    ("CK5", "the last write of a key stays", new::<LastWrite>),
-    ("CK6", "a watcher misses no cluster key", new::<KvWatched>),
+    ("CB11", "delivery reports are accurate", new::<Reports>),
+    ("CB12", "query responses arrive only once", new::<Queries>),
+    ("CK1", "member map replicas converge", new::<Copies>),
+    ("CK2", "maps contain only written values", new::<Faithful>),
+    ("CK3", "map watchers miss no change", new::<Watched>),
+    ("CK4", "KV replicas converge", new::<Shared>),
+    ("CK5", "the last KV write wins", new::<LastWrite>),
+    ("CK6", "KV watchers miss no change", new::<KvWatched>),
     ("CK7", "KV writes reach the disk in time", new::<Durability>),
     ("CK8", "KV writes replicate under load", new::<WriteProgress>),
-    ("CQ1", "a standing follows from the votes", new::<Votes>),
-    ("CQ2", "only a majority is up", new::<Sides>),
-    ("CQ3", "an old disk changes nobody", new::<Lives>),
-    ("CQ4", "what is left aside is told", new::<Told>),
-    ("CE1", "two leases never overlap", new::<Exclusion>),
-    ("CE2", "fencing tokens rise", new::<Tokens>),
-    ("CE3", "in the end one member leads", new::<Leaders>),
-    ("CE4", "one member at a time holds a lock", new::<Holders>),
-    ("CE5", "the tokens of a lock rise", new::<LockTokens>),
-    ("CE6", "whoever waits for a lock gets it", new::<Line>),
+    ("CQ1", "quorum state matches the votes", new::<Votes>),
+    ("CQ2", "only a majority has a quorum", new::<Sides>),
+    ("CQ3", "a stale disk affects no other member", new::<Lives>),
+    ("CQ4", "archived state is reported", new::<Told>),
+    ("CE1", "leader leases never overlap", new::<Exclusion>),
+    ("CE2", "leader fencing tokens increase", new::<Tokens>),
+    ("CE3", "a leader is eventually elected", new::<Leaders>),
+    ("CE4", "locks are mutually exclusive", new::<Holders>),
+    ("CE5", "lock fencing tokens increase", new::<LockTokens>),
+    ("CE6", "every waiter gets the lock", new::<Line>),
     ("CE7", "a lock holder has time to stop", new::<TimeToStop>),
     ("CE8", "leases and locks work under load", new::<LockProgress>),
-    ("CF1", "who has only keys encrypts everything", new::<Sealed>),
-    ("CF2", "no key leaves the key files", new::<Secret>),
-    ("CF3", "a new key comes to all members", new::<OneRing>),
-    ("CF4", "who cannot talk is told", new::<Apart>),
-    ("CF5", "a recorded datagram says nothing", new::<Repeats>),
+    ("CF1", "encrypted members send no plaintext", new::<Sealed>),
+    ("CF2", "encryption keys never leak", new::<Secret>),
+    ("CF3", "a new key reaches all members", new::<OneRing>),
+    ("CF4", "key mismatches are reported", new::<Apart>),
+    ("CF5", "replayed datagrams have no effect", new::<Repeats>),
 ];
 
 fn new<C: for<'a> Check<Scene<'a>> + Default + 'static>() -> BoxedCheck {
     Box::new(C::default())
 }
 
-/// The id of each check with its promise in a few words, in the order in which they run.
+/// Returns the id and a short description of each check, in execution order.
 pub fn promises() -> impl ExactSizeIterator<Item = (&'static str, &'static str)> {
     TABLE.iter().map(|(id, promise, _)| (*id, *promise))
 }
 
-/// The checks of a cluster whose members share one configuration.
+/// The built-in checks for a cluster whose members share one configuration.
 pub struct Checks {
     config: Config,
     round_trip: Duration,
@@ -155,8 +157,8 @@ impl fmt::Debug for Checks {
 }
 
 impl Checks {
-    /// All checks, for links with round trips of at most `round_trip` that lose at most `declared_loss_ppm` of the
-    /// datagrams when no fault is at work.
+    /// Creates all checks. Without faults, links must have a round-trip time of at most `round_trip` and a
+    /// loss rate of at most `declared_loss_ppm`.
     #[must_use]
     pub fn new(config: &Config, round_trip: Duration, declared_loss_ppm: u32) -> Self {
         Self {
@@ -171,7 +173,7 @@ impl Checks {
         }
     }
 
-    /// The checks of the simulator itself. They also hold for processes without a node.
+    /// Creates only the checks of the simulator itself. They also apply to processes without a node.
     #[must_use]
     pub fn of_the_simulator() -> Self {
         Self::new(&Config::lan("none"), Duration::ZERO, 0).only(&["CS2", "CS3", "CS5", "CS8"])
@@ -191,13 +193,13 @@ impl Checks {
         self
     }
 
-    /// The bounds of the configuration in a group of the present size.
+    /// Returns the bounds for the configuration at the current cluster size.
     #[must_use]
     pub const fn bounds(&self) -> &Bounds {
         &self.bounds
     }
 
-    /// The numbers of judgements, which go on counting while the checks run.
+    /// Returns a live view of how many cases each check has evaluated.
     #[must_use]
     pub fn audit(&self) -> Audit {
         self.audit.clone()

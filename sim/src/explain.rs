@@ -1,8 +1,8 @@
-//! Explaining a failure: what happened before it, and why, in sentences.
+//! Explains a failure by describing the events that led to it.
 //!
-//! A [`Story`] observes a run. When a check has failed, it tells what was done to the cluster, what each member concluded and
-//! from what, which messages did not arrive, and what the members held to be true at the end. It is short for a run that was
-//! [shrunk](crate::shrink): every fault that is left there has a part in the failure.
+//! A [`Story`] observes a run. After a check fails, it lists the injected faults, what each member concluded
+//! and why, the messages that did not arrive, and the final views. The story of a [shrunk](crate::shrink) run
+//! is short, because every remaining fault contributes to the failure.
 
 mod keys;
 mod locks;
@@ -45,7 +45,7 @@ const RARE_MAX: usize = 12;
 const COLUMNS: usize = 80;
 const TEXT: usize = 18;
 
-/// Observes a run, to explain its failure. Clones share what they have seen.
+/// Observes a run in order to explain its failure. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct Story(Rc<RefCell<Record>>);
 
@@ -84,7 +84,7 @@ enum Weight {
     IfConcerned,
     /// If there are only a few of this kind.
     IfRare,
-    /// If the failure is about the members themselves: whoever suspects a member holds it for alive.
+    /// Only if the failure concerns membership, because a suspected member still counts as alive.
     IfDoubted,
     /// If the failure is about the voters or the leader.
     IfOfVoters,
@@ -217,7 +217,7 @@ fn weight(happening: &Happening<'_>) -> Weight {
 }
 
 impl Story {
-    /// Tells what led to a violation: lines in the order of their times, the violation itself last.
+    /// Returns the events that led to a violation in chronological order, with the violation last.
     #[must_use]
     pub fn tell(&self, violation: &Violation) -> Vec<Line> {
         let record = self.0.borrow();
@@ -258,7 +258,7 @@ impl Record {
     }
 }
 
-/// Prints a story for a terminal of 80 columns.
+/// Formats a story for an 80-column terminal.
 #[must_use]
 pub fn print(lines: &[Line]) -> String {
     lines.iter().map(|line| wrap(&line.to_string())).collect()
@@ -315,7 +315,7 @@ fn shorten(lines: Vec<Line>) -> Vec<Line> {
         if stays(part[0]) || part.len() == 1 {
             told.extend(part.iter().map(|at| lines[*at].clone()));
         } else {
-            let text = format!("({} lines are left out)", part.len());
+            let text = format!("({} lines omitted)", part.len());
             told.push(Line { at: lines[part[0]].at, node: None, kind: "more", text });
         }
     }
@@ -334,7 +334,7 @@ mod tests {
         };
         let told: Vec<String> =
             shorten((0..200).map(line).collect()).into_iter().map(|line| line.text).collect();
-        assert!(told.join(" ").contains("25 (70 lines are left out) 96 97 98 99 100 101"), "{told:?}");
+        assert!(told.join(" ").contains("25 (70 lines omitted) 96 97 98 99 100 101"), "{told:?}");
         assert_eq!(told.last().map(String::as_str), Some("199"));
     }
 }

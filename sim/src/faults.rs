@@ -1,9 +1,11 @@
-//! Fault plans that are drawn from a seed. In each plan some kinds of fault are off entirely and the others have different
-//! rates (swarm testing), so that plans differ in kind and not only in degree.
+//! Fault plans generated from a seed.
 //!
-//! A plan is data. It has a safety phase, in which no check may fail under its faults. Then everything is healed, except that
-//! some members stay down. A liveness phase follows, in which the cluster must recover within the bounds of its
-//! configuration.
+//! Each plan disables some kinds of fault entirely and gives the others different rates (swarm testing), so
+//! plans differ in kind and not only in degree.
+//!
+//! A plan is plain data. It starts with a safety phase, in which faults are injected and no check may fail.
+//! Then all faults heal, although some members stay down. In the liveness phase that follows, the cluster
+//! must recover within the bounds of its configuration.
 
 pub(crate) mod app;
 pub mod coverage;
@@ -49,24 +51,26 @@ pub use settings::{Field, Setting};
 /// The ways to generate a plan that focuses on one feature. [`Generator::Mixed`] combines all features.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Plans {
-    /// Faults of the network, of processes and of clocks, with the settings of a preset. The plan of a seed never changes,
-    /// so that seeds that failed once can be run again.
+    /// Network, process and clock faults, with the settings of a preset. The plan of a seed never changes, so
+    /// a seed that failed once remains a regression test.
     Basic,
-    /// A part of the basic plan, faults of all kinds, and settings of membership over their whole range.
+    /// Part of the basic plan, plus all kinds of fault, with membership settings from their whole range.
     #[default]
     Wide,
-    /// The wide plans, each with an election and with faults that hit the leader.
+    /// Wide plans with a leader election and faults that target the leader.
     Elections,
-    /// The wide plans, each with several lives of the cluster: first rosters on two sides of a cut, forced ones, stops of all members, and disks
-    /// that are old, lost or of another cluster.
+    /// Wide plans with several cluster generations: first rosters on both sides of a partition, forced
+    /// rosters, full cluster stops, and stale, lost or foreign disks.
+    #[doc(alias = "generations")]
     Lives,
-    /// A part of the wide plans, each with members that do not all reach each other, or not at the addresses
-    /// that they know.
+    /// Part of a wide plan, in a network topology where some members cannot reach each other, or not at the
+    /// addresses that they know.
+    #[doc(alias = "topology")]
     Roads,
-    /// A part of the wide plans, each with faults that have lost keys of the cluster in ordinary operation: late name servers, hosts that drop
-    /// off, and members that are replaced one after the other.
+    /// Part of a wide plan, plus operational faults that put KV data at risk: slow DNS, hosts that disappear,
+    /// and rolling replacement of all members.
     Store,
-    /// The plans of elections by leases, each with named locks.
+    /// Lease election plans with named locks.
     Locks,
 }
 
@@ -83,7 +87,8 @@ impl FromStr for Plans {
             "store" => Ok(Self::Store),
             "locks" => Ok(Self::Locks),
             _ => Err(format!(
-                "`{text}` is not a kind of plans; there are basic, wide, elections, lives, roads, store and locks"
+                "unknown plans `{text}`; there are basic, wide, elections, lives, roads, store and \
+                 locks"
             )),
         }
     }
@@ -104,7 +109,7 @@ impl fmt::Display for Plans {
 }
 
 impl Plans {
-    /// Draws the plan of a seed.
+    /// Generates the plan of a seed.
     #[must_use]
     pub fn draw(self, seed: u64) -> Plan {
         match self {
@@ -125,19 +130,19 @@ impl Plans {
 pub struct Plan {
     /// The seed of the run.
     pub seed: u64,
-    /// The number of members that start.
+    /// The number of initial members.
     pub nodes: u32,
     /// The configuration of the members.
     pub preset: Preset,
     /// The settings that differ from those of the preset.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<Setting>,
-    /// Where processes take the epochs of their boots from.
+    /// The source of each boot's epoch.
     #[serde(default)]
     pub epochs: Epochs,
-    /// The settings of their broadcasts.
+    /// The broadcast settings of the members.
     pub broadcast: BroadcastConfig,
-    /// The number of zones, which the members belong to by turns; 1 for none.
+    /// The number of zones, to which members are assigned round-robin; 1 means no zones.
     pub zones: u32,
     /// The kinds of fault in the plan.
     pub kinds: Vec<Kind>,
@@ -153,7 +158,7 @@ pub struct Plan {
     pub acts: Vec<Act>,
 }
 
-/// An operation with its time.
+/// A scheduled operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Act {
     /// The time since the start of the run.
@@ -225,7 +230,7 @@ impl<P: Process> Sim<P> {
 pub const DELAY: Delay = Delay::Uniform { min: Duration::from_millis(1), max: Duration::from_millis(10) };
 
 impl Plan {
-    /// The configuration of the members.
+    /// Returns the configuration of the members.
     #[must_use]
     pub fn config(&self) -> Config {
         self.checked_config().0
@@ -243,28 +248,28 @@ impl Plan {
         self.acts.iter().filter_map(Act::lasts_until).max().unwrap_or_default().saturating_sub(self.safety)
     }
 
-    /// The zone of a member; empty if there are no zones.
+    /// Returns the zone of a member, or an empty string if there are no zones.
     #[must_use]
     pub fn zone(&self, node: Index) -> String {
         if self.zones > 1 { format!("zone-{}", node.0 % self.zones) } else { String::new() }
     }
 
-    /// Draws the basic plan of a seed. [`Plans::Wide`] draws the other one.
+    /// Generates the basic plan of a seed. See [`Plans`] for the other kinds.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         Plans::Basic.draw(seed)
     }
 
-    /// The number of processes that the plan starts, twins and copies included.
+    /// Returns the number of processes that the plan starts, including duplicates and copies.
     #[must_use]
     pub fn processes(&self) -> u32 {
         self.nodes + self.acts.iter().map(|act| act.op.births()).sum::<u32>()
     }
 
-    /// Compares what the plan says with its limits, for plans that were not drawn.
+    /// Validates a plan that was written or edited by hand.
     ///
     /// # Errors
-    /// A process that is named is never started, or the configuration is invalid.
+    /// Fails if the plan names a process that is never started, or if the configuration is invalid.
     pub fn validate(&self) -> Result<(), String> {
         let processes = self.processes();
         if self.nodes == 0 {
@@ -292,13 +297,13 @@ impl Plan {
         self.checked_config().1
     }
 
-    /// The bytes of all payloads that the members broadcast, or write to the store.
+    /// Returns the total size in bytes of all payloads that the members broadcast or write to the store.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.acts.iter().map(Act::bytes).sum()
     }
 
-    /// The share of datagrams that are lost or damaged at random, in parts per million.
+    /// Returns the share of datagrams that are randomly lost or corrupted, in parts per million.
     #[must_use]
     pub const fn loss_ppm(&self) -> u32 {
         let link = &self.network.link;
@@ -309,7 +314,7 @@ impl Plan {
         lost + link.corrupt_ppm
     }
 
-    /// The operations that end the safety phase: they undo every fault except broken links.
+    /// Returns the operations that end the safety phase. They undo every fault except broken links.
     #[must_use]
     pub fn healing(&self) -> Vec<Op> {
         let mut ops =

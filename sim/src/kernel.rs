@@ -1,7 +1,7 @@
-//! The kernel: it holds the processes, one clock and one event queue, and runs them.
+//! The simulation kernel, which owns the processes, the clock and the event queue.
 //!
-//! The seed decides everything. Events happen in the order (time, tie, sequence), where ties are drawn from the seed; each
-//! random choice has its own stream; and nothing is read from the machine that runs the simulation.
+//! A run depends only on its seed. Events are ordered by (time, tie-breaker, sequence), and tie-breakers
+//! derive from the seed. Each random choice has its own stream, and nothing is read from the host.
 
 mod applied;
 mod apply;

@@ -31,8 +31,8 @@
 //!
 //! A [`Check`] observes every trace event and reports invariant violations. [`checks`] contains the built-in
 //! checks, which cover membership, broadcast, the key-value store, quorum, leader election, locks, encryption
-//! and the simulator itself. [`faults`] generates fault plans from seeds and runs them, [`scenario`] runs
-//! scenario files, and [`bytes`] implements the fuzz targets.
+//! and the simulator itself. [`faults`] generates fault plans from seeds and runs them, and [`scenario`] runs
+//! scenario files.
 //!
 //! # Cargo features
 //!
@@ -57,19 +57,21 @@
 //! | `kernel` | [`Sim`], [`Cluster`], trace events, operations, the [`Check`] trait |
 //! | [`checks`] | the built-in checks, with their bounds, costs and timelines |
 //! | [`faults`] | fault plans and trials |
-//! | [`scenario`], [`bytes`] | runs described by scenario files or fuzzer input |
+//! | [`scenario`], `bytes` | runs described by scenario files or fuzzer input |
 //! | [`shrink`], [`explain`] | minimising and explaining a failing run |
 //! | [`report`] | images and HTML reports of runs |
-//! | [`playground`] | interactive runs in a browser |
+//! | `playground` | interactive runs in a browser |
 //! | [`testing`] | application testing: [`check`], the [`App`] trait and its [`Context`] |
 
 mod base;
+#[doc(hidden)]
 pub mod bytes;
 pub mod checks;
 pub mod explain;
 pub mod faults;
 mod kernel;
 pub mod network;
+#[doc(hidden)]
 pub mod playground;
 mod process;
 pub mod report;

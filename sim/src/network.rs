@@ -1,8 +1,9 @@
-//! The simulated network: a state machine that gives a verdict on each datagram that is sent.
+//! The simulated network: a state machine that decides what happens to each datagram.
 //!
-//! A datagram passes the stages `mtu → cut → loss → corruption → duplication → delay and reordering → order` when it is
-//! sent, and the stages `cuts made since → address → inbox` when it arrives. Each stage has its own counter, and its own
-//! random stream for each sender. The settings of a link win over those of its pair of zones, and these over the default.
+//! When it is sent, a datagram passes the stages
+//! `mtu → partition → loss → corruption → duplication → delay and reordering → order`. When it arrives, it
+//! passes `new partitions → address → inbox`. Each stage has its own counter, and its own random stream per
+//! sender. Link settings take precedence over zone settings, which take precedence over the default.
 
 mod address;
 mod counters;
@@ -46,11 +47,11 @@ use link::Profile;
 use loss::Bursts;
 use lost::Ledger;
 
-/// The settings of a network: those of links by default, and the exceptions.
+/// The network settings: a default for all links, and overrides.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NetworkConfig {
-    /// The settings of every link that `zones` and `links` do not name.
+    /// The settings of every link that `zones` and `links` do not override.
     pub link: Link,
     /// The settings of links from one zone to another, in one direction.
     pub zones: Vec<ZoneLink>,
@@ -83,7 +84,7 @@ pub struct PairLink {
 }
 
 impl NetworkConfig {
-    /// Settings that are the same for all links.
+    /// Creates a network in which all links have the same settings.
     #[must_use]
     pub fn uniform(link: Link) -> Self {
         Self { link, ..Self::default() }
@@ -408,23 +409,23 @@ impl Network {
     }
 }
 
-/// The verdict of the network on a datagram that was sent.
+/// What the network did with a datagram when it was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// The datagram is dropped at once.
+    /// The datagram is dropped immediately.
     Dropped(DropReason),
-    /// The datagram is for a group: there is one copy for each other process.
+    /// The datagram is a multicast, with one copy for each other process.
     Group {
-        /// The number of copies under way, duplicates included. Each may still be lost when it arrives.
+        /// The number of copies in flight, including duplicates. Each may still be lost on arrival.
         carried: u32,
-        /// The number of copies that were dropped at once.
+        /// The number of copies that were dropped immediately.
         dropped: u32,
     },
-    /// The datagram is under way. It may still be lost when it arrives.
+    /// The datagram is in flight. It may still be lost on arrival.
     Carried {
-        /// The true time at which the first copy arrives.
+        /// The global time at which the first copy arrives.
         arrives: Time,
-        /// The number of copies under way.
+        /// The number of copies in flight.
         copies: u8,
         /// Whether the bytes or the destination were changed.
         damaged: bool,

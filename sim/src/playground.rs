@@ -94,7 +94,7 @@ impl Playground {
 
     fn run(&mut self, until: Duration) -> Result<(), String> {
         if until > UNTIL_MAX {
-            return Err(format!("a run ends after {} minutes", UNTIL_MAX.as_secs() / 60));
+            return Err(format!("a run is limited to {} minutes", UNTIL_MAX.as_secs() / 60));
         }
         if until < self.now() {
             self.sim = begin(&self.address.plan());

@@ -1,8 +1,7 @@
-//! Processes: the trait [`Process`] of everything that is simulated, the host of a process, and the [`Io`] through which it
-//! reaches the world.
+//! The [`Process`] trait, the host of a process, and its [`Io`] interface.
 //!
-//! A bare [`Node`] is a process. An application that holds a node can be one as well: it passes on what is for its
-//! node with [`Io::drive`], and sends its own datagrams on ports of its own.
+//! A bare [`Node`] is a process. An application that contains a node can also be one: it forwards the node's
+//! inputs with [`Io::drive`], and sends its own datagrams on separate ports.
 
 pub(crate) mod clock;
 pub(crate) mod digest;
@@ -35,7 +34,7 @@ pub use wall::{Epochs, WallClock};
 /// An input of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input<'a> {
-    /// The process has been started, for the first time or again. If it is to join, the command to join follows.
+    /// The process has started or restarted. If it is configured to join, the join command follows.
     Start,
     /// A datagram arrived. It may come from anywhere and contain any bytes.
     Datagram {
@@ -46,21 +45,21 @@ pub enum Input<'a> {
         /// The payload.
         bytes: &'a [u8],
     },
-    /// The time of [`Process::next_wake`] has come. A tick may also be late, or come although nothing is due.
+    /// The time returned by [`Process::next_wake`] was reached. A tick may also be late or spurious.
     Tick,
-    /// The scenario gives the node a command.
+    /// The scenario sends the node a command.
     Command(Command),
-    /// A write that the node asked for is durable.
+    /// A write that the node requested is durable.
     Stored {
         /// The slot that was written.
         slot: Slot,
-        /// The number of the write.
+        /// The serial number of the write.
         serial: u64,
     },
 }
 
 impl<'a> Input<'a> {
-    /// The event for the node that corresponds to this input. `None` for the start and for datagrams on the
+    /// Converts this input to an event for the node. Returns `None` for the start, and for datagrams on the
     /// application's own ports.
     #[must_use]
     pub fn into_event(self) -> Option<Event<'a>> {
@@ -74,49 +73,53 @@ impl<'a> Input<'a> {
     }
 }
 
-/// A simulated process: a deterministic state machine, driven by its inputs and its local time alone.
+/// A simulated process: a deterministic state machine, driven only by its inputs and its local time.
 pub trait Process {
     /// Handles one input. `now` is the local clock of the process, which may run fast or slow.
     fn handle(&mut self, input: Input<'_>, now: Time, io: &mut Io<'_>);
 
-    /// The local time at which the process wants a tick, or `None`. The kernel asks after each input. Right after a
-    /// tick the time must lie in the future.
+    /// Returns the local time at which the process needs its next tick, if any.
+    ///
+    /// The kernel calls this after each input. Immediately after a tick, the time must be in the future.
     fn next_wake(&self) -> Option<Time>;
 
-    /// The node inside the process, if it has one, so that checks can look at it.
+    /// Returns the node of the process, if it has one, so that checks can inspect it.
     fn node(&self) -> Option<&Node> {
         None
     }
 
-    /// A copy of that node, which says what it would answer.
+    /// Returns a copy of the node, with which the simulator can try out inputs without affecting the
+    /// original.
     #[doc(hidden)]
     fn copy_of_node(&self) -> Option<Node> {
         self.node().cloned()
     }
 
-    /// Handles a request of a client, by its number in the run. A plan gives requests with
+    /// Handles a client request, identified by its sequence number in the run. Plans send requests with
     /// [`Op::Request`](crate::Op::Request).
     fn request(&mut self, number: u64, now: Time, io: &mut Io<'_>) {
         let _ = (number, now, io);
     }
 
-    /// A file that [`Io::write`] has written is durable.
+    /// Called when a file written with [`Io::write`] is durable.
     fn written(&mut self, file: &str, now: Time, io: &mut Io<'_>) {
         let _ = (file, now, io);
     }
 
-    /// The whole state of the process as bytes, like a snapshot of a virtual machine. `None`, the default, if the process
-    /// cannot be saved; operations that need a saved process then do nothing.
+    /// Serialises the whole process, like a snapshot of a virtual machine.
+    ///
+    /// The default returns `None`, which means that snapshots are not supported. Operations that need a
+    /// snapshot then do nothing.
     fn save(&self) -> Option<Vec<u8>> {
         None
     }
 
-    /// Gives the keys to a process that was resumed, because the bytes of a node contain only their ids.
+    /// Supplies the encryption keys to a restored process, because a serialised node contains only their ids.
     fn unlock(&mut self, keys: &Keyring) {
         let _ = keys;
     }
 
-    /// Makes a process from the bytes of [`save`](Self::save). `None` if that is not possible.
+    /// Restores a process from the output of [`save`](Self::save), or returns `None` if that is not possible.
     fn resume(bytes: &[u8]) -> Option<Self>
     where
         Self: Sized,

@@ -1,8 +1,7 @@
-//! Reports of runs: one page for a browser that shows who saw whom, what went wrong, and where a check
-//! failed.
+//! HTML reports that show each member's view over time, the faults, and any failed check.
 //!
-//! A [`Report`] is a check that never objects. Give a clone to the simulation before the other checks, so
-//! that it has seen what they object to:
+//! A [`Report`] is a check that never fails. Add a clone to the simulation before the other checks, so that
+//! it records the event on which they fail:
 //!
 //! ```
 //! use std::time::Duration;
@@ -22,7 +21,7 @@
 //! # Ok::<(), bruit_sim::Violation>(())
 //! ```
 //!
-//! [`Report::write`] writes the page to a file. It needs nothing else: no network, and no other file.
+//! [`Report::write`] writes the page to a file. The page is self-contained and works offline.
 
 mod columns;
 mod datagrams;
@@ -57,10 +56,10 @@ pub(crate) use opinions::Opinion;
 use opinions::Opinions;
 pub use views::Views;
 
-/// The most members that a report shows.
+/// The maximum number of members in a report.
 pub const MEMBERS_MAX: usize = 1_000;
 
-/// The record of one run. Clones share it.
+/// The recording of one run. Clones share it.
 #[derive(Clone, Default)]
 pub struct Report(Rc<RefCell<Record>>);
 
@@ -83,7 +82,7 @@ struct Record {
 /// The most processes of which a report tells how it came to a failure. The story of more would be long, and slow to record.
 const TOLD_MAX: usize = 60;
 
-/// What a report says about the run as a whole.
+/// The summary of a run, which is shown at the top of a report.
 #[derive(Clone, Debug)]
 pub struct About {
     title: String,
@@ -94,25 +93,25 @@ pub struct About {
 }
 
 impl About {
-    /// A run with this title, which ended at this time without a violation.
+    /// Creates the summary of a run with this title that ended at this time without a violation.
     #[must_use]
     pub fn new(title: impl Into<String>, end: Time) -> Self {
         Self { title: title.into(), end, again: None, violation: None, judged: Vec::new() }
     }
 
-    /// Names the command that gives the same run again.
+    /// Sets the command that reproduces the run.
     #[must_use]
     pub fn again(self, command: impl Into<String>) -> Self {
         Self { again: Some(command.into()), ..self }
     }
 
-    /// Says which check objected, if one did.
+    /// Sets the violation, if a check failed.
     #[must_use]
     pub fn violation(self, violation: Option<&Violation>) -> Self {
         Self { violation: violation.cloned(), ..self }
     }
 
-    /// Lists the checks of the run, each with the number of cases that it has judged.
+    /// Sets the checks of the run, each with the number of cases that it evaluated.
     #[must_use]
     pub fn judged(self, checks: &[(&'static str, u64)]) -> Self {
         Self { judged: checks.to_vec(), ..self }
@@ -126,14 +125,14 @@ impl fmt::Debug for Report {
 }
 
 impl Report {
-    /// An empty record.
+    /// Creates an empty recording.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The page: below 10 MB, whatever the run. Of a run with very much traffic it has the last part, and
-    /// says so.
+    /// Renders the report as an HTML page of less than 10 MB. If the run has too much traffic, the page
+    /// contains only the last part and states this.
     #[must_use]
     pub fn page(&self, about: &About) -> String {
         page::page(&self.0.borrow(), about)
@@ -142,7 +141,7 @@ impl Report {
     /// Writes the page to a file.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn write(&self, path: impl AsRef<Path>, about: &About) -> io::Result<()> {
         std::fs::write(path, self.page(about))
     }

@@ -1,7 +1,7 @@
-//! Scenarios: the operations on a cluster, and the conditions that must then become true.
+//! Scenarios: timed operations on a cluster, and the conditions that must then become true.
 //!
-//! A [`Scenario`] is plain data: it can be built in code or deserialized from any format of `serde`. Reading TOML files and
-//! the built-in scenarios need the feature `toml`, which the `bruit-sim` command turns on.
+//! A [`Scenario`] is plain data. Build it in code, or deserialise it from any `serde` format. TOML files and
+//! the built-in scenarios need the `toml` feature, which the `bruit-sim` command enables.
 //!
 #![cfg_attr(feature = "toml", doc = "```")]
 #![cfg_attr(not(feature = "toml"), doc = "```ignore")]
@@ -46,12 +46,12 @@ use crate::network::{Delay, Link, Loss, NETWORKS_MAX, NetworkConfig};
 pub use run::run;
 pub(crate) use run::run_listed;
 
-/// The greatest number of members that a scenario may start.
+/// The maximum number of initial members in a scenario.
 pub const NODES_MAX: u32 = 100_000;
-/// The greatest length of a scenario.
+/// The maximum duration of a scenario.
 pub const LASTS_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-/// The scenarios that come with the simulator, by name.
+/// The built-in scenarios, by name.
 #[cfg(feature = "toml")]
 pub const SCENARIOS: &[(&str, &str)] = &[
     ("tour", include_str!("../scenarios/tour.toml")),
@@ -74,7 +74,7 @@ pub const SCENARIOS: &[(&str, &str)] = &[
 
 /// The first eight of the [`SCENARIOS`].
 #[cfg(feature = "toml")]
-#[deprecated = "use SCENARIOS, which has all"]
+#[deprecated = "use SCENARIOS, which lists all built-in scenarios"]
 pub const BUILT_IN: [(&str, &str); 8] = {
     let [first @ .., _] = SCENARIOS.first_chunk::<9>().expect("there are more");
     *first
@@ -84,22 +84,23 @@ pub const BUILT_IN: [(&str, &str); 8] = {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// The name of the scenario, for people: any text.
+    /// A human-readable name, which may be any text.
     pub name: String,
-    /// One sentence about the scenario.
+    /// A short description of the scenario.
     pub about: String,
-    /// The number of members that start, from 1 to 100 000. All join through the first.
+    /// The number of initial members, from 1 to 100,000. All join through the first member.
     pub nodes: u32,
-    /// The seed that is used unless the command line gives another.
+    /// The seed, unless the command line overrides it.
     #[serde(default = "first_seed")]
     pub seed: u64,
     /// The configuration of the members.
     #[serde(default)]
     pub preset: Preset,
-    /// The settings of broadcasts; those of `preset` by default.
+    /// The broadcast settings; those of `preset` by default.
     #[serde(default)]
     pub broadcast: BroadcastPreset,
-    /// Whether members deliver messages that were sent before they joined; as `broadcast` says by default.
+    /// Whether members deliver messages that were sent before they joined. The default comes from
+    /// `broadcast`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
     /// The length of the run; at most a day.
@@ -108,13 +109,14 @@ pub struct Scenario {
     /// The settings of the network at the start.
     #[serde(default)]
     pub network: NetworkConfig,
-    /// The ids of checks to leave out, because the scenario breaks their assumptions.
+    /// The ids of checks to skip, because the scenario breaks their assumptions.
     #[serde(default)]
     pub without: Vec<String>,
-    /// The members that the scenario harms. Verdicts about them are not counted as false.
+    /// The members that the scenario impairs. Marking them down does not count as a false positive.
     #[serde(default, with = "crate::base::names::group")]
     pub harmed: Vec<Index>,
-    /// How often members that are neither harmed nor crashed may be called Down during the run.
+    /// The maximum number of false positives: times that a member is marked down although it is neither
+    /// harmed nor crashed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub false_downs_max: Option<u64>,
     /// The operations, with their times.
@@ -152,14 +154,14 @@ const fn first_seed() -> u64 {
     1
 }
 
-/// A condition that must become true within a time.
+/// A condition that must become true within a time limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expectation {
     /// The time from which the condition is evaluated.
     #[serde(with = "crate::base::span")]
     pub after: Duration,
-    /// The time within which it must become true after that.
+    /// The time limit, measured from `after`.
     #[serde(with = "crate::base::span")]
     pub within: Duration,
     /// The condition.
@@ -170,17 +172,17 @@ pub struct Expectation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub enum Condition {
-    /// Every running member holds exactly the running members alive.
+    /// Every running member considers exactly the running members alive.
     AllKnowAll,
-    /// No running member holds these members alive or suspected.
+    /// No running member considers these members alive or suspected.
     NotAlive(#[serde(with = "crate::base::names::group")] Vec<Index>),
-    /// Every running member holds these members alive.
+    /// Every running member considers these members alive.
     HeldAlive(#[serde(with = "crate::base::names::group")] Vec<Index>),
-    /// Each of these members holds exactly the running ones among them alive.
+    /// Each of these members considers exactly the running members of this set alive.
     Closed(#[serde(with = "crate::base::names::group")] Vec<Index>),
-    /// Every running member has messages with these payloads, and perhaps others.
+    /// Every running member has received messages with these payloads, and possibly others.
     AllHave(Vec<String>),
-    /// Each of these members has messages with exactly these payloads, in any order.
+    /// Each of these members has received messages with exactly these payloads, in any order.
     Have {
         /// The members.
         #[serde(with = "crate::base::names::group")]
@@ -190,7 +192,7 @@ pub enum Condition {
     },
     /// All running members have the same messages, in any order.
     SameHistory,
-    /// Each of these members has written, and every running member reads the latest values of each.
+    /// Each of these members has written to its map, and every running member reads the latest values.
     AllRead(#[serde(with = "crate::base::names::group")] Vec<Index>),
 }
 
@@ -225,21 +227,21 @@ impl Condition {
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::AllKnowAll => f.write_str("all members know all"),
-            Self::NotAlive(nodes) => write!(f, "no member holds {} alive", print_group(nodes)),
-            Self::HeldAlive(nodes) => write!(f, "all members hold {} alive", print_group(nodes)),
+            Self::AllKnowAll => f.write_str("all members know each other"),
+            Self::NotAlive(nodes) => write!(f, "no member considers {} alive", print_group(nodes)),
+            Self::HeldAlive(nodes) => write!(f, "all members consider {} alive", print_group(nodes)),
             Self::AllHave(texts) => write!(f, "all members have {}", texts.join(", ")),
             Self::Have { nodes, texts } => {
                 write!(f, "{} have exactly {}", print_group(nodes), texts.join(", "))
             }
             Self::SameHistory => f.write_str("all members have the same messages"),
             Self::AllRead(nodes) => write!(f, "all members read what {} wrote", print_group(nodes)),
-            Self::Closed(nodes) => write!(f, "{} hold each other alive and no others", print_group(nodes)),
+            Self::Closed(nodes) => write!(f, "{} consider only each other alive", print_group(nodes)),
         }
     }
 }
 
-/// The reason for which a scenario cannot be run: the key, its value and the limit.
+/// The reason why a scenario is invalid: the key, its value and the limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioError(String);
 
@@ -256,10 +258,10 @@ fn limit<T>(key: &str, value: impl fmt::Display, limit: impl fmt::Display) -> Re
 }
 
 impl Scenario {
-    /// Reads a scenario from TOML and validates it.
+    /// Parses a scenario from TOML and validates it.
     ///
     /// # Errors
-    /// A key is unknown or missing, or a value is beyond its limit.
+    /// Fails if a key is unknown or missing, or if a value is out of range.
     #[cfg(feature = "toml")]
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
         let scenario: Self = toml::from_str(text).map_err(|error| ScenarioError(with_line(text, &error)))?;
@@ -267,10 +269,10 @@ impl Scenario {
         Ok(scenario)
     }
 
-    /// Compares every value with its limit.
+    /// Validates all values.
     ///
     /// # Errors
-    /// A value is beyond its limit.
+    /// Fails if a value is out of range.
     pub fn validate(&self) -> Result<(), ScenarioError> {
         if self.nodes == 0 || self.nodes > NODES_MAX {
             return limit("nodes", self.nodes, format_args!("1 to {NODES_MAX}"));

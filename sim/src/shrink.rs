@@ -1,8 +1,11 @@
-//! Shrinking: it cuts a run that fails until nothing can be left out.
+//! Shrinks a failing run until nothing more can be removed.
 //!
-//! A step is kept only if the same check fails for the same reason ([`Reason`]). The end is cut first, then operations,
-//! members and settings, and at last the datagrams that were lost at random, one by one. [`plan`] and [`scenario()`] shrink
-//! what the command `bruit-sim` runs; [`check`](crate::check) shrinks the failures of an application.
+//! A simplification is kept only if the same check still fails for the same [`Reason`]. The shrinker first
+//! truncates the run. It then removes operations, members and settings, and finally the random datagram
+//! losses, one by one.
+//!
+//! [`plan`] and [`scenario()`] shrink the runs of the `bruit-sim` command. [`check`](crate::check) shrinks
+//! application failures.
 
 mod passes;
 mod reason;
@@ -28,9 +31,9 @@ pub use search::{Progress, Shrunk};
 pub use size::Size;
 pub(crate) use subject::Subject;
 
-/// Shrinks a fault plan. `None` if all its checks hold.
+/// Shrinks a fault plan, or returns `None` if all its checks pass.
 ///
-/// It ends after `limit` at the latest, with the smallest plan so far. `progress` is called after each run.
+/// After `limit`, returns the smallest failing plan found so far. Calls `progress` after each run.
 pub fn plan(plan: &Plan, limit: Duration, progress: &mut dyn FnMut(&Progress)) -> Option<Shrunk<Plan>> {
     let mut shrunk = Search::run(plan.clone(), limit, progress, &mut |plan, until| {
         let (outcome, lost) = trial::run_listed(plan, vec![Box::new(Deadline(until))]);
@@ -44,9 +47,9 @@ pub fn plan(plan: &Plan, limit: Duration, progress: &mut dyn FnMut(&Progress)) -
     Some(shrunk)
 }
 
-/// Shrinks a scenario as it runs with this seed. `None` if all its checks hold and all its expectations are met.
+/// Shrinks a scenario for this seed, or returns `None` if all checks pass and all expectations are met.
 ///
-/// It ends after `limit` at the latest, with the smallest scenario so far. `progress` is called after each run.
+/// After `limit`, returns the smallest failing scenario found so far. Calls `progress` after each run.
 pub fn scenario(
     scenario: &Scenario,
     seed: u64,

@@ -1,10 +1,10 @@
-//! Testing an application: [`check`] runs clusters of it under faults that are drawn from seeds.
+//! Application testing: [`check`] runs clusters of your application under faults generated from seeds.
 //!
 //! ```
 //! use bruit_core::Notice;
 //! use bruit_sim::{App, Context};
 //!
-//! /// Counts the votes that it hears of.
+//! /// Counts the votes that it receives.
 //! #[derive(Debug, Default)]
 //! struct Voter {
 //!     votes: u32,
@@ -18,7 +18,7 @@
 //!
 //! bruit_sim::check(Voter::default)
 //!     .seeds(0..5)
-//!     .without(bruit_sim::faults::Kind::Crashes) // a vote is kept in memory alone
+//!     .without(bruit_sim::faults::Kind::Crashes) // votes are kept only in memory
 //!     .workload(|_, cx| {
 //!         if cx.broadcast("vote", "yes").is_ok() {
 //!             cx.note("voted");
@@ -55,7 +55,7 @@ pub use hosted::Hosted;
 use hosted::Workload;
 use watch::{Always, Whenever};
 
-/// The faults of a test, unless it names others: those that every distributed application meets.
+/// The default kinds of fault, which every distributed application encounters.
 pub const FAULTS: &[Kind] = &[
     Kind::Loss,
     Kind::Bursts,
@@ -73,10 +73,11 @@ pub const FAULTS: &[Kind] = &[
     Kind::LateTicks,
 ];
 
-/// Tests an application that `new` makes at each start of a process. [`Test::run`] runs the test.
+/// Creates a test of an application. `new` creates the application each time a process starts, and
+/// [`Test::run`] runs the test.
 ///
-/// Each seed gives another cluster, other faults and other requests. At the end of a run everything is healed, and crashed
-/// processes start again.
+/// Each seed produces a different cluster, faults and requests. At the end of a run, all faults heal and
+/// crashed processes restart.
 #[must_use = "a test does nothing until `run`"]
 pub fn check<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Test<A> {
     Test {
@@ -95,7 +96,7 @@ pub fn check<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Test<A> {
     }
 }
 
-/// A check of the user, which is made anew for each run.
+/// Creates a user's check for each run.
 type NewCheck<A> = Arc<dyn Fn(&watch::Healing) -> Box<dyn Check<Cluster<Hosted<A>>>> + Send + Sync>;
 type Condition<A> = Arc<dyn Fn(&Cluster<Hosted<A>>) -> bool + Send + Sync>;
 
@@ -142,22 +143,22 @@ impl<A> fmt::Debug for Test<A> {
 }
 
 impl<A: App> Test<A> {
-    /// Sets the size of the cluster; 3 to 5 members by default.
+    /// Sets the cluster size; 3 to 5 members by default.
     ///
     /// # Panics
-    /// The range is empty or begins with 0.
+    /// Panics if the range is empty or starts at 0.
     pub fn nodes(mut self, nodes: RangeInclusive<u32>) -> Self {
-        assert!(!nodes.is_empty() && *nodes.start() > 0, "a cluster has at least one member: {nodes:?}");
+        assert!(!nodes.is_empty() && *nodes.start() > 0, "a cluster needs at least one member: {nodes:?}");
         self.nodes = nodes;
         self
     }
 
-    /// Sets the seeds; 0 to 99 by default. The variable `BRUIT_SEED` of the environment replaces them.
+    /// Sets the seeds; 0 to 99 by default. The environment variable `BRUIT_SEED` overrides them.
     ///
     /// # Panics
-    /// There are none.
+    /// Panics if the range is empty.
     pub fn seeds(mut self, seeds: Range<u64>) -> Self {
-        assert!(!seeds.is_empty(), "there is no seed in {seeds:?}");
+        assert!(!seeds.is_empty(), "the seed range {seeds:?} is empty");
         self.seeds = seeds;
         self
     }
@@ -165,14 +166,15 @@ impl<A: App> Test<A> {
     /// Sets the configuration of the nodes; [`Config::lan`] by default.
     ///
     /// # Panics
-    /// It is invalid.
+    /// Panics if the configuration is invalid.
     pub fn config(mut self, config: Config) -> Self {
         config.validate().unwrap_or_else(|error| panic!("the configuration is invalid: {error}"));
         self.config = config;
         self
     }
 
-    /// Lets so many members from `n1` on vote, or all of a smaller cluster. They grant leases and locks, as with `voters` of the drivers.
+    /// Makes this many members voters, starting at `n1`, or all members of a smaller cluster. Voters grant
+    /// leases and locks, as with the drivers' `voters` option.
     pub fn voters(mut self, count: u32) -> Self {
         self.voters = count;
         self
@@ -188,26 +190,26 @@ impl<A: App> Test<A> {
         self
     }
 
-    /// Sets the kinds of fault that may happen; [`FAULTS`] by default. Each run has some of them.
+    /// Sets the kinds of fault to inject; [`FAULTS`] by default. Each run uses a subset.
     pub fn faults(mut self, faults: impl IntoIterator<Item = Kind>) -> Self {
         self.faults = faults.into_iter().collect();
         self
     }
 
-    /// Removes one kind of fault.
+    /// Disables one kind of fault.
     pub fn without(mut self, fault: Kind) -> Self {
         self.faults.retain(|kind| *kind != fault);
         self
     }
 
-    /// Sets what clients ask of the application while faults happen. It is called some times in each run, each time for a
-    /// random member that runs.
+    /// Sets the client workload. It is called several times per run while faults are active, each time for a
+    /// random running member.
     pub fn workload(mut self, request: impl Fn(&mut A, &mut Context<'_>) + Send + Sync + 'static) -> Self {
         self.workload = Some(Arc::new(request));
         self
     }
 
-    /// Demands that something is true after everything that happens.
+    /// Adds a safety property, which must be true after every trace event.
     pub fn always(
         self,
         name: &'static str,
@@ -217,8 +219,10 @@ impl<A: App> Test<A> {
         self.add(move |_| Box::new(Always { name, holds: Arc::clone(&holds) }))
     }
 
-    /// Demands that something becomes true in time after something else has happened: `event` returns what is awaited,
-    /// and `holds` says whether that is true. While faults are at work the time does not run.
+    /// Adds a response property: after a triggering event, a condition must become true within a time limit.
+    ///
+    /// `event` returns the value to wait for, and `holds` tests whether the condition is true for that value.
+    /// Time does not count while faults are active.
     pub fn whenever<W: 'static>(
         self,
         name: &'static str,
@@ -233,7 +237,7 @@ impl<A: App> Test<A> {
         })
     }
 
-    /// Adds a [`Check`], which observes everything that happens. `new` makes it anew for each run.
+    /// Adds a [`Check`], which observes every trace event. `new` creates a fresh check for each run.
     pub fn check<C: Check<Cluster<Hosted<A>>> + 'static>(
         self,
         new: impl Fn() -> C + Send + Sync + 'static,
@@ -241,7 +245,8 @@ impl<A: App> Test<A> {
         self.add(move |_| Box::new(new()))
     }
 
-    /// Demands that something becomes true, and stays so, after everything has healed. [`within`](Self::within) sets the time for it.
+    /// Adds a liveness property, which must become true and stay true after all faults have healed.
+    /// [`within`](Self::within) sets the time limit.
     pub fn finally(
         mut self,
         name: &'static str,
@@ -251,13 +256,13 @@ impl<A: App> Test<A> {
         self
     }
 
-    /// Sets the time from healing until what [`finally`](Self::finally) demands; 60 s by default.
+    /// Sets the time limit for [`finally`](Self::finally) properties, measured from healing; 60 s by default.
     pub fn within(mut self, within: Duration) -> Self {
         self.within = within;
         self
     }
 
-    /// Sets the time that a failure is shrunk for; at most 30 s by default.
+    /// Sets the maximum time spent shrinking a failure; 30 s by default.
     pub fn shrink_for(mut self, limit: Duration) -> Self {
         self.shrinks_for = limit;
         self
@@ -274,7 +279,8 @@ impl<A: App> Test<A> {
     /// Runs the test with all its seeds, on all cores.
     ///
     /// # Panics
-    /// A seed fails. The text has the smallest run that still fails, and the command that runs the seed again.
+    /// Panics if a seed fails. The message describes the smallest failing run, and gives the command that
+    /// reproduces it.
     #[track_caller]
     pub fn run(self) {
         if let Err(failure) = self.try_run() {
@@ -282,13 +288,13 @@ impl<A: App> Test<A> {
         }
     }
 
-    /// The same, for a test that expects a failure.
+    /// Like [`run`](Self::run), but returns a failure instead of panicking.
     ///
     /// # Errors
-    /// A seed fails. It is always the lowest one, whatever the number of cores.
+    /// Returns the failure of the lowest failing seed, regardless of the number of cores.
     ///
     /// # Panics
-    /// `BRUIT_SEED` is set and is neither a seed nor a range of seeds.
+    /// Panics if `BRUIT_SEED` is set to anything other than a seed or a range of seeds.
     pub fn try_run(&self) -> Result<(), Box<Failure>> {
         let asked = std::env::var("BRUIT_SEED").ok();
         let seeds = asked.map_or_else(|| self.seeds.clone(), |text| run::seeds(&text));

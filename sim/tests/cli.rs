@@ -38,9 +38,9 @@ fn a_usage_error_names_the_mistake() {
     refuses(&["run", "nowhere.toml"], "nowhere.toml");
     refuses(&["run", "tour", "--nodes", "0"], "`nodes` is 0");
     refuses(&["run", "--nodes", "5"], "SCENARIO");
-    refuses(&["run", "playground.html#nodes=8&9s=fly:n1"], "there are crash:n4");
+    refuses(&["run", "playground.html#nodes=8&9s=fly:n1"], "use crash:n4");
     refuses(&["run", "nodes=8&9s=crash:n8", "--nodes", "7"], "there is no n8, only n1 to n7");
-    refuses(&["sweep", "--plans", "deep"], "there are basic, wide, elections, lives, roads, store and locks");
+    refuses(&["sweep", "--plans", "deep"], "use mixed, basic, wide, elections, generations");
     refuses(&["bench", "--nodes", "0"], "0 is not in 1..");
     refuses(&["replay"], "SEED");
     refuses(&["replay", "--from", "nowhere.json"], "nowhere.json");
@@ -55,7 +55,7 @@ fn what_many_members_do_alike_is_three_lines_of_text_and_all_in_json() {
         let starts = text
             .split(|letter: char| !letter.is_alphabetic() && letter != '_')
             .filter(|word| *word == "starts");
-        (starts.count(), text.contains("and 148 more such lines"))
+        (starts.count(), text.contains("and 148 similar lines"))
     };
     assert_eq!((starts(&[]), starts(&["--json"])), ((2, true), (150, false)));
 }
@@ -102,7 +102,7 @@ fn a_broadcast_of_the_tour_reaches_all_and_after_a_cut_the_other_half() {
     for seed in ["1", "2", "3", "4", "5"] {
         let text = tour(seed);
         for part in
-            ["all 32 have it after", "the 16 of its half have it after", "reaches the other half after"]
+            ["all 32 have it after", "the 16 in its half have it after", "reaches the other half after"]
         {
             assert!(text.contains(part), "seed {seed}: {part}\n{text}");
         }
@@ -161,8 +161,7 @@ fn a_run_without_checks_is_the_same_run_and_says_that_they_are_left_out() {
         assert_eq!(output.status.code(), Some(0));
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
-    let unchecked =
-        run(&[]).replace("all checks held", "what the scenario expects has come true; no check has run");
+    let unchecked = run(&[]).replace("all checks passed", "all expectations met; checks were skipped");
     assert_eq!(run(&["--no-checks"]), unchecked);
     refuses(&["run", "nodes=8", "--no-checks"], "is for a scenario");
 }
@@ -171,7 +170,7 @@ fn a_run_without_checks_is_the_same_run_and_says_that_they_are_left_out() {
 fn a_picture_that_cannot_be_written_is_an_error_with_its_name() {
     refuses(&["--svg", "nowhere/cut.svg"], "cannot write nowhere/cut.svg: ");
     refuses(&["run", "tour", "--svg", "nowhere/cut.svg"], "cannot write nowhere/cut.svg: ");
-    refuses(&["--svg", "cut.svg", "run", "tour"], "behind the command");
+    refuses(&["--svg", "cut.svg", "run", "tour"], "after the command");
 }
 
 #[test]
@@ -188,7 +187,7 @@ fn a_sweep_prints_the_same_on_any_number_of_threads() {
 fn a_replay_gives_the_same_trace() {
     let output = bruit_sim(&["replay", "5"]);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(text.contains("run again: the same trace"), "{text}");
+    assert!(text.contains("second run: identical trace"), "{text}");
     assert_ne!(output.status.code(), Some(4));
 }
 
@@ -289,14 +288,14 @@ fn a_scenario_that_fails_is_shrunk_to_what_it_needs_and_explained() {
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("\nbefore: 9 members, 3 operations, 1 setting, "), "{text}");
     assert!(text.contains("\nafter:  2 members, 1 operation, "), "{text}");
-    assert!(text.contains("nothing more can be left out"), "{text}");
+    assert!(text.contains("nothing more can be removed"), "{text}");
     let written = std::fs::read_to_string(&small).expect("it was written");
     assert!(written.contains("op = \"leave\"") && !written.contains("[network"), "{written}");
     assert_eq!(bruit_sim(&["run", &small]).status.code(), Some(1), "it still fails");
     let output = bruit_sim(&["explain", &small]);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(1), "{text}");
-    assert!(text.contains("  n1    sees n2 leave: n2 has said at "), "{text}");
+    assert!(text.contains("  n1    sees n2 leave: n2 reported at "), "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     [file, small].iter().for_each(|file| std::fs::remove_file(file).expect("it was there"));
 }
@@ -306,7 +305,7 @@ fn a_run_that_holds_is_not_shrunk() {
     for command in ["shrink", "explain"] {
         let output = bruit_sim(&[command, "pair"]);
         assert_eq!(output.status.code(), Some(0));
-        assert!(String::from_utf8_lossy(&output.stdout).starts_with("all checks hold"));
+        assert!(String::from_utf8_lossy(&output.stdout).starts_with("all checks passed"));
     }
     refuses(&["shrink", "nowhere"], "there is no file nowhere");
     refuses(&["shrink", "nowhere.json"], "nowhere.json");
@@ -331,8 +330,8 @@ fn the_parts_of_a_sweep_are_together_what_one_machine_prints() {
     let text = bruit_sim(&["merge", "--plans", "basic", &parts[0], &parts[1], &parts[2]]);
     assert!(String::from_utf8_lossy(&text.stdout).contains("\n23 seeds, "));
     refuses(&["merge", &parts[0], &parts[2]], "the seeds 7..15 are missing");
-    refuses(&["merge", &parts[0], &parts[0]], "is there twice");
-    refuses(&["sweep", "--shard", "4/3"], "write for example 1/8");
+    refuses(&["merge", &parts[0], &parts[0]], "appears twice");
+    refuses(&["sweep", "--shard", "4/3"], "use for example 1/8");
     parts.iter().for_each(|file| std::fs::remove_file(file).expect("it was there"));
 }
 

@@ -115,6 +115,6 @@ fn a_browser_shows_the_failure_and_answers_keys_and_clicks() {
     assert!(shown.contains("✗ expect failed at 11.0"), "the verdict stands at the top");
     assert!(told("first").starts_with("n1 at 11.0"), "{}", told("first"));
     assert!(told("moved").starts_with("n2 at 11.0"), "{}", told("moved"));
-    assert!(told("moved").contains("It sees, though they are gone: n3"), "{}", told("moved"));
+    assert!(told("moved").contains("Gone, but still seen as alive: n3"), "{}", told("moved"));
     assert!(told("datagram").contains("Its past") && told("datagram").contains("Its future"));
 }

@@ -47,7 +47,7 @@ fn a_bug_is_shrunk_to_the_fault_that_shows_it() {
     assert!(failure.shrunk.complete, "{text}");
     assert!(failure.shrunk.after.members <= 2, "{text}");
     assert!(failure.shrunk.after.operations <= 2, "a vote and a crash: {text}");
-    assert!(text.contains(" crashes") && text.contains("has started anew since"), "{text}");
+    assert!(text.contains(" crashes") && text.contains("but restarted at"), "{text}");
     let command =
         format!("BRUIT_SEED={} cargo test testing::a_bug_is_shrunk_to_the_fault_that_shows_it", failure.seed);
     assert!(text.ends_with(&command), "{text}");
@@ -228,7 +228,7 @@ fn an_application_that_changes_from_run_to_run_is_named() {
         test.always("never odd", |cluster| cluster.notes().is_empty()).try_run().expect_err("it fails");
     assert_eq!(failure.violation.check, "the same again");
     let text = failure.to_string();
-    assert!(text.contains("Fickle does not do the same") && text.contains("HashMap"), "{text}");
+    assert!(text.contains("Fickle is not deterministic") && text.contains("HashMap"), "{text}");
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn an_application_that_is_woken_again_after_no_time_is_named() {
         }
     }
     let failure = check(Restless::default).nodes(1..=1).seeds(0..1).try_run().expect_err("it would not end");
-    assert!(failure.violation.text.contains("Restless asks to be woken again after no time"), "{failure}");
+    assert!(failure.violation.text.contains("Restless keeps requesting an immediate wake-up"), "{failure}");
 }
 
 /// Follows a flag of the cluster, and does not know that a flag can be deleted.
@@ -276,7 +276,7 @@ fn the_story_tells_who_has_heard_of_a_delete() {
     assert!(text.contains("has flag deleted") && !text.contains("suspects"), "{text}");
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
-        text.contains("has flag deleted at ") && text.contains("its application does not change"),
+        text.contains("has flag deleted at ") && text.contains("its application did not react"),
         "{text}"
     );
 }
@@ -328,6 +328,6 @@ fn the_story_of_work_without_a_lock_tells_who_has_got_it() {
     let test = test.config(Config::local("careless")).shrink_for(secs(5));
     let test = test.always("one works", |cluster| cluster.apps().filter(|worker| worker.works).count() <= 1);
     let text = test.try_run().expect_err("two work").to_string();
-    assert!(text.contains("has asked for the lock \"job\", and does not hold it yet"), "{text}");
+    assert!(text.contains("has requested the lock \"job\", but does not hold it yet"), "{text}");
     assert!(text.matches("holds the lock \"job\"").count() > 1 && !text.contains("Tally"), "{text}");
 }

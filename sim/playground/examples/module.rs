@@ -16,7 +16,7 @@ thread_local! {
     static PAGE: RefCell<Page> = RefCell::default();
 }
 
-/// Makes room for a request of so many bytes, and returns where it belongs.
+/// Allocates a request buffer of this many bytes, and returns its address.
 #[unsafe(no_mangle)]
 pub extern "C" fn room(bytes: usize) -> *mut u8 {
     PAGE.with_borrow_mut(|page| {
@@ -25,7 +25,7 @@ pub extern "C" fn room(bytes: usize) -> *mut u8 {
     })
 }
 
-/// Carries out the request, and returns the length of the answer.
+/// Executes the request, and returns the length of the response.
 #[unsafe(no_mangle)]
 pub extern "C" fn ask() -> usize {
     PAGE.with_borrow_mut(|page| {
@@ -34,7 +34,7 @@ pub extern "C" fn ask() -> usize {
     })
 }
 
-/// Where the answer is.
+/// Returns the address of the response.
 #[unsafe(no_mangle)]
 pub extern "C" fn answer() -> *const u8 {
     PAGE.with_borrow(|page| page.answer.as_ptr())

@@ -126,14 +126,14 @@ function tellLegend() {
     draw(icon, "rect", { class: "up", width: 16, height: 8 });
     draw(icon, "rect", { class: name, y: 8 - 8 * high, width: 16, height: 8 * high });
   };
-  entry("sees it run", box("up"));
+  entry("considers it alive", box("up"));
   entry("suspects it", box("l4", 0.5));
-  entry("holds it down, though it runs", box("l1"));
-  entry("knows that it is down", box("fact"));
-  entry("does not know yet that it is down", box("l6"));
+  entry("wrongly considers it down", box("l1"));
+  entry("knows it is down", box("fact"));
+  entry("has not detected the crash yet", box("l6"));
   entry("does not know it", box("hole"));
   entry("has crashed", (icon) => draw(icon, "path", { class: "gone", d: "M0 4h16" }));
-  html(legend, "span", "★ who leads");
-  const words = { message: "has the message", key: "reads the key", lock: "has the lock (○ waits for it)" };
+  html(legend, "span", "★ leader");
+  const words = { message: "has the message", key: "reads the key", lock: "holds the lock (○ waiting)" };
   frame.news.forEach(({ kind, text }, i) => html(legend, "span", `${"ABCD"[i]} ${words[kind]} “${text}”`));
 }

@@ -7,7 +7,7 @@ let program, simulator, shown = {};
 
 const seconds = (at) => `${(at / 1000).toFixed(1)} s`;
 
-/** Starts the simulator anew, as after an error nothing of the old one can be relied on. */
+/** Creates a new simulator instance, because the old one is unreliable after an error. */
 const start = () => (simulator = new WebAssembly.Instance(program).exports);
 
 /** Asks the simulator, and shows its answer. Returns whether there was one without an error. */
@@ -16,8 +16,8 @@ function ask(request) {
   try {
     answer = JSON.parse(askModule(simulator, request));
   } catch (error) {
-    const why = frame ? ` This tells why: bruit-sim run '${frame.address}&until=${Math.ceil(state.at) + 1000}ms'` : "";
-    fail(`The simulator has stopped (${error.message}). Begin a new run here.${why}`);
+    const why = frame ? ` To see why, run: bruit-sim run '${frame.address}&until=${Math.ceil(state.at) + 1000}ms'` : "";
+    fail(`The simulator has stopped (${error.message}). Start a new run.${why}`);
     frame = null;
     part("main").hidden = true;
     start();
@@ -118,25 +118,25 @@ function tellVerdict() {
   const verdict = part("verdict");
   verdict.className = wrong ? "bad" : "";
   verdict.replaceChildren();
-  const text = wrong ? `✗ ${wrong} of ${members.length} members are wrong about others` : `✓ All ${members.length} members know who runs`;
+  const text = wrong ? `✗ ${wrong} of ${members.length} members have an incorrect view` : `✓ All ${members.length} members have a correct view`;
   html(verdict, "strong", text);
-  html(verdict, "div", `${leaders(members)} ${frame.sides ? "The network is cut." : ""}`);
+  html(verdict, "div", `${leaders(members)} ${frame.sides ? "The network is partitioned." : ""}`);
   renew("said", !wrong, () => (part("said").textContent = text));
 }
 
 function leaders(members) {
   const voters = [...frame.views.keys()].slice(0, 5);
-  if (!frame.leads.length) return `Nobody leads. A leader needs most of the votes of ${group(voters)}, and a vote lasts some seconds.`;
+  if (!frame.leads.length) return `No leader. A leader needs a majority of the voters ${group(voters)}, and each vote is a lease of a few seconds.`;
   const lost = members.filter((member) => !frame.leaders[member]);
   const others = lost.length ? ` ${group(lost)} ${lost.length > 1 ? "know" : "knows"} no leader.` : "";
   return `${group(frame.leads.map((leader) => leader - 1))} leads.${others}`;
 }
 
 function condition() {
-  if (!isMember(chosen)) return "It has crashed.";
+  if (!isMember(chosen)) return "Crashed.";
   const leader = frame.leaders[chosen];
-  if (frame.leads.includes(chosen + 1)) return "It runs, and leads.";
-  return leader ? `It runs, and follows ${short(leader - 1)}.` : "It runs, and knows no leader.";
+  if (frame.leads.includes(chosen + 1)) return "Running as the leader.";
+  return leader ? `Running, and following ${short(leader - 1)}.` : "Running, with no known leader.";
 }
 
 function tellMember() {
@@ -144,9 +144,9 @@ function tellMember() {
   const name = short(chosen);
   part("name").textContent = name;
   part("state").textContent = condition();
-  part("crash").textContent = runs ? `Crash ${name}` : `Start ${name} again`;
-  part("isolate").textContent = `Cut ${name} off`;
-  part("split").textContent = `Cut between ${name} and ${short(chosen + 1)}`;
+  part("crash").textContent = runs ? `Crash ${name}` : `Restart ${name}`;
+  part("isolate").textContent = `Isolate ${name}`;
+  part("split").textContent = `Partition between ${name} and ${short(chosen + 1)}`;
   part("split").hidden = chosen + 1 === frame.views.length;
   // A button that is disabled would drop the focus.
   if (!frame.sides && document.activeElement === part("heal")) part("isolate").focus();
@@ -163,9 +163,9 @@ const hasLock = () => {
 };
 
 const WORDS = {
-  crash: (of) => `${of} crashes`, start: (of) => `${of} starts again`, cut: (of) => `the network is cut between ${of} and the others`, heal: () => "the network heals",
+  crash: (of) => `${of} crashes`, start: (of) => `${of} restarts`, cut: (of) => `${of} partitioned from the others`, heal: () => "the network heals",
   say: (of, text) => `${of} broadcasts “${text}”`, write: (of, key, value) => `${of} writes ${key} = ${value}`,
-  lock: (of, name) => `${of} wants the lock “${name}”`, unlock: (of, name) => `${of} gives up the lock “${name}”`,
+  lock: (of, name) => `${of} requests the lock “${name}”`, unlock: (of, name) => `${of} releases the lock “${name}”`,
 };
 
 function tellClicks() {

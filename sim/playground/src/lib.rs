@@ -6,7 +6,7 @@ use std::io::{self, Write};
 
 use lzma_rust2::{LzmaOptions, LzmaWriter};
 
-/// The greatest size of the page on a disk.
+/// The maximum size of the page in bytes.
 pub const PAGE_MAX: usize = 500_000;
 
 /// Digits are the printable letters of ASCII but `<`, which could end the element that holds them.
@@ -14,7 +14,7 @@ const RADIX: u128 = 94;
 /// So many bytes become so many digits.
 const GROUP: (usize, u32) = (9, 11);
 
-/// The bytes in the format `.lzma`, without bits of the position, as digits.
+/// Compresses the bytes in the `.lzma` format, without position bits, and encodes the result as text.
 ///
 /// # Errors
 /// The encoder fails.

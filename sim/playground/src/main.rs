@@ -25,20 +25,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     let version = manifest.lines().find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
     let page = FRAME
         .replace("{{style}}", STYLE)
-        .replace("{{version}}", version.ok_or("Cargo.toml names no version")?)
+        .replace("{{version}}", version.ok_or("Cargo.toml contains no version")?)
         .replace("{{program}}", PROGRAM)
         .replace("{{module}}", &pack(&module)?);
     if page.len() > PAGE_MAX {
-        return Err(format!("the page has {} bytes, and must have at most {PAGE_MAX}", page.len()).into());
+        return Err(format!("page too large: {} bytes, the limit is {PAGE_MAX}", page.len()).into());
     }
     let path = here.join("../../docs").canonicalize()?.join("playground.html");
     fs::write(&path, &page)?;
-    println!(
-        "{}: {} bytes, of which the module has {} when unpacked",
-        path.display(),
-        page.len(),
-        module.len()
-    );
+    println!("{}: {} bytes; the unpacked module is {} bytes", path.display(), page.len(), module.len());
     Ok(())
 }
 
@@ -56,7 +51,7 @@ fn build(here: &Path) -> Result<PathBuf, Box<dyn Error>> {
         Command::new(cargo).args(build).current_dir(here).env("CARGO_TARGET_DIR", &target).status()?;
     if !status.success() {
         return Err(
-            format!("the module was not built. Rust for it comes with: rustup target add {TARGET}").into()
+            format!("cannot build the module; install its target with: rustup target add {TARGET}").into()
         );
     }
     Ok(target.join(TARGET).join("release/examples/module.wasm"))

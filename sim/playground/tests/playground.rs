@@ -118,5 +118,5 @@ fn the_page_shows_a_run_in_a_browser() {
     let verdict =
         shown.split_once("id=\"verdict\"").map(|(_, rest)| rest.chars().take(300).collect::<String>());
     let verdict = verdict.unwrap_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned());
-    assert!(verdict.contains("✓ All 7 members know who runs"), "{verdict}");
+    assert!(verdict.contains("✓ All 7 members have a correct view"), "{verdict}");
 }

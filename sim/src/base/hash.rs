@@ -44,7 +44,7 @@ fn word(bytes: &[u8]) -> u64 {
 
 const SECOND: u64 = 1_000_000_000;
 
-/// The hash of everything that happened in a run, and its value at the end of each simulated second.
+/// A running hash of all trace events in a run, with a checkpoint at the end of each simulated second.
 #[derive(Clone, Debug)]
 pub struct TraceHash {
     state: u64,
@@ -69,20 +69,20 @@ impl TraceHash {
         self.state = fold(self.state ^ word, K0).wrapping_add(K1);
     }
 
-    /// The hash of everything that happened so far.
+    /// Returns the hash of all trace events so far.
     #[must_use]
     pub const fn value(&self) -> u64 {
         self.state
     }
 
-    /// The hash at the end of each whole second of the run so far.
+    /// Returns the hash at the end of each whole second so far.
     #[must_use]
     pub fn seconds(&self) -> &[u64] {
         &self.seconds
     }
 
-    /// The first second in which the hashes of two runs differ. `None` if they are equal in all seconds that both runs
-    /// have.
+    /// Returns the first second in which the hashes of two runs differ, or `None` if all seconds that they
+    /// share are equal.
     #[must_use]
     pub fn diverges(&self, other: &Self) -> Option<usize> {
         self.seconds.iter().zip(&other.seconds).position(|(ours, theirs)| ours != theirs)

@@ -6,19 +6,21 @@ use core::fmt;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The number of a process in a run, from 0 in the order in which processes were spawned. A process keeps its number
-/// when it restarts. An index is printed as the `NodeId` that the process has by default: index 0 is `n1`.
+/// Identifies a process in a run.
+///
+/// Processes are numbered from 0 in spawn order, and keep their index when they restart. An index is
+/// displayed as the default `NodeId` of its process, so index 0 is `n1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Index(pub u32);
 
 impl Index {
-    /// The index as a position in a slice.
+    /// Returns the index as a slice position.
     #[must_use]
     pub const fn get(self) -> usize {
         self.0 as usize
     }
 
-    /// The index of the process at this position of a slice.
+    /// Creates an index from a slice position.
     ///
     /// # Panics
     /// The position is 2³² or more.
@@ -79,14 +81,15 @@ impl Serialize for Index {
 impl<'de> Deserialize<'de> for Index {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        parse(&text)
-            .ok_or_else(|| D::Error::custom(format!("`{text}` is not a process; write `n1`, `n2` and so on")))
+        parse(&text).ok_or_else(|| {
+            D::Error::custom(format!("`{text}` is not a process; use a name such as `n1` or `n2`"))
+        })
     }
 }
 
 fn group_of<E: Error>(text: &str) -> Result<Vec<Index>, E> {
     let limit = format!(
-        "`{text}` is not a group; write processes and ranges such as `n1..n16, n20`, up to n{GROUP_MAX}"
+        "`{text}` is not a group; use processes and ranges such as `n1..n16, n20`, up to n{GROUP_MAX}"
     );
     parse_group(text).ok_or_else(|| E::custom(limit))
 }

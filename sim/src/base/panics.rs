@@ -54,7 +54,7 @@ pub(crate) fn quietly<R>(f: impl FnOnce() -> R) -> R {
 fn text_of(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied().map(str::to_owned);
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
-    text.unwrap_or_else(|| "a panic without a text".into())
+    text.unwrap_or_else(|| "a panic without a message".into())
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use rand_core::{Rng as _, SeedableRng};
 use super::exponential::exponential;
 use super::hash::mix;
 
-/// One million: every probability of the simulator is given in parts per million.
+/// The denominator of all probabilities, which the simulator expresses in parts per million.
 pub const MILLION: u32 = 1_000_000;
 
 /// The purpose of a stream. The numbers must never change, because every trace depends on them.
@@ -40,13 +40,14 @@ pub(crate) enum Purpose {
     Requests = 900_002,
 }
 
-/// A stream of random numbers.
+/// A deterministic stream of random numbers.
 #[derive(Clone, Debug)]
 pub struct Random(ChaCha8Rng);
 
 impl Random {
-    /// The stream for a purpose of the caller's own and a number, such as that of a node, a round or a run. The
-    /// simulator itself uses the purposes 1 to 19, and those from 900 000 on.
+    /// Creates an independent stream for a seed, a purpose and a number, such as a node index or a round.
+    ///
+    /// The simulator reserves the purposes 1 to 19, and 900,000 and above.
     #[must_use]
     pub fn new(seed: u64, purpose: u64, number: u64) -> Self {
         let mut key = [0; 32];
@@ -60,32 +61,32 @@ impl Random {
         Self::new(seed, purpose as u64, number)
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// A number below `bound`, or zero if `bound` is zero.
+    /// Returns a number below `bound`, or zero if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         scale(self.next_u64(), bound)
     }
 
-    /// A position in a sequence of `len` items, or zero if the sequence is empty.
+    /// Returns a position in a sequence of `len` items, or zero if the sequence is empty.
     pub fn position(&mut self, len: usize) -> usize {
         usize::try_from(self.below(len as u64)).expect("below a length")
     }
 
-    /// True with a probability of `ppm` parts per million.
+    /// Returns true with a probability of `ppm` parts per million.
     pub fn chance(&mut self, ppm: u32) -> bool {
         self.below(MILLION.into()) < ppm.into()
     }
 
-    /// A number in the range `low..=high`.
+    /// Returns a number in the range `low..=high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below((high - low).saturating_add(1))
     }
 
-    /// A number of an exponential distribution with this mean.
+    /// Samples an exponential distribution with this mean.
     pub fn exponential(&mut self, mean: u64) -> u64 {
         exponential(self.next_u64(), mean)
     }
@@ -97,7 +98,7 @@ impl Random {
         }
     }
 
-    /// Draws 32 bytes, which seed the generator of a node.
+    /// Returns 32 random bytes to seed a node's generator.
     pub fn seed(&mut self) -> [u8; 32] {
         let mut seed = [0; 32];
         for chunk in seed.chunks_exact_mut(8) {

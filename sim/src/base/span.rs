@@ -1,4 +1,4 @@
-//! Durations as text, as scenarios and plans write them: `"1.5s"`, `"200ms"`, `"2m"`, `"1h"`.
+//! Parses and formats the durations in scenarios and plans: `"1.5s"`, `"200ms"`, `"2m"`, `"1h"`.
 
 use core::time::Duration;
 
@@ -9,13 +9,14 @@ use serde::{Deserialize, Deserializer, Serializer};
 /// The units in which a duration is printed.
 const UNITS: [(&str, u64); 4] = [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000)];
 
-/// Reads a duration: a decimal number and one of the units `ns us ms s m h d`. `None` if the text is not one.
+/// Parses a decimal number followed by one of the units `ns us ms s m h d`. Returns `None` for any other
+/// text.
 #[must_use]
 pub fn parse(text: &str) -> Option<Duration> {
     duration(text).ok()
 }
 
-/// Writes a duration as a whole number of the largest unit up to seconds that allows it.
+/// Formats a duration as a whole number in the largest possible unit, up to seconds.
 #[must_use]
 pub fn print(duration: Duration) -> String {
     let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);

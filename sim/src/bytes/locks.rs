@@ -164,7 +164,7 @@ impl Trio {
         }
     }
 
-    /// A member hears what the leader says of a name. It counts for the present wish.
+    /// A member receives the leader's response for a lock. It applies to the current lock request.
     fn hear(&mut self, place: usize, until: Time, (says, wish, number): (LockSays, u64, u64), name: &str) {
         let name = NAMES.into_iter().find(|other| *other == name).expect("the leader invents no name");
         let Some(own) = self.own.get_mut(&(place, name)).filter(|own| own.wish == wish) else { return };

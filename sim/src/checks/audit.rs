@@ -3,8 +3,10 @@
 use core::cell::Cell;
 use std::rc::Rc;
 
-/// The number of judgements of each check, shared with the checks that count them. A judgement is a case that met all
-/// conditions of the check, so that the check would have objected to a bad one.
+/// Counts the cases that each check has evaluated.
+///
+/// A case counts if it met all preconditions of the check, so that the check could have failed. The counts
+/// are shared with the running checks.
 #[derive(Clone, Debug)]
 pub struct Audit(Rc<[(&'static str, Cell<u64>)]>);
 
@@ -13,12 +15,12 @@ impl Audit {
         Self(ids.map(|id| (id, Cell::new(0))).collect())
     }
 
-    /// The id of each check with the number of its judgements, in the order in which the checks run.
+    /// Returns the id and case count of each check, in execution order.
     pub fn counts(&self) -> impl ExactSizeIterator<Item = (&'static str, u64)> {
         self.0.iter().map(|(id, count)| (*id, count.get()))
     }
 
-    /// The number of judgements of the check with this id; 0 if there is no such check.
+    /// Returns the case count of the check with this id, or 0 if there is no such check.
     #[must_use]
     pub fn of(&self, id: &str) -> u64 {
         self.counts().find(|(of, _)| *of == id).map_or(0, |(_, count)| count)

@@ -13,74 +13,89 @@ use bruit_core::{AdmissionPolicy, Config, ElectionMode, Estimate, Hearsay};
 
 pub use broadcast::BroadcastBounds;
 
-/// The bounds of one configuration in a group of one size.
+/// The time and traffic bounds that the checks enforce, for one configuration and cluster size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// The least and the greatest suspicion time (Lifeguard).
+    /// The minimum and maximum suspicion timeout (Lifeguard).
     pub suspicion: (Duration, Duration),
     /// The longest protocol period: `probe_interval` × `health_max`.
     pub period: Duration,
-    /// The time in which an update spreads from one member to all: λ · ⌈log₂(n + 1)⌉ gossip intervals, and for the members
-    /// that every copy has missed ⌈log₂(n + 1)⌉ longest periods, in which the roots on each ping find the difference.
+    /// The time for an update to reach all members.
+    ///
+    /// This is λ · ⌈log₂(n + 1)⌉ gossip intervals, plus ⌈log₂(n + 1)⌉ longest periods in which the root
+    /// hashes in pings repair the members that gossip missed.
     pub spread: Duration,
-    /// The time for which an observer that may itself be isolated postpones its verdicts: one greatest suspicion time (rule
-    /// B6), or zero if `isolation_periods` is 0.
+    /// How long an observer that may itself be isolated postpones its verdicts: the maximum suspicion
+    /// timeout, or zero if `isolation_periods` is 0 (rule B6).
     pub freeze: Duration,
-    /// CM2: the time for which a doubt that arose during a disturbance may still end in Down after it. With the last word
-    /// an observer asks the suspect itself before its verdict, so one longest period and a round trip; without it the
-    /// greatest suspicion time and the freeze as well. If a Down that is heard is believed (`Hearsay::Believe`), also the
-    /// time in which those of the other side of a healed cut arrive and are refuted.
+    /// How long after a fault a suspicion raised during it may still end in Down (check CM2).
+    ///
+    /// With a final ping before the verdict, this is one longest period and a round trip. Without it, the
+    /// maximum suspicion timeout and `freeze` are added. With `Hearsay::Believe`, it also includes the time
+    /// to receive and refute second-hand Downs from the other side of a healed partition.
     pub doubt: Duration,
-    /// CM1: the time from a crash until all members hold it Down: (2n − 1) longest periods until the last observer probes,
-    /// one for the failed probe, the greatest suspicion time, the freeze and the spread.
+    /// The time from a crash until all members consider the member down (check CM1).
+    ///
+    /// This is (2n − 1) longest periods until the last observer probes, one period for the failed probe, the
+    /// maximum suspicion timeout, `freeze` and `spread`.
     pub completeness: Duration,
-    /// CM6: the time from an accusation until all members hold the accused alive again: one spread to the subject and one
-    /// back.
+    /// The time from a false suspicion until all members consider the suspect alive again: one `spread` to
+    /// the suspect and one back (check CM6).
     pub refutation: Duration,
-    /// CM10: the time from `Join` until every member knows the joiner and it knows every member: tries of `join_interval`
-    /// until one exchange of four datagrams gets through, one spread, and for the records that reconciliation transfers one
-    /// credit for each `reconcile_interval` and round trip; and the time of a question of admission.
+    /// The time from `Join` until the new member and all other members know each other (check CM10).
+    ///
+    /// This covers retries every `join_interval` until a four-datagram exchange succeeds, one `spread`, and
+    /// an admission request. It also covers the records that reconciliation transfers, at one credit per
+    /// `reconcile_interval` and round trip.
     pub join: Duration,
-    /// CM10: the time from healing a cut until both sides know each other: tries of the heal interval (and half of it for
-    /// the jitter) until one exchange gets through, the suspicion time of a Down that is heard from others (rule B1), and
-    /// two spreads.
+    /// The time from healing a partition until both sides know each other (check CM10).
+    ///
+    /// This covers retries every heal interval (plus 50 % jitter) until an exchange succeeds, two spreads,
+    /// and the suspicion timeout of a second-hand Down (rule B1).
     pub merge: Duration,
-    /// CM12: the time from the end of a disturbance between two members that hold each other Down until one of them holds the
-    /// other alive, whatever other members cannot be reached: each may contact every other one first, one in each heal
-    /// interval (with a tenth of it for the jitter), and then it goes on as after a merge.
+    /// The time from the end of a fault until one of two members that consider each other down sees the other
+    /// alive, even if other members remain unreachable (check CM12).
+    ///
+    /// Each member may first contact every other member, one per heal interval (plus 10 % jitter). The rest
+    /// is as in `merge`.
     pub reunion: Duration,
-    /// CM7: the time from the last heal until all live sets and roots are equal: the longer of `completeness` and `merge`,
-    /// and a refutation.
+    /// The time from the last heal until all live sets and root hashes are equal: the longer of
+    /// `completeness` and `merge`, plus `refutation` (check CM7).
     pub agreement: Duration,
-    /// CM7: the time from the last heal within which half of all runs agree: two probes, whose roots show a difference, and
-    /// two spreads as they are expected.
+    /// The time from the last heal within which half of all runs converge: two probes that detect different
+    /// root hashes, and two expected spreads (check CM7).
     pub soon: Duration,
-    /// CM7: the time from the last heal within which nineteen of twenty runs agree: one contact of healing, a least
-    /// suspicion time, and two spreads as they are expected.
+    /// The time from the last heal within which 19 of 20 runs converge: one healing contact, the minimum
+    /// suspicion timeout, and two expected spreads (check CM7).
     pub usual: Duration,
-    /// CM8: the time from `Leave` until all members hold the leaver as Left: one spread.
+    /// The time from `Leave` until all members see the member as Left: one `spread` (check CM8).
     pub leave: Duration,
-    /// CM13: the time from the meeting of two processes with one id until one of them has stopped: two refutations.
+    /// The time from first contact between two processes with the same id until one of them stops: two
+    /// refutations (check CM13).
     pub conflict: Duration,
-    /// CM15: two rounds of probes at the longest period, after which each member has pinged each other one.
+    /// The time in which each member pings every other member: two probe rounds at the longest period (check
+    /// CM15).
     pub contact: Duration,
-    /// CM16: 20 of the longest periods.
+    /// The time after the last change in which a reachable member may still be suspected: 20 longest periods
+    /// (check CM16).
     pub doubts: Duration,
-    /// CM9: the number of times that one node may transmit an update.
+    /// The number of times that one node may transmit an update (check CM9).
     pub transmissions: u32,
-    /// CM9: the bytes a second that a settled node may send: twice the estimate, since a node may by chance be pinged twice
-    /// in a period; for the share of probes that fail by the declared loss the retries and four datagrams for each
-    /// helper; and in each healing its question for itself, and those of others that it passes on.
+    /// The bytes per second that a node may send in the steady state (check CM9).
+    ///
+    /// This is twice the estimate, because a node may be pinged twice in a period. Probes that fail at the
+    /// declared loss rate add their retries and four datagrams per helper. Each heal interval adds the node's
+    /// request about itself, and the requests that it forwards for others.
     pub settled_bytes_per_second: u64,
-    /// CM9: the bytes a second that a member may send besides for each voter, to keep its lease.
+    /// The additional bytes per second and voter that a member may send to renew its lease (check CM9).
     pub lease_bytes_per_second: u64,
-    /// The bounds of the broadcast.
+    /// The bounds for broadcasts.
     pub broadcast: BroadcastBounds,
 }
 
 impl Bounds {
-    /// The bounds of `config` in a group of `members`, over links with round trips of at most `round_trip` that lose at most
-    /// `loss_ppm` of the datagrams.
+    /// Computes the bounds for `config` and a cluster of `members`, on links with a round-trip time of at
+    /// most `round_trip` and a loss rate of at most `loss_ppm`.
     #[must_use]
     pub fn new(config: &Config, members: u32, round_trip: Duration, loss_ppm: u32) -> Self {
         let settings = &config.membership;

@@ -1,9 +1,9 @@
-//! CB8: the costs of broadcasts as numbers: copies and bytes of payloads, hops, delays, and messages of each kind.
+//! Measures the cost of broadcasts: payload copies and bytes, hops, delays, and messages by kind (CB8).
 //!
-//! [`Costs`] is a check that never objects. Give one clone of it to the simulation and read the report from another.
+//! [`Costs`] is a check that never fails. Add one clone to the simulation, and read the report from another.
 //!
-//! The redundancy and the last hop are RMR and LDH of Leitão et al. (SRDS 2007): the payloads received for each payload that
-//! was needed, less one; and the greatest number of hops of any delivery.
+//! The redundancy and the last hop are the RMR and LDH of Leitão et al. (SRDS 2007): the payloads received
+//! per payload needed, minus one, and the maximum hop count of any delivery.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::BRUIT_PORT;
 use crate::process::Process;
 
-/// Counts the costs of broadcasts. Clones share their counts.
+/// Measures the cost of broadcasts. Clones share their counters.
 #[derive(Clone, Debug, Default)]
 pub struct Costs(Arc<Mutex<Ledger>>);
 
@@ -47,13 +47,13 @@ pub struct CostReport {
     pub broadcasts: u64,
     /// The deliveries at members other than the origin.
     pub deliveries: u64,
-    /// The payload bytes received for each byte that was needed, less one.
+    /// The payload bytes received per byte needed, minus one.
     pub redundancy: f64,
-    /// The greatest number of hops of any delivery.
+    /// The maximum hop count of any delivery.
     pub last_hop: u8,
-    /// The datagrams that contain a message for a broadcast, divided by the broadcasts.
+    /// The average number of datagrams with broadcast traffic, per broadcast.
     pub datagrams_per_broadcast: f64,
-    /// The bytes of these datagrams, divided by the broadcasts.
+    /// The average bytes in those datagrams, per broadcast.
     pub bytes_per_broadcast: f64,
     /// The payload bytes that arrived from another zone.
     pub bytes_across_zones: u64,
@@ -66,18 +66,18 @@ impl Costs {
         self.0.lock().expect("no thread panics while it holds the ledger")
     }
 
-    /// The messages of a kind that were sent so far, and their bytes.
+    /// Returns the number of messages of this kind sent so far, and their total size in bytes.
     #[must_use]
     pub fn sent(&self, kind: Kind) -> (u64, u64) {
         self.ledger().kinds.get(&kind).copied().unwrap_or_default()
     }
 
-    /// Sets all counts to zero.
+    /// Resets all counters.
     pub fn clear(&self) {
         *self.ledger() = Ledger::default();
     }
 
-    /// The costs so far.
+    /// Returns the costs so far.
     #[must_use]
     pub fn report(&self) -> CostReport {
         let ledger = self.ledger();

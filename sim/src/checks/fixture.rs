@@ -250,7 +250,7 @@ impl Fixture {
         self.commanded(node, command).sees(&Happening::Answered { node: Index::new(node), answer })
     }
 
-    /// Process `node` is given a write to the keys of the cluster, and accepts it with the stamp 7.
+    /// Process `node` receives a KV write, and accepts it with the timestamp 7.
     pub(super) fn writes_kv(&mut self, node: usize, command: &Command) -> &mut Self {
         let answer = &Ok(Answer::Kv { version: Version { epoch: 7, number: 0 }, replaced: 0 });
         self.commanded(node, command).sees(&Happening::Answered { node: Index::new(node), answer })

@@ -145,7 +145,7 @@ pub(crate) struct Messages {
     asked: BTreeMap<Index, (Broadcast, Option<MessageId>)>,
     last: Option<Time>,
     bytes: u64,
-    /// The version of the own map of each process.
+    /// The version of each process's member map.
     maps: BTreeMap<Index, Version>,
 }
 

@@ -13,58 +13,62 @@ use crate::kernel::{Cluster, have_equal_keys};
 use crate::network::{Counters, Link, Loss, Roads};
 use crate::process::{Process, Status};
 
-/// The state that checks look at beside the happenings. A [`Cluster`] implements it; so can any other collection of
-/// nodes, whose network need not be simulated.
+/// The cluster state that checks inspect in addition to trace events.
+///
+/// [`Cluster`] implements this trait. Any other collection of nodes can too, even without a simulated
+/// network.
 pub trait Nodes {
-    /// The true time.
+    /// Returns the global simulation time.
     fn now(&self) -> Time;
-    /// The number of processes that were ever started.
+    /// Returns the number of processes that were ever started.
     fn len(&self) -> usize;
-    /// Whether no process was ever started.
+    /// Returns whether no process was ever started.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
-    /// The node inside a process; `None` while the process is crashed.
+    /// Returns the node of a process, or `None` while the process is crashed.
     fn node(&self, index: Index) -> Option<&Node>;
-    /// The status of a process.
+    /// Returns the status of a process.
     fn status(&self, index: Index) -> Status {
         if self.node(index).is_some() { Status::Running } else { Status::Crashed }
     }
-    /// Whether no cut affects datagrams from `from` to `to`, not even a gray one, or a flapping one that is open at the
-    /// moment.
+    /// Returns whether no partition affects datagrams from `from` to `to`. Gray partitions count, and so do
+    /// flapping partitions that are currently open.
     fn connected(&self, from: Index, to: Index) -> bool;
-    /// The greatest loss of any link now, in parts per million.
+    /// Returns the highest current loss rate of any link, in parts per million.
     fn loss_ppm(&self) -> u32;
-    /// The shortest time that a datagram from `from` to `to` can take.
+    /// Returns the current minimum delay of a datagram from `from` to `to`.
     fn delay_min(&self, from: Index, to: Index) -> Duration {
         let _ = (from, to);
         Duration::ZERO
     }
-    /// The local time of a process, by its own clock.
+    /// Returns the time on the local clock of a process.
     fn local_now(&self, index: Index) -> Time {
         let _ = index;
         self.now()
     }
-    /// The process that has this address now; `None` if no process has it, or if addresses are not simulated.
+    /// Returns the process that currently has this address, or `None` if there is none or addresses are not
+    /// simulated.
     fn owner(&self, addr: SocketAddr) -> Option<Index> {
         let _ = addr;
         None
     }
-    /// Whether a datagram that `from` sends to `to` now passes all cuts. Gray cuts, which lose only some datagrams, count
-    /// as open.
+    /// Returns whether no partition currently blocks datagrams from `from` to `to`. Gray partitions, which
+    /// drop only some datagrams, count as open.
     fn passes(&self, from: Index, to: Index) -> bool {
         let _ = (from, to);
         true
     }
-    /// Whether some processes never reach each other, whatever the cuts: they have no addresses for that.
+    /// Returns whether some processes can never reach each other, because they have no addresses in a common
+    /// network.
     fn is_parted(&self) -> bool {
         false
     }
-    /// Whether some process is behind a translator.
+    /// Returns whether any process is behind a NAT.
     fn is_translated(&self) -> bool {
         false
     }
-    /// The datagrams of the simulated network; `None` if the network is not simulated.
+    /// Returns the traffic of the simulated network, or `None` if the network is not simulated.
     fn traffic(&self) -> Option<Traffic> {
         None
     }
@@ -73,54 +77,57 @@ pub trait Nodes {
         let _ = index;
         None
     }
-    /// Whether the node has joined, and has neither left nor been stopped.
+    /// Returns whether the node has joined, and has neither left nor been stopped.
     fn is_member(&self, index: Index) -> bool {
         self.node(index).is_some_and(|node| node.phase() == Phase::Running)
     }
-    /// Whether the node has been told to join. One that goes on from a snapshot may have been, unlike one that is new.
+    /// Returns whether the node has received a join command. A node restored from a snapshot may have, but a
+    /// new node has not.
     fn has_begun(&self, index: Index) -> bool {
         self.node(index).is_some_and(|node| node.phase() != Phase::Idle)
     }
-    /// A member as `observer` shows it to its application.
+    /// Returns a member as the application of `observer` sees it.
     fn member(&self, observer: Index, id: NodeId) -> Option<Member<'_>> {
         self.node(observer)?.member(id)
     }
-    /// The state in which `observer` shows a member to its application.
+    /// Returns the state of a member as the application of `observer` sees it.
     fn shown(&self, observer: Index, id: NodeId) -> Option<MemberState> {
         self.member(observer, id).map(|member| member.state)
     }
-    /// The state in which `observer` holds a member that it shows. A member on probation is shown as Down and held alive.
+    /// Returns the internal state that `observer` has for a visible member. During flap damping, a member is
+    /// shown as Down but is alive internally.
     fn view(&self, observer: Index, id: NodeId) -> Option<MemberState> {
         let on_probation = self.node(observer)?.probation(id).is_some();
         self.shown(observer, id).map(|shown| if on_probation { MemberState::Alive } else { shown })
     }
-    /// The ids of the members that `observer` holds alive or suspected and shows, itself included, in ascending order.
+    /// Returns the ids of the visible members that `observer` considers alive or suspected, including itself,
+    /// in ascending order.
     fn live(&self, observer: Index) -> Vec<NodeId> {
         let is_live = |state| matches!(state, Some(MemberState::Alive | MemberState::Suspect));
         let ids = self.node(observer).into_iter().flat_map(Node::members).map(|member| member.id);
         ids.filter(|id| is_live(self.view(observer, *id))).collect()
     }
-    /// The roots of the tables of a node.
+    /// Returns the root hashes of a node's tables.
     fn roots(&self, index: Index) -> Option<[u64; 3]> {
         self.node(index).map(Node::roots)
     }
-    /// The epoch in which `observer` shows a member.
+    /// Returns the epoch that `observer` shows for a member.
     fn epoch(&self, observer: Index, id: NodeId) -> Option<u64> {
         self.node(observer)?.member(id).map(|member| member.incarnation.epoch)
     }
-    /// Whether a node could serve this broadcast to others.
+    /// Returns whether a node could serve this broadcast to other members.
     fn caches(&self, index: Index, id: MessageId) -> bool {
         self.node(index).is_some_and(|node| node.cached(id).is_some())
     }
-    /// The marks that a node has of the broadcasts of each origin.
+    /// Returns a node's high-water mark for each broadcast origin.
     fn marks(&self, index: Index) -> Vec<Mark> {
         self.node(index).into_iter().flat_map(Node::marks).collect()
     }
-    /// The resources that a node uses for broadcasts.
+    /// Returns the resources that a node uses for broadcasts.
     fn usage(&self, index: Index) -> Usage {
         self.node(index).map(Node::usage).unwrap_or_default()
     }
-    /// The node's own broadcasts whose first phase has not ended.
+    /// Returns the node's own broadcasts whose first phase has not completed.
     fn pending(&self, index: Index) -> Pending {
         self.node(index).map(Node::pending).unwrap_or_default()
     }
@@ -142,12 +149,12 @@ pub(crate) fn rests(nodes: &dyn Nodes) -> bool {
     members.all(|index| nodes.roots(index) == first) && (0..nodes.len()).map(Index::new).all(idle)
 }
 
-/// The datagrams of a simulated network.
+/// The traffic statistics of a simulated network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// The counters of the network.
     pub counters: Counters,
-    /// The number of datagrams under way.
+    /// The number of datagrams in flight.
     pub under_way: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Timelines: one line of text for each happening, for people and for traces. A [`Timeline`] is a check that never objects.
+//! Timelines, with one line of text per trace event. A [`Timeline`] is a check that never fails.
 
 use core::fmt;
 
@@ -14,14 +14,14 @@ use crate::process::Process;
 /// One line of a timeline.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Line {
-    /// The true time.
+    /// The global simulation time.
     #[serde(serialize_with = "nanos")]
     pub at: Time,
-    /// The process that the happening concerns; `None` if it concerns all.
+    /// The process that the event concerns, or `None` if it concerns all processes.
     pub node: Option<Index>,
-    /// The kind of the happening in one word.
+    /// The kind of event, in one word.
     pub kind: &'static str,
-    /// The happening as text.
+    /// A description of the event.
     pub text: String,
 }
 
@@ -36,18 +36,18 @@ impl fmt::Display for Line {
     }
 }
 
-/// The detail of a timeline.
+/// The level of detail of a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Detail {
-    /// Faults and verdicts about members.
+    /// Faults and membership changes.
     Verdicts,
-    /// The lines of `Verdicts`, and all notices, commands and answers.
+    /// Everything in `Verdicts`, plus all notices, commands and command results.
     Notices,
-    /// The lines of `Notices`, and all datagrams.
+    /// Everything in `Notices`, plus all datagrams.
     Datagrams,
 }
 
-/// Passes a line for each happening to a sink.
+/// Formats each trace event as a line, and passes the line to a sink.
 pub struct Timeline<S> {
     detail: Detail,
     sink: S,
@@ -60,7 +60,7 @@ impl<S> fmt::Debug for Timeline<S> {
 }
 
 impl<S: FnMut(Line)> Timeline<S> {
-    /// A timeline with this detail, whose lines go to `sink`.
+    /// Creates a timeline with this level of detail that writes to `sink`.
     pub const fn new(detail: Detail, sink: S) -> Self {
         Self { detail, sink }
     }
@@ -91,25 +91,29 @@ pub(crate) fn line(happening: &Happening<'_>, detail: Detail) -> Option<Entry> {
         Happening::Paused { node } => entry(*node, "pause", "is paused".into()),
         Happening::Resumed { node } => entry(*node, "resume", "is resumed".into()),
         Happening::Moved { node, addr } => entry(*node, "move", format!("moves to {addr}")),
-        Happening::Cloned { node, id } => entry(*node, "clone", format!("starts as a second {id}")),
+        Happening::Cloned { node, id } => entry(*node, "clone", format!("starts as a duplicate of {id}")),
         Happening::CutMade { id, cut } => Some((None, "cut", format!("{id}: {cut}"))),
         Happening::Healed { id } => Some((None, "heal", format!("{id} heals"))),
-        Happening::Saved { node } => entry(*node, "save", "is saved".into()),
-        Happening::DiskChanged { node, fails: true } => entry(*node, "disk", "has a disk that fails".into()),
-        Happening::DiskChanged { node, fails: false } => entry(*node, "disk", "has a disk that works".into()),
+        Happening::Saved { node } => entry(*node, "save", "is saved to a snapshot".into()),
+        Happening::DiskChanged { node, fails: true } => entry(*node, "disk", "has a disk failure".into()),
+        Happening::DiskChanged { node, fails: false } => {
+            entry(*node, "disk", "has a working disk again".into())
+        }
         Happening::ClockSet { node, clock } => entry(*node, "clock", format!("sets its clock: {clock:?}")),
         Happening::Forged { name, from, to, bytes, .. } if detail >= Detail::Datagrams => {
-            entry(*name, "forge", format!("is spoken for by {from}, to {to}: {} bytes", bytes.len()))
+            entry(*name, "forge", format!("is spoofed from {from}, to {to}: {} bytes", bytes.len()))
         }
         Happening::NetworkChanged => Some((None, "network", "the network changes".into())),
         Happening::Notice { node, notice } => entry(*node, "notice", describe_notice(notice, detail)?),
         Happening::Noted { node, text } => entry(*node, "note", format!("notes: {text}")),
-        Happening::Requested { node, number } => entry(*node, "request", format!("gets request {number}")),
+        Happening::Requested { node, number } => {
+            entry(*node, "request", format!("receives request {number}"))
+        }
         Happening::Command { node, command } if detail >= Detail::Notices => {
-            entry(*node, "command", format!("is told to {}", describe_command(command)))
+            entry(*node, "command", format!("receives command: {}", describe_command(command)))
         }
         Happening::Answered { node, answer } if detail >= Detail::Notices => {
-            entry(*node, "answer", format!("answers {answer:?}"))
+            entry(*node, "answer", format!("returns {answer:?}"))
         }
         Happening::Sent { from, to, port: BRUIT_PORT, bytes, fate } if detail >= Detail::Datagrams => {
             entry(*from, "send", format!("-> {to} {} {}", describe_datagram(bytes), describe_fate(fate)))
@@ -121,7 +125,7 @@ pub(crate) fn line(happening: &Happening<'_>, detail: Detail) -> Option<Entry> {
             entry(*to, "lose", format!("<- {from} lost: {reason}"))
         }
         Happening::Replayed { to, bytes } if detail >= Detail::Datagrams => {
-            entry(*to, "replay", format!("is sent again {}", describe_datagram(bytes)))
+            entry(*to, "replay", format!("receives a replay of {}", describe_datagram(bytes)))
         }
         Happening::Command { .. }
         | Happening::Answered { .. }
@@ -147,8 +151,8 @@ fn describe_fate(fate: &Fate) -> String {
         Fate::Dropped(reason) => format!("(lost: {reason})"),
         Fate::Group { carried, dropped } => format!("(to {carried} of {})", carried + dropped),
         Fate::Carried { arrives, copies, damaged } => {
-            let copies = if *copies > 1 { ", twice" } else { "" };
-            let damaged = if *damaged { ", damaged" } else { "" };
+            let copies = if *copies > 1 { ", duplicated" } else { "" };
+            let damaged = if *damaged { ", corrupted" } else { "" };
             format!("(arrives {arrives}{copies}{damaged})")
         }
     }
@@ -163,30 +167,29 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         Notice::Member { change, member } => Some(describe_change(*change, member)),
         Notice::Joined { via } => (detail >= Detail::Notices).then(|| format!("has joined through {via}")),
         Notice::Reincarnated { incarnation } => {
-            (detail >= Detail::Notices).then(|| format!("takes incarnation {incarnation}"))
+            (detail >= Detail::Notices).then(|| format!("moves to incarnation {incarnation}"))
         }
         Notice::Delivered { id, topic, payload, hops } => (detail >= Detail::Notices)
-            .then(|| format!("gets {id}{}, after {hops} hops", describe_payload(topic, payload))),
+            .then(|| format!("delivers {id}{}, after {hops} hops", describe_payload(topic, payload))),
         Notice::Lost { origin, epoch, first, last } => {
-            Some(format!("is told that {origin}:{epoch}:{first}..{last} is lost"))
+            Some(format!("reports {origin}:{epoch}:{first}..{last} as lost"))
         }
         Notice::Pushed { id, acked, contacted } => (detail >= Detail::Notices)
-            .then(|| format!("has pushed {id}: {acked} of {contacted} had it from here")),
+            .then(|| format!("has pushed {id}: {acked} of {contacted} received it from this member")),
         Notice::Report { id, reached } => {
-            (detail >= Detail::Notices).then(|| format!("is told how far {id} is: {reached:?}"))
+            (detail >= Detail::Notices).then(|| format!("reports the progress of {id}: {reached:?}"))
         }
         Notice::Departed { acknowledged: true, .. } => Some("has left".into()),
-        Notice::Departed { .. } => Some("has left, and nobody has acknowledged it".into()),
-        Notice::NotReachedBy { id } => Some(format!("is told that {id} does not reach it")),
-        Notice::Query { id, name, .. } => {
-            (detail >= Detail::Notices).then(|| format!("is asked {name:?} by {}, as {id}", id.origin))
-        }
+        Notice::Departed { .. } => Some("has left without an acknowledgement".into()),
+        Notice::NotReachedBy { id } => Some(format!("reports that {id} cannot reach it")),
+        Notice::Query { id, name, .. } => (detail >= Detail::Notices)
+            .then(|| format!("receives query {name:?} from {}, as {id}", id.origin)),
         Notice::Response { query, from, .. } => {
-            (detail >= Detail::Notices).then(|| format!("has the response of {from} to {query}"))
+            (detail >= Detail::Notices).then(|| format!("receives the response of {from} to {query}"))
         }
         Notice::QueryEnded { query, silent, unable } => (detail >= Detail::Notices)
-            .then(|| format!("ends {query}: {} silent, {} unable", silent.len(), unable.len())),
-        Notice::StoreChanged => (detail >= Detail::Notices).then(|| "sees the store change".into()),
+            .then(|| format!("completes {query}: {} silent, {} unable", silent.len(), unable.len())),
+        Notice::StoreChanged => (detail >= Detail::Notices).then(|| "sees a member map change".into()),
         Notice::Lock { name, state: LockState::Held { token } } => {
             Some(format!("holds the lock {name:?}, with token {token}"))
         }
@@ -197,16 +200,16 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
             (detail >= Detail::Notices).then(|| format!("waits for the lock {name:?}"))
         }
         Notice::Lock { name, state: LockState::Lost { .. } } => Some(format!("has lost the lock {name:?}")),
-        Notice::KvChanged => (detail >= Detail::Notices).then(|| "sees keys of the cluster change".into()),
+        Notice::KvChanged => (detail >= Detail::Notices).then(|| "sees the KV store change".into()),
         Notice::Leadership(Leadership::Leading { token }) => Some(format!("leads, with token {token}")),
         Notice::Leadership(Leadership::Following { leader, .. }) => Some(format!("follows {leader}")),
-        Notice::Leadership(nobody) => Some(format!("is told that {nobody}")),
-        Notice::Standing { standing, reason } => Some(format!("is {standing}: {reason}")),
+        Notice::Leadership(nobody) => Some(format!("reports that {nobody}")),
+        Notice::Standing { standing, reason } => Some(format!("has quorum state {standing}: {reason}")),
         Notice::NodeStatus { id, status } => {
-            (detail >= Detail::Notices).then(|| format!("counts {id} of the roster as {status}"))
+            (detail >= Detail::Notices).then(|| format!("counts roster member {id} as {status}"))
         }
-        Notice::Roster { version, overruled: false } => Some(format!("follows the roster {version}")),
-        other => Some(format!("is told {other:?}")),
+        Notice::Roster { version, overruled: false } => Some(format!("adopts the roster {version}")),
+        other => Some(format!("reports {other:?}")),
     }
 }
 
@@ -228,17 +231,17 @@ fn describe_command(command: &Command) -> String {
             Some(value) => format!(" {}{}", write.key, describe_payload("", value)),
             None => format!(" {} deleted", write.key),
         };
-        let what = if matches!(command, Command::Kv(_)) { "write for the cluster" } else { "write" };
+        let what = if matches!(command, Command::Kv(_)) { "KV write" } else { "write" };
         return format!("{what}{}", writes.iter().map(describe).collect::<String>());
     }
     if let Command::Leave { within } = command {
         return format!("leave within {}", crate::span::print(*within));
     }
     if let Command::Query(query) = command {
-        return format!("ask all {:?}{}", query.name, describe_payload("", &query.payload));
+        return format!("query {:?}{}", query.name, describe_payload("", &query.payload));
     }
     if let Command::Respond { query, .. } = command {
-        return format!("answer {query}");
+        return format!("respond to {query}");
     }
     if let Command::Lock(name) | Command::Unlock(name) = command {
         let verb = if matches!(command, Command::Lock(_)) { "lock" } else { "unlock" };
@@ -250,12 +253,12 @@ fn describe_command(command: &Command) -> String {
 fn describe_change(change: MemberChange, member: &Member<'_>) -> String {
     let verb = match change {
         MemberChange::Up => "sees",
-        MemberChange::Updated => "sees new content of",
-        MemberChange::Restarted => "sees a new process of",
+        MemberChange::Updated => "sees a new record of",
+        MemberChange::Restarted => "sees a restart of",
         MemberChange::Suspected => "suspects",
         MemberChange::Refuted => "clears",
-        MemberChange::Down => "holds Down",
-        MemberChange::Left => "sees leave",
+        MemberChange::Down => "marks down",
+        MemberChange::Left => "sees the leave of",
         MemberChange::Forgotten => "forgets",
         _ => "sees a change of",
     };

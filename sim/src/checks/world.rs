@@ -29,14 +29,15 @@ struct History {
     contacted: Option<Time>,
     left: Option<Time>,
     crashed: Option<Time>,
-    /// When the node last stopped for good in the present boot: it gave way to a twin, or was removed.
+    /// When the node last stopped permanently in the current boot, because it yielded to a duplicate or was
+    /// removed.
     ended: Option<Time>,
     /// When the process last did not run any more as a member: it crashed, or its node stopped.
     last_ran: Option<Time>,
 }
 
 impl History {
-    /// Whether the process runs and its node has not stopped for good.
+    /// Whether the process is running and its node has not stopped permanently.
     const fn is_active(&self) -> bool {
         self.runs && self.ended.is_none()
     }
@@ -340,13 +341,13 @@ impl World {
         self.by_id.get(&id).map_or(&[], Vec::as_slice)
     }
 
-    /// The process with this id that runs and has not stopped for good, if there is only one.
+    /// The process with this id that is running and has not stopped permanently, if there is only one.
     pub(crate) fn only(&self, id: NodeId) -> Option<Index> {
         let mut active = self.active(id);
         active.next().filter(|_| active.next().is_none())
     }
 
-    /// The processes with this id that run and have not stopped for good.
+    /// The processes with this id that are running and have not stopped permanently.
     pub(crate) fn active(&self, id: NodeId) -> impl Iterator<Item = Index> {
         self.processes(id).iter().copied().filter(|node| self.histories[node.get()].is_active())
     }
@@ -373,7 +374,7 @@ impl World {
         self.histories[node.get()].id
     }
 
-    /// Whether a process runs, was not told to leave, and has not stopped for good.
+    /// Whether a process is running, has not received a leave command, and has not stopped permanently.
     pub(crate) fn is_up(&self, node: Index) -> bool {
         let history = &self.histories[node.get()];
         history.is_active() && history.left.is_none()
@@ -392,7 +393,8 @@ impl World {
         Some(self.histories[node.get()].contacted.map_or(joined, |contacted| contacted.max(joined)))
     }
 
-    /// Whether a process runs, was told to join, and neither left nor was removed. Its node may have stopped for good.
+    /// Whether a process is running, has received a join command, and has neither left nor been removed. Its
+    /// node may have stopped permanently.
     pub(crate) fn is_told_to_run(&self, node: Index) -> bool {
         let history = &self.histories[node.get()];
         history.runs && history.asked.is_some() && history.left.is_none()

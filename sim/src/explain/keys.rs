@@ -1,4 +1,4 @@
-//! Who has heard of which write to the keys of the cluster.
+//! Tracks which KV writes each member has received.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,9 @@ impl Keys {
     ) -> Option<String> {
         let changes = self.changes(node, cluster)?;
         Some(match input {
-            Input::Heard { from, sent, .. } => format!("{changes}, from {from}'s datagram of {sent}"),
+            Input::Heard { from, sent, .. } => {
+                format!("{changes}, carried by the datagram that {from} sent at {sent}")
+            }
             Input::Own => changes,
         })
     }
@@ -36,7 +38,7 @@ impl Keys {
     pub(crate) fn changes<P: Process>(&mut self, node: Index, cluster: &Cluster<P>) -> Option<String> {
         let keys = cluster.node(node)?.kv();
         let since = self.0.insert(node, keys.cursor());
-        // A member that has started anew had none.
+        // A member that has restarted had no keys.
         let all =
             || keys.list("").map(|entry| Change { key: entry.key.clone(), value: Some(entry) }).collect();
         let changes: Vec<Change<'_>> =

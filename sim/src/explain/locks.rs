@@ -20,6 +20,6 @@ impl Locks {
             self.0.insert(node, own().map(|(name, _)| name.to_owned()).collect()).unwrap_or_default();
         let waits = own().filter(|(_, state)| matches!(state, LockState::Waiting { .. }));
         let new = waits.filter(|(name, _)| !before.iter().any(|known| known == name));
-        new.map(|(name, _)| format!("has asked for the lock {name:?}, and does not hold it yet")).collect()
+        new.map(|(name, _)| format!("has requested the lock {name:?}, but does not hold it yet")).collect()
     }
 }

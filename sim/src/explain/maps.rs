@@ -34,7 +34,7 @@ impl Maps {
                 continue;
             }
             let from = match input {
-                Input::Heard { from, sent, .. } => format!("{from}'s datagram of {sent}"),
+                Input::Heard { from, sent, .. } => format!("the datagram that {from} sent at {sent}"),
                 Input::Own => "its disk".to_owned(),
             };
             let earlier = before.filter(|before| before.number > 0 && before.epoch == version.epoch);
@@ -66,10 +66,10 @@ fn difference(reader: &Node, own: &Node, id: NodeId, owner: Index) -> String {
     };
     match (only(&map, &copy), only(&copy, &map)) {
         (lacks, _) if !lacks.is_empty() => {
-            format!("; but it lacks {lacks}, which {owner} has at that version")
+            format!("; but it is missing {lacks}, which {owner} has at that version")
         }
         (_, more) if !more.is_empty() => {
-            format!("; but it still has {more}, which {owner} has not at that version")
+            format!("; but it still has {more}, which {owner} does not have at that version")
         }
         _ => String::new(),
     }

@@ -37,14 +37,13 @@ impl Messages {
                 let name = format!("the message{} of {}, sent at {}", message.text, id.origin, message.at);
                 match message.had.get(&node) {
                     Some(had) if *had >= started => {}
-                    Some(had) => all.push((
-                        node,
-                        format!("had {name}, at {had}, and has started anew since, at {started}"),
-                    )),
-                    None if started > message.at => {
-                        all.push((node, format!("never gets {name}: it has started only at {started}")));
+                    Some(had) => {
+                        all.push((node, format!("received {name}, at {had}, but restarted at {started}")))
                     }
-                    None => all.push((node, format!("never gets {name}"))),
+                    None if started > message.at => {
+                        all.push((node, format!("never receives {name}: it started only at {started}")));
+                    }
+                    None => all.push((node, format!("never receives {name}"))),
                 }
             }
         }

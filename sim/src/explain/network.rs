@@ -14,14 +14,14 @@ impl Trouble {
     pub(super) fn change(&mut self, config: &NetworkConfig) -> Option<String> {
         let mut troubles = troubles(&config.link);
         if !config.links.is_empty() || !config.zones.is_empty() {
-            troubles.push("some links differ from the others".into());
+            troubles.push("some links have their own settings".into());
         }
         let before = core::mem::replace(&mut self.0, troubles);
         if before == self.0 {
             return None;
         }
         Some(if self.0.is_empty() {
-            "the links work well again".into()
+            "the links are healthy again".into()
         } else {
             format!("on the links, {}", self.0.join("; "))
         })
@@ -39,17 +39,17 @@ fn troubles(link: &Link) -> Vec<String> {
         }
     }
     if link.duplicate_ppm > 0 {
-        all.push(format!("{} arrive twice", percent(link.duplicate_ppm)));
+        all.push(format!("{} are duplicated", percent(link.duplicate_ppm)));
     }
     if link.reorder.ppm > 0 {
         let by = span::print(link.reorder.by);
         all.push(format!("{} arrive {by} late", percent(link.reorder.ppm)));
     }
     if link.corrupt_ppm > 0 {
-        all.push(format!("{} are damaged", percent(link.corrupt_ppm)));
+        all.push(format!("{} are corrupted", percent(link.corrupt_ppm)));
     }
     if link.mtu < Link::default().mtu {
-        all.push(format!("those of more than {} bytes are lost", link.mtu));
+        all.push(format!("datagrams larger than {} bytes are lost", link.mtu));
     }
     all
 }

@@ -75,21 +75,21 @@ impl Silence {
     /// Why `observer` does not hear `subject`; `None` if nothing is known that keeps it from that.
     pub(super) fn why(&self, observer: Index, subject: Index) -> Option<String> {
         match self.stopped.get(&subject) {
-            Some(Stopped::Crashed(since)) => return Some(format!("{subject} has crashed at {since}")),
-            Some(Stopped::Paused(since)) => return Some(format!("{subject} stands still since {since}")),
+            Some(Stopped::Crashed(since)) => return Some(format!("{subject} crashed at {since}")),
+            Some(Stopped::Paused(since)) => return Some(format!("{subject} has been paused since {since}")),
             None => {}
         }
         let lost = |from: Index, to: Index| {
             let lost = self.lost.get(&(from, to))?;
             let datagrams = if lost.count == 1 { "datagram" } else { "datagrams" };
             let reason = match lost.reason? {
-                DropReason::Cut | DropReason::CutInFlight => "the network is cut",
+                DropReason::Cut | DropReason::CutInFlight => "network partition",
                 DropReason::Loss => "loss",
-                DropReason::Mtu => "they are too long for the link",
+                DropReason::Mtu => "larger than the link's MTU",
                 DropReason::Filtered => "a filter",
-                DropReason::Unreachable => "nobody has the address",
-                DropReason::Crashed => "it had crashed",
-                DropReason::InboxFull => "its inbox was full",
+                DropReason::Unreachable => "no process has the address",
+                DropReason::Crashed => "the receiver had crashed",
+                DropReason::InboxFull => "the receiver's inbox was full",
             };
             Some(format!("{} {datagrams} from {from} to {to} did not arrive ({reason})", lost.count))
         };

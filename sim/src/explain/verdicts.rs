@@ -28,8 +28,9 @@ impl Views {
         let news = news(member.id, input);
         let own = || {
             let since = silence.heard(observer, subject);
-            let since = since
-                .map_or("nothing ever came from it".to_owned(), |at| format!("no word from it since {at}"));
+            let since = since.map_or("nothing was ever received from it".to_owned(), |at| {
+                format!("nothing received from it since {at}")
+            });
             silence.why(observer, subject).map_or(since.clone(), |why| format!("{since}, because {why}"))
         };
         let told = |news: Option<String>| news.map(|news| format!(": {news}")).unwrap_or_default();
@@ -38,20 +39,23 @@ impl Views {
             MemberChange::Down => {
                 let node = cluster.node(observer)?;
                 let is_heard = node.why_down(member.id).is_some_and(|why| why.author != node.id());
-                format!("holds {subject} Down: {}", news.filter(|_| is_heard).unwrap_or_else(own))
+                format!("marks {subject} down: {}", news.filter(|_| is_heard).unwrap_or_else(own))
             }
             MemberChange::Refuted => {
-                format!("clears {subject}: {}", news.unwrap_or_else(|| "it has answered".into()))
+                format!(
+                    "clears its suspicion of {subject}: {}",
+                    news.unwrap_or_else(|| "it responded".into())
+                )
             }
             MemberChange::Left => format!("sees {subject} leave{}", told(news)),
-            MemberChange::Restarted => format!("sees a new process of {subject}{}", told(news)),
+            MemberChange::Restarted => format!("sees {subject} restart{}", told(news)),
             MemberChange::Forgotten => format!("forgets {subject}"),
             MemberChange::Up => {
                 let (state, earlier) = before.filter(|(state, _)| !state.is_live())?;
                 let how = if earlier == member.incarnation {
-                    format!("at the same incarnation, {earlier}, at which it held it {state:?}")
+                    format!("at the same incarnation, {earlier}, at which it was {state:?}")
                 } else {
-                    format!("under a new incarnation, after it held it {state:?}")
+                    format!("with a new incarnation, after it was {state:?}")
                 };
                 format!("sees {subject} return {how}{}", told(news))
             }
@@ -74,7 +78,7 @@ impl Views {
             format!("{subject} {state}")
         };
         let text = |held: Vec<_>| held.iter().map(tell).collect::<Vec<_>>().join(", ");
-        views.into_iter().map(|(observer, held)| (observer, format!("then holds {}", text(held)))).collect()
+        views.into_iter().map(|(observer, held)| (observer, format!("final view: {}", text(held)))).collect()
     }
 }
 
@@ -95,9 +99,9 @@ fn news(about: NodeId, input: &Input) -> Option<String> {
         Some("suspect") => "is suspected",
         Some("down") => "has failed",
         Some("left") => "has left",
-        _ if names_it(header) => return Some(format!("a datagram of {sent} has come from it")),
+        _ if names_it(header) => return Some(format!("received a datagram that it sent at {sent}")),
         Some(_) => "is a member",
-        None => return Some(format!("so {from} has said at {sent}")),
+        None => return Some(format!("reported by {from} at {sent}")),
     };
-    Some(format!("{from} has said at {sent} that it {what}"))
+    Some(format!("{from} reported at {sent} that it {what}"))
 }

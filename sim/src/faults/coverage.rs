@@ -1,5 +1,6 @@
-//! The coverage of a sweep: how often its plans had each kind of fault, operation and setting, and how often these had an
-//! effect. What no plan has ever done is seen at once, because every row is always there.
+//! Sweep coverage: how often each kind of fault, operation and setting occurred and had an effect.
+//!
+//! The table always contains every row, so anything that no plan has exercised is easy to see.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use super::{Field, Kind, Plan};
 use crate::kernel::Op;
 use crate::network::DropReason;
 
-/// The counts of all seeds together.
+/// Coverage counts, summed over all seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
     seeds: u64,
@@ -24,11 +25,11 @@ struct Count {
     total: u64,
 }
 
-/// A part of the table.
+/// A section of the coverage table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Section {
-    /// Kinds of fault. They have had an effect if check CS9 says so.
+    /// Kinds of fault. Check CS9 decides whether a kind had an effect.
     Kind,
     /// Operations that plans schedule.
     Op,
@@ -36,33 +37,33 @@ pub enum Section {
     Setting,
     /// Effects, as the simulator counts them.
     Effect,
-    /// Datagrams that were dropped, by the reason.
+    /// Dropped datagrams, by reason.
     Drop,
 }
 
-/// A row of the table.
+/// A row of the coverage table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
-    /// The part of the table.
+    /// The section that contains the row.
     pub section: Section,
     /// The kind, operation, setting, effect or reason.
     pub name: String,
-    /// The number of plans that have it. An effect is in no plan.
+    /// The number of plans that contain the item. Always zero for an effect.
     pub plans: u64,
-    /// The number of seeds in which it had an effect.
+    /// The number of seeds in which the item had an effect.
     pub seeds: u64,
-    /// How often it happened in all seeds together.
+    /// The number of occurrences in all seeds.
     pub total: u64,
 }
 
 impl Coverage {
-    /// The number of seeds so far.
+    /// Returns the number of seeds counted so far.
     #[must_use]
     pub const fn seeds(&self) -> u64 {
         self.seeds
     }
 
-    /// Counts one run. A plan whose run has stopped early counts with the effects until then.
+    /// Counts one run. If the run stopped early, its effects up to that point count.
     pub fn add(&mut self, plan: &Plan, outcome: &Outcome) {
         self.seeds += 1;
         let idle = plan.idle_kinds(&outcome.applied);
@@ -116,7 +117,7 @@ impl Coverage {
         count.total += times;
     }
 
-    /// The table, in an order that does not depend on the seeds. It also has the rows that are zero.
+    /// Returns all rows, including those with zero counts, in an order that does not depend on the seeds.
     pub fn rows(&self) -> impl Iterator<Item = Row> {
         let kinds = Kind::all().map(|kind| (Section::Kind, kind.name().to_owned()));
         let ops = Op::NAMES.into_iter().chain(Op::MORE_NAMES).map(|name| (Section::Op, name.to_owned()));

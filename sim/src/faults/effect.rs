@@ -5,7 +5,7 @@ use crate::kernel::{Applied, Op};
 use crate::network::Cut;
 
 impl Plan {
-    /// The kinds of fault in the plan that had no effect (check CS9).
+    /// Returns the kinds of fault in the plan that had no effect (check CS9).
     #[must_use]
     pub fn idle_kinds(&self, applied: &Applied) -> Vec<Kind> {
         self.kinds.iter().copied().filter(|kind| !self.had_effect(*kind, applied)).collect()

@@ -1,5 +1,5 @@
-//! Members that leave a plan for good: they give up their votes, and leave some seconds later. The draws have a random stream of their own, so
-//! that a change here changes nothing else.
+//! Members that leave a plan permanently: they give up their votes, and leave a few seconds later. These
+//! choices have their own random stream, so that a change here affects nothing else.
 
 use core::time::Duration;
 

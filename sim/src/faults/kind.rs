@@ -13,17 +13,17 @@ macro_rules! kinds {
 
         impl Kind {
             $(
-                #[doc = concat!("The kinds of ", stringify!($section), " plans, in the order in which they are drawn.")]
+                #[doc = concat!("The kinds of ", stringify!($section), " plans, in the order in which they are generated.")]
                 pub const $section: [Self; [$(Self::$kind),*].len()] = [$(Self::$kind),*];
             )*
 
-            /// The name of the kind, as plans write it.
+            /// Returns the name of the kind in plans.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $($(Self::$kind => $name,)*)* }
             }
 
-            /// All kinds: first those of basic plans.
+            /// All kinds, starting with those of basic plans.
             pub fn all() -> impl Iterator<Item = Self> {
                 [$(&Self::$section[..]),*].into_iter().flatten().copied()
             }
@@ -41,23 +41,23 @@ kinds! {
         Duplicates = "duplicates",
         /// Datagrams are held back, so that others overtake them.
         Reordering = "reordering",
-        /// Datagrams are damaged.
+        /// Datagrams are corrupted.
         Damage = "damage",
-        /// The network is cut into groups.
+        /// The network is partitioned into groups.
         Split = "split",
-        /// Some members are cut off from all others.
+        /// Some members are isolated from all others.
         Isolation = "isolation",
         /// Datagrams are blocked in one direction.
         OneWay = "one-way",
         /// Two groups cannot reach each other; the other members reach both.
         Bridge = "bridge",
-        /// A cut comes and goes.
+        /// A partition is intermittent.
         Flapping = "flapping",
-        /// Some members lose many datagrams, and the others are delayed.
+        /// Some members lose many datagrams, and their remaining datagrams are delayed.
         Gray = "gray",
         /// Members crash, and restart with their disk or stay down.
         Crashes = "crashes",
-        /// Members crash, and restart without memory or with an old disk.
+        /// Members crash, and restart with an empty or stale disk.
         Amnesia = "amnesia",
         /// Members are paused for a while.
         Pauses = "pauses",
@@ -71,57 +71,60 @@ kinds! {
         Twins = "twins",
     ]
     WIDE: [
-        /// Members leave for good. Some processes run on, and some end.
+        /// Members leave permanently. Some processes keep running, and some exit.
         Leaves = "leaves",
         /// Members leave and join again in the same process.
         Rejoins = "rejoins",
         /// Processes start after the cluster has formed.
         LateJoins = "late-joins",
-        /// A process starts alone, and is told the address of a member or a member that of the process. When
-        /// everything heals it is introduced once more.
+        /// A process starts alone, and then it or a member is given the other's address. The introduction is
+        /// repeated when all faults heal.
         Peers = "peers",
-        /// An operator removes a member that runs, or one that has crashed.
+        /// An operator removes a running or crashed member.
         Removals = "removals",
         /// Members change their metadata, several times in a row.
         Metadata = "metadata",
-        /// Members ask for admissions. The operator admits, refuses, or does not answer, and in the end admits everybody.
+        /// Members request admission. The operator admits, refuses or does not respond, and eventually admits
+        /// all members.
         Admission = "admission",
         /// A member moves to the address of a crashed one.
         Takeovers = "takeovers",
         /// A process with a new id starts at the address of a crashed member.
         Replacements = "replacements",
-        /// A process is started under a name in use, with a clock that is right or wrong. The old one stays, leaves, crashes or
-        /// is paused.
+        /// A process starts under a name that is in use, with a correct or wrong clock. The old process keeps
+        /// running, leaves, crashes or is paused.
         Newcomers = "newcomers",
-        /// Two or three second processes are started, of one id or of several.
+        /// Two or three duplicate processes start, with one id or several.
         SeveralTwins = "several-twins",
-        /// A snapshot of a running member goes on as another process at another address.
+        /// A snapshot of a running member resumes as a second process at a different address.
         Copies = "copies",
-        /// A member goes on after a snapshot, crashes, and is resumed from the snapshot at its old address.
+        /// A member keeps running after a snapshot, crashes, and resumes from the snapshot at its old
+        /// address.
         Snapshots = "snapshots",
         /// The wall clock of a member is set, and the member restarts.
         ClockSteps = "clock-steps",
-        /// Disks refuse all writes for a while.
+        /// All disk writes fail for a while.
         DiskFailures = "disk-failures",
         /// Very few datagrams are lost.
         RareLoss = "rare-loss",
         /// One member is paused for 200 ms, once.
         ShortPause = "short-pause",
-        /// A crash, a pause and a cut come while the cluster forms.
+        /// A crash, a pause and a partition occur while the cluster forms.
         EarlyFaults = "early-faults",
         /// Ticks are delivered later than the node tolerates (`membership.late_slack`).
         LongLateTicks = "long-late-ticks",
-        /// Links do not carry the longest datagrams.
+        /// Links have an MTU that drops the largest datagrams.
         NarrowLinks = "narrow-links",
         /// The small inbox of a paused member overflows.
         FullInboxes = "full-inboxes",
-        /// Members restart without memory or with an old disk, several times.
+        /// Members restart repeatedly with an empty or stale disk.
         RepeatedAmnesia = "repeated-amnesia",
-        /// The network is cut into three or four groups.
+        /// The network is partitioned into three or four groups.
         ManySplits = "many-splits",
         /// Delays are constant or exponential, differ from link to link, or keep the order of datagrams.
         Delays = "delays",
-        /// The members elect a leader, by leases or as bullies. Whoever leads is cut off, paused, or crashes.
+        /// The members elect a leader, with leases or the bully algorithm. The leader is isolated, paused or
+        /// crashed.
         Elections = "elections",
     ]
     LIVES: [
@@ -129,29 +132,31 @@ kinds! {
         ForeignDisks = "foreign-disks",
         /// Members crash, and restart with a disk that they had earlier.
         OldDisks = "old-disks",
-        /// The network is cut before there is a roster, and an operator sets a first one on each side.
+        /// The network is partitioned before there is a roster, and an operator sets a first roster on each
+        /// side.
         FirstRosters = "first-rosters",
         /// An operator forces rosters.
         ForcedRosters = "forced-rosters",
         /// All members stop, and start in any order. Some have lost their disks.
         FullStops = "full-stops",
-        /// All members stop, most lose their disks, and an operator sets a first roster anew. The others come back with their disks.
+        /// All members stop, most lose their disks, and an operator sets a new first roster. The others
+        /// return with their disks.
         Rebuilds = "rebuilds",
-        /// Some members are of a version that knows nothing of lives.
+        /// Some members run an older version that does not support cluster generations.
         FormerMembers = "former-members",
     ]
     ROADS: [
-        /// Some members are in another network, and one connects the two.
+        /// Some members are in a separate network, and one member connects the two networks.
         Faces = "faces",
-        /// The addresses of members change, and nobody tells them.
+        /// Member addresses change without notification.
         Slips = "slips",
-        /// Members sit behind translators (NAT).
+        /// Members are behind NATs.
         Translators = "translators",
-        /// All members join through one address, which leads to any of them.
+        /// All members join through one load-balanced address.
         Services = "services",
-        /// Somebody speaks in the name of a member, from an address of their own.
+        /// A spoofer impersonates a member from a different address.
         Thieves = "thieves",
-        /// Most members crash at once. They stay down, or come back when everything heals.
+        /// Most members crash simultaneously. They stay down, or return when all faults heal.
         Blackouts = "blackouts",
     ]
     LOCKS: [
@@ -159,11 +164,13 @@ kinds! {
         Locks = "locks",
     ]
     STORE: [
-        /// Processes start before the address of any member can be found.
+        /// Processes start before any seed address can be resolved.
         LateNames = "late-names",
-        /// Members write a key of the cluster and crash for good, less than a second after others have dropped off.
+        /// Members write a KV key and crash permanently, less than a second after other hosts have
+        /// disappeared.
         LastWrites = "last-writes",
-        /// When everything has healed, all members are replaced one after the other, each as soon as all are ready.
+        /// After all faults heal, a rolling replacement replaces every member, each as soon as all members
+        /// are ready.
         Renewals = "renewals",
     ]
 }

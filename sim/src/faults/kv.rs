@@ -1,4 +1,4 @@
-//! Drawing the writes of a plan to the keys of the cluster. They have a random stream of their own, so that a change here changes
+//! Generates the KV writes of a plan. They have their own random stream, so that a change here affects
 //! nothing else.
 
 use core::time::Duration;

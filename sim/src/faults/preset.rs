@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Preset {
-    /// `Config::local`: all members on one machine.
+    /// `Config::local`: all members on one host.
     Local,
     /// `Config::lan`: one data centre.
     #[default]
@@ -21,7 +21,7 @@ pub enum Preset {
 }
 
 impl Preset {
-    /// The configuration of this preset for a cluster of this name.
+    /// Returns this preset's configuration for a cluster with this name.
     #[must_use]
     pub fn config(self, cluster: &str) -> Config {
         match self {
@@ -45,16 +45,16 @@ pub enum BroadcastPreset {
     Bimodal,
     /// `BroadcastConfig::push_ack`: push with acknowledgements.
     PushAck,
-    /// `BroadcastConfig::pull`: members ask for what they miss.
+    /// `BroadcastConfig::pull`: members request the messages that they are missing.
     Pull,
-    /// `BroadcastConfig::collected`: small messages travel together.
+    /// `BroadcastConfig::collected`: small messages are batched.
     Collected,
-    /// `BroadcastConfig::relay`: along arcs of the ring of members.
+    /// `BroadcastConfig::relay`: messages are relayed along arcs of the member ring.
     Relay,
 }
 
 impl BroadcastPreset {
-    /// Replaces the broadcast settings of a configuration by those of this preset.
+    /// Replaces the broadcast settings of a configuration with those of this preset.
     pub fn apply(self, config: &mut Config) {
         config.broadcast = match self {
             Self::AsConfigured => return,

@@ -14,7 +14,7 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 /// The time that a member has for its leave, and that in which it has ended.
 const LEAVE: Duration = Duration::from_secs(5);
 
-/// Replaces all members that run, one after the other, and compares the keys of the cluster before and after.
+/// Replaces all running members one after another, and compares the KV data before and after.
 pub(super) fn replace_all(sim: &mut Sim<Node>) -> Result<(), Violation> {
     let members: Vec<Index> = members(sim.cluster()).map(|(index, _)| index).collect();
     let is_up = |(index, node): (Index, &Node)| {
@@ -27,7 +27,7 @@ pub(super) fn replace_all(sim: &mut Sim<Node>) -> Result<(), Violation> {
     let before = values(sim.cluster());
     for (place, node) in members.into_iter().enumerate() {
         until_all_are_ready(sim)?;
-        // Whoever leaves hands its keys over. Whoever crashes shows whether the others were ready.
+        // A member that leaves hands over its keys. A crash shows whether the others were ready.
         if place % 2 == 0 {
             sim.apply(Op::Leave { node, within: LEAVE })?;
             sim.run_until(LEAVE * 2, |cluster| {
@@ -36,7 +36,7 @@ pub(super) fn replace_all(sim: &mut Sim<Node>) -> Result<(), Violation> {
         }
         sim.apply(Op::Crash { node })?;
         sim.apply(Op::Restart { node, memory: Memory::Amnesia })?;
-        // Some of its seeds may have gone for good.
+        // Some of its seeds may be permanently gone.
         let peer = self::members(sim.cluster()).map(|(index, _)| index).find(|index| *index != node);
         peer.map_or(Ok(()), |peer| sim.apply(Op::AddPeer { node, peer }))?;
     }
@@ -44,7 +44,7 @@ pub(super) fn replace_all(sim: &mut Sim<Node>) -> Result<(), Violation> {
     let after = values(sim.cluster());
     let lost = before.iter().find(|(key, version)| after.get(*key).is_none_or(|after| after < *version));
     lost.map_or(Ok(()), |(key, version)| {
-        let text = format!("{key} had a value at {version}, and has lost it since all members were replaced");
+        let text = format!("{key} had a value at {version}, but lost it when all members were replaced");
         Err(Violation::new("CK5", sim.now(), text))
     })
 }
@@ -66,8 +66,7 @@ fn until_all_are_ready(sim: &mut Sim<Node>) -> Result<(), Violation> {
     let cluster = sim.cluster();
     let (node, inside) =
         members(cluster).find(|member| !is_ready(cluster, *member)).expect("one is not ready");
-    let text =
-        format!("after a minute it is still not ready: {:?}", inside.readiness(cluster.local_now(node)));
+    let text = format!("still not ready after a minute: {:?}", inside.readiness(cluster.local_now(node)));
     Err(Violation { node: Some(node), ..Violation::new("CK5", sim.now(), text) })
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::{Purpose, Random};
 
-/// A setting with the value that a plan gives it. Times are in milliseconds; 0 and 1 stand for off and on.
+/// A setting and its value in a plan. Durations are in milliseconds; 0 and 1 mean off and on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Setting {
@@ -27,10 +27,10 @@ impl fmt::Display for Setting {
 macro_rules! fields {
     ($($field:ident = $name:literal, $low:literal..=$high:literal $unit:literal,
        |$config:ident, $value:ident| $apply:expr;)*) => {
-        /// A setting of the configuration, by its path there.
+        /// A configuration setting, identified by its path.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum Field {
-            $(#[doc = concat!("`", $name, "`, drawn from ", stringify!($low), " to ", stringify!($high), ".")]
+            $(#[doc = concat!("`", $name, "`, picked at random from ", stringify!($low), " to ", stringify!($high), ".")]
               #[serde(rename = $name)]
               $field,)*
         }
@@ -39,7 +39,7 @@ macro_rules! fields {
             /// All settings that plans change, in a fixed order.
             pub const ALL: [Self; [$($name),*].len()] = [$(Self::$field),*];
 
-            /// The path of the setting in the configuration.
+            /// Returns the path of the setting in the configuration.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$field => $name,)* }
@@ -55,7 +55,8 @@ macro_rules! fields {
         }
 
         impl Setting {
-            /// Gives the setting its value in a configuration. A value beyond the type of the setting is cut off.
+            /// Applies the setting to a configuration. A value that is too large for the setting's type is
+            /// clamped.
             pub fn apply(self, config: &mut Config) {
                 match self.field {
                     $(Field::$field => {

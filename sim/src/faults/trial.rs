@@ -1,4 +1,4 @@
-//! A trial: one run of a fault plan with all checks. First safety under faults, then healing, then liveness within bounds.
+//! Runs one fault plan with all checks: safety under faults, then healing, then bounded liveness.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -17,11 +17,11 @@ use crate::process::{Join, Process, Spawn};
 /// The verdict on a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every check held, and every kind of fault in the plan had an effect.
+    /// All checks passed, and every kind of fault in the plan had an effect.
     Passed,
     /// A check found a violation.
     Violated(Violation),
-    /// Every check held, but these kinds of fault had no effect, so the run proves nothing about them.
+    /// All checks passed, but these kinds of fault had no effect, so the run did not test them.
     Inconclusive(Vec<Kind>),
 }
 
@@ -34,20 +34,20 @@ pub struct Outcome {
     pub trace: TraceHash,
     /// The simulated time.
     pub simulated: Duration,
-    /// The time from healing until all members agreed, if they did.
+    /// The time from healing until all members converged, if they did.
     pub healed_in: Option<Duration>,
     /// The counters of the network.
     pub counters: Counters,
     /// How often each kind of fault had an effect.
     pub applied: Applied,
-    /// The times within which half of all runs of such a configuration agree, and nineteen of twenty; `None` for a
+    /// The times within which half and 19 of 20 runs with this configuration should converge, or `None` for a
     /// scenario.
     pub expected: Option<(Duration, Duration)>,
-    /// How much each check has judged.
+    /// The number of cases that each check evaluated.
     pub judged: Vec<(&'static str, u64)>,
 }
 
-/// An outcome in a form for JSON.
+/// An outcome in a form that serialises to JSON.
 #[derive(Clone, Debug, Serialize)]
 pub struct Summary {
     /// The seed.
@@ -61,18 +61,18 @@ pub struct Summary {
     pub hash: String,
     /// The simulated time in nanoseconds.
     pub simulated: u64,
-    /// The time from healing to agreement, in nanoseconds.
+    /// The time from healing to convergence, in nanoseconds.
     pub healed_in: Option<u64>,
     /// The counters of the network.
     pub counters: Counters,
     /// How often each kind of fault had an effect.
     pub applied: Applied,
-    /// How much each check has judged.
+    /// The number of cases that each check evaluated.
     pub judged: BTreeMap<&'static str, u64>,
 }
 
 impl Outcome {
-    /// The outcome in a form for JSON.
+    /// Returns the outcome in a form that serialises to JSON.
     #[must_use]
     pub fn summary(&self, seed: u64) -> Summary {
         let nanos = |duration: Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
@@ -95,22 +95,22 @@ impl Outcome {
     }
 }
 
-/// A trace hash as text: 16 hexadecimal digits.
+/// Formats a trace hash as 16 hexadecimal digits.
 #[must_use]
 pub fn hash_text(hash: u64) -> String {
     format!("{hash:016x}")
 }
 
-/// The names of kinds of fault, separated by commas.
+/// Returns the names of these kinds of fault, separated by commas.
 #[must_use]
 pub fn names(kinds: &[Kind]) -> String {
     kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(", ")
 }
 
-/// An empty simulation whose processes are bare nodes with this configuration.
+/// Creates an empty simulation whose processes are bare nodes with this configuration.
 ///
 /// # Panics
-/// The configuration is invalid; this is noticed when the first process starts.
+/// Panics when the first process starts if the configuration is invalid.
 #[must_use]
 pub fn nodes(seed: u64, config: Config) -> Sim<Node> {
     nodes_for(seed, config, core::iter::empty())
@@ -133,7 +133,7 @@ pub(crate) fn nodes_for<'a>(
     })
 }
 
-/// The greatest round trip over links of [`DELAY`](crate::faults::DELAY).
+/// The maximum round-trip time on links with [`DELAY`](crate::faults::DELAY).
 pub const ROUND_TRIP: Duration = Duration::from_millis(20);
 
 /// The time for which a trial runs on after all traffic for broadcasts should have ended.
@@ -151,8 +151,9 @@ const SPEECH_SHORT: u32 = 64;
 /// The number of processes that each node of a trial joins through.
 const SEEDS: usize = 3;
 
-/// Runs a plan with all checks and with those of the caller, such as a timeline. A panic of a node, or of a check, is reported
-/// as a violation with the id `panic`.
+/// Runs a plan with all built-in checks and the caller's checks, such as a timeline.
+///
+/// A panic in a node or a check is reported as a violation with the id `panic`.
 #[must_use]
 pub fn run(plan: &Plan, more: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
     run_in(&mut simulation(plan), plan, more)
@@ -277,20 +278,29 @@ fn disagreement(sim: &Sim<Node>, within: Duration) -> Violation {
     let cluster = sim.cluster();
     if let Some((one, other)) = parted(cluster) {
         // Not what a plan that is drawn can come to: shrinking has left out the member that connected them.
-        let text = format!("no way leads from {one} to {other}, not even through others");
+        let text = format!("no route from {one} to {other}, not even through other members");
         return Violation::new("CM7", sim.now(), text);
     }
     let running = cluster.members_running();
     let odd = cluster.running().find_map(|index| {
         let node = cluster.node(index).filter(|node| node.phase() == Phase::Running)?;
         let alive = held_alive(node);
-        (alive != running).then(|| (index, format!("{index} holds {alive} members alive, and {running} run")))
+        (alive != running)
+            .then(|| (index, format!("{index} considers {alive} members alive, but {running} are running")))
     });
     let (node, text) = odd.map_or_else(
-        || (None, format!("all know all, and the roots of their tables differ: {}", unequal_roots(cluster))),
+        || {
+            (
+                None,
+                format!(
+                    "all members know each other, but their root hashes differ: {}",
+                    unequal_roots(cluster)
+                ),
+            )
+        },
         |(index, text)| (Some(index), text),
     );
-    let text = format!("no agreement {} after healing: {text}", crate::base::span::print(within));
+    let text = format!("not converged {} after healing: {text}", crate::base::span::print(within));
     Violation { node, ..Violation::new("CM7", sim.now(), text) }
 }
 
@@ -298,9 +308,9 @@ fn disagreement(sim: &Sim<Node>, within: Duration) -> Violation {
 fn unequal_roots(cluster: &Cluster<Node>) -> String {
     let nodes = cluster.running().filter_map(|index| Some((index, cluster.node(index)?)));
     let mut nodes = nodes.filter(|(_, node)| node.phase() == Phase::Running);
-    let Some((first, one)) = nodes.next() else { return "no member runs".into() };
+    let Some((first, one)) = nodes.next() else { return "no member is running".into() };
     let Some((second, other)) = nodes.find(|(_, node)| node.roots() != one.roots()) else {
-        return "those of the cluster's keys, or of two that have stopped".into();
+        return "the KV root hashes, or those of two stopped members".into();
     };
     let place = (0..3).find(|place| one.roots()[*place] != other.roots()[*place]).expect("they differ");
     let (what, tell): (_, fn(&Node) -> Vec<String>) = match place {
@@ -314,7 +324,7 @@ fn unequal_roots(cluster: &Cluster<Node>) -> String {
         own.collect::<Vec<_>>().join(", ")
     };
     let (ours, theirs) = (only(&ours, &theirs), only(&theirs, &ours));
-    format!("of {what} only {first} has {ours}; only {second} has {theirs}")
+    format!("{what}: only {first} has {ours}; only {second} has {theirs}")
 }
 
 fn maps(node: &Node) -> Vec<String> {

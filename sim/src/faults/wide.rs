@@ -31,15 +31,16 @@ use crate::process::{Epochs, WallClock};
 /// The time before the end of the safety phase at which operators begin to admit everybody.
 const ADMIT_BEFORE_END: Duration = Duration::from_secs(6);
 
-/// The first processes, which all others join through. A plan takes none of them away for good, if there are others.
+/// The first processes, which all others join through. A plan removes none of them permanently, if there are
+/// others.
 const SEEDS: u32 = 3;
 
 /// The kinds of fault that start further processes.
 const BIRTHS: [Kind; 6] =
     [Kind::LateJoins, Kind::Peers, Kind::Replacements, Kind::Newcomers, Kind::SeveralTwins, Kind::Copies];
 
-/// The kinds of fault with which members may be without a roster, or without a majority of its voters for good. Only its name protects such a
-/// group from the disk of another cluster (rule E17).
+/// The kinds of fault that can leave members without a roster, or permanently without a majority of its
+/// voters. Only its name protects such a cluster from the disk of another cluster (rule E17).
 const FORGETFUL: [Kind; 11] = [
     Kind::NarrowLinks,
     Kind::Leaves,
@@ -100,7 +101,7 @@ pub(super) fn roads(seed: u64) -> Plan {
     plan(seed, &roads::kinds(&mut Random::of(seed, Purpose::Wide, roads::KINDS)))
 }
 
-/// Draws a part of the wide plan, with faults that have lost keys of the cluster.
+/// Generates part of the wide plan, with faults that put KV data at risk.
 pub(super) fn store(seed: u64) -> Plan {
     plan(seed, &store::kinds(seed))
 }
@@ -193,7 +194,7 @@ impl Wide {
         u32::try_from(self.random().between(low.into(), high.into())).expect("it is between two such numbers")
     }
 
-    /// A process that may go for good: not one of the seeds, if there are others.
+    /// A process that may be removed permanently: not one of the seeds, if there are others.
     fn dispensable(&mut self) -> Index {
         let (nodes, seeds) = (self.plan.nodes, SEEDS.min(self.plan.nodes - 1));
         Index(self.number(seeds, nodes - 1))

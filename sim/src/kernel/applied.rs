@@ -13,12 +13,13 @@ macro_rules! counters {
         #[non_exhaustive]
         pub struct Applied {
             $(pub $field: u64,)*
-            /// Each cut with the number of datagrams that it has blocked or delayed.
+            /// Each partition, with the number of datagrams that it blocked or delayed.
             pub cuts: Vec<(CutId, u64)>,
         }
 
         impl Applied {
-            /// Each counter with its name, in a fixed order. Cuts are one counter here: of the datagrams that they have affected.
+            /// Returns each counter with its name, in a fixed order. All partitions share one counter, of the
+            /// datagrams that they affected.
             pub fn counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
                 let cuts = self.cuts.iter().map(|(_, hits)| hits).sum();
                 [$((stringify!($field), self.$field),)* ("cut_hits", cuts)].into_iter()

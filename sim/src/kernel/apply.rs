@@ -15,10 +15,10 @@ use crate::network::{Cut, InFlight};
 use crate::process::{Join, Process, Spawn};
 
 impl<P: Process> Sim<P> {
-    /// Carries out an operation now.
+    /// Applies an operation immediately.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn apply(&mut self, op: Op) -> Result<(), Violation> {
         match op {
             Op::Spawn { count, through, seeds } => {
@@ -227,10 +227,11 @@ impl<P: Process> Sim<P> {
         payload(self.cluster.id(node), self.serial, bytes)
     }
 
-    /// Lets a process broadcast a made-up payload of this length; at least that of its stamp, 24 bytes.
+    /// Broadcasts a generated payload of this length from a process. The minimum is 24 bytes, the size of the
+    /// payload's header.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn broadcast(&mut self, node: Index, bytes: usize) -> Result<(), Violation> {
         let payload = self.made_up(node, bytes);
         self.command(node, Command::Broadcast(Broadcast::new("", payload)))

@@ -8,34 +8,37 @@ use bruit_core::Time;
 use super::happening::Happening;
 use crate::base::Index;
 
-/// An invariant, with the state that it needs.
+/// An invariant check, with the state that it needs.
 ///
-/// `View` is what the check may look at beside the happenings. A check that a [`Sim`](crate::Sim) runs looks at its
-/// [`Cluster`](crate::Cluster), and so at every process of an application; the checks of this crate look at a
-/// `Scene`, the truth about a run.
+/// `View` is the state that the check may inspect in addition to trace events. A check run by a
+/// [`Sim`](crate::Sim) inspects the [`Cluster`](crate::Cluster), and therefore every application process. The
+/// built-in checks inspect a `Scene`, the ground truth about a run.
 ///
-/// A check sees every happening, in order. The time that it spends on one must not grow with the cluster.
+/// A check observes every trace event in order. Its time per event must not grow with the cluster size.
 pub trait Check<View: ?Sized> {
-    /// Observes one happening; `view` shows the state right after it.
+    /// Observes one trace event. `view` is the state immediately after the event.
     ///
     /// # Errors
-    /// The invariant does not hold.
+    /// Returns a violation if the invariant does not hold.
     fn observe(&mut self, happening: &Happening<'_>, view: &View) -> Result<(), Violation> {
         let _ = (happening, view);
         Ok(())
     }
 
-    /// Whether the check needs the routine before this time: that members come up, that datagrams are sent and delivered, and that
-    /// inputs are handled. [`Sim::run_for`](crate::Sim::run_for) leaves these out if no check does, which spares a large run a tenth of its time.
+    /// Returns whether the check needs routine events before this time.
+    ///
+    /// Routine events are members coming up, datagrams being sent and delivered, and inputs being handled.
+    /// [`Sim::run_for`](crate::Sim::run_for) skips them if no check needs them, which saves about a tenth of
+    /// the time of a large run.
     fn needs_routine(&self, until: Time) -> bool {
         let _ = until;
         true
     }
 
-    /// Looks at the end of the run.
+    /// Checks the final state of the run.
     ///
     /// # Errors
-    /// The run ended before something that the check requires has happened.
+    /// Returns a violation if something that the check requires has not happened by the end of the run.
     fn conclude(&mut self, view: &View) -> Result<(), Violation> {
         let _ = view;
         Ok(())
@@ -56,12 +59,12 @@ impl<View: ?Sized, C: Check<View> + ?Sized> Check<View> for Box<C> {
     }
 }
 
-/// The report of an invariant that did not hold.
+/// Describes a violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The id of the check, such as `CM3`.
     pub check: &'static str,
-    /// The true time of the violation.
+    /// The global simulation time of the violation.
     pub at: Time,
     /// The process that the violation concerns; `None` if it concerns the whole cluster.
     pub node: Option<Index>,
@@ -70,13 +73,13 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// A violation that concerns the whole cluster.
+    /// Creates a violation that concerns the whole cluster.
     #[must_use]
     pub fn new(check: &'static str, at: Time, text: impl Into<String>) -> Self {
         Self { check, at, node: None, text: text.into() }
     }
 
-    /// Names the process that the violation concerns.
+    /// Sets the process that the violation concerns.
     #[must_use]
     pub fn at_node(self, node: Index) -> Self {
         Self { node: Some(node), ..self }

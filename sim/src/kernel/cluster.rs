@@ -52,92 +52,94 @@ impl<P: Process> Cluster<P> {
         }
     }
 
-    /// The true time.
+    /// Returns the global simulation time.
     #[must_use]
     pub const fn now(&self) -> Time {
         self.now
     }
 
-    /// The lines that applications wrote into the timeline so far, also those of processes that have crashed since.
+    /// Returns the notes that applications have written to the timeline, including those of crashed
+    /// processes.
     #[must_use]
     pub fn notes(&self) -> &[Note] {
         &self.notes
     }
 
-    /// The number of processes that were ever spawned, crashed ones included.
+    /// Returns the number of processes that were ever spawned, including crashed ones.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.places.len()
     }
 
-    /// Whether no process was ever spawned.
+    /// Returns whether no process was ever spawned.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.places.is_empty()
     }
 
-    /// The indices of all processes, whatever their status.
+    /// Returns the indices of all processes, regardless of status.
     pub fn indices(&self) -> impl DoubleEndedIterator<Item = Index> + use<P> {
         (0..u32::try_from(self.places.len()).expect("fewer than 2^32 processes")).map(Index)
     }
 
-    /// The indices of all processes that run. Paused ones are left out.
+    /// Returns the indices of the running processes, excluding paused ones.
     pub fn running(&self) -> impl Iterator<Item = Index> {
         self.indices().filter(|index| self.status(*index) == Status::Running)
     }
 
-    /// The indices of all processes that are not crashed. Paused ones are included.
+    /// Returns the indices of the running and paused processes.
     pub fn alive(&self) -> impl Iterator<Item = Index> {
         self.indices().filter(|index| self.status(*index) != Status::Crashed)
     }
 
-    /// The status of a process.
+    /// Returns the status of a process.
     #[must_use]
     pub fn status(&self, index: Index) -> Status {
         self.places[index.get()].host.status
     }
 
-    /// A process; `None` while it is crashed.
+    /// Returns a process, or `None` while it is crashed.
     #[must_use]
     pub fn process(&self, index: Index) -> Option<&P> {
         self.places[index.get()].process.as_ref()
     }
 
-    /// The node inside a process; `None` while the process is crashed, or if it has no node.
+    /// Returns the node of a process, or `None` if the process is crashed or has no node.
     #[must_use]
     pub fn node(&self, index: Index) -> Option<&Node> {
         self.process(index).and_then(P::node)
     }
 
-    /// The nodes of all processes that are not crashed.
+    /// Returns the nodes of the running and paused processes.
     pub fn nodes(&self) -> impl Iterator<Item = (Index, &Node)> {
         self.indices().filter_map(|index| self.node(index).map(|node| (index, node)))
     }
 
-    /// Whether a process leads now, by its own clock. A paused one leads as long as its lease lasts.
+    /// Returns whether a process is the leader according to its local clock. A paused process remains the
+    /// leader until its lease expires.
     #[must_use]
     pub fn leads(&self, index: Index) -> bool {
         self.node(index).is_some_and(|node| node.election().token(self.local_now(index)).is_some())
     }
 
-    /// The processes that lead now.
+    /// Returns the processes that are currently leaders.
     pub fn leaders(&self) -> impl Iterator<Item = Index> {
         self.indices().filter(|index| self.leads(*index))
     }
 
-    /// The configuration of the first node in the cluster.
+    /// Returns the configuration of the first node in the cluster.
     #[must_use]
     pub fn config(&self) -> Option<&Config> {
         self.nodes().next().map(|(_, node)| node.config())
     }
 
-    /// The id of a process. Clones have the same id.
+    /// Returns the id of a process. A clone has the same id as its original.
     #[must_use]
     pub fn id(&self, index: Index) -> NodeId {
         self.places[index.get()].host.id
     }
 
-    /// The first process with this id.
+    /// Returns the first process with this id.
     #[must_use]
     pub fn find(&self, id: NodeId) -> Option<Index> {
         let default = usize::try_from(id.0).ok().and_then(|number| number.checked_sub(1)).map(Index::new);
@@ -147,27 +149,26 @@ impl<P: Process> Cluster<P> {
         self.indices().find(|index| self.id(*index) == id)
     }
 
-    /// The name of a process.
+    /// Returns the name of a process.
     #[must_use]
     pub fn name(&self, index: Index) -> &str {
         &self.places[index.get()].host.name
     }
 
-    /// The zone of a process; empty if it has none.
+    /// Returns the zone of a process, or an empty string if it has none.
     #[must_use]
     pub fn zone(&self, index: Index) -> &str {
         &self.places[index.get()].host.zone
     }
 
-    /// The present address of a process.
+    /// Returns the current address of a process.
     #[must_use]
     pub fn addr(&self, index: Index) -> SocketAddr {
         let number = self.places[index.get()].host.address;
         self.network.roads().map_or_else(|| number.addr(), |roads| roads.addr(index, number))
     }
 
-    /// The address at which `observer` reaches a process: that in a network that both are in, if there is
-    /// one.
+    /// Returns the address at which `observer` reaches a process, in a common network if there is one.
     #[must_use]
     pub fn addr_for(&self, observer: Index, index: Index) -> SocketAddr {
         let number = self.places[index.get()].host.address;
@@ -175,69 +176,71 @@ impl<P: Process> Cluster<P> {
         roads.map_or_else(|| number.addr(), |roads| roads.addr_for(observer, index, number))
     }
 
-    /// The process that has this address now.
+    /// Returns the process that currently has this address.
     #[must_use]
     pub fn owner(&self, addr: SocketAddr) -> Option<Index> {
         self.network.owner(addr, &self.addresses)
     }
 
-    /// How often a process was started: 1 in its first boot.
+    /// Returns how many times a process was started: 1 during its first boot.
     #[must_use]
     pub fn boots(&self, index: Index) -> u32 {
         self.places[index.get()].host.boots
     }
 
-    /// The true time at which a process was last started.
+    /// Returns the global time at which a process was last started.
     #[must_use]
     pub fn started(&self, index: Index) -> Time {
         self.places[index.get()].host.started
     }
 
-    /// The present local time of a process.
+    /// Returns the time on the local clock of a process.
     #[must_use]
     pub fn local_now(&self, index: Index) -> Time {
         self.places[index.get()].host.clock.local(self.now)
     }
 
-    /// Whether a datagram that `from` sends to `to` now passes all cuts. Loss, gray cuts and the status of the two
-    /// processes are not considered.
+    /// Returns whether no partition currently blocks datagrams from `from` to `to`. Loss, gray partitions and
+    /// the status of the two processes are ignored.
     #[must_use]
     pub fn connected(&self, from: Index, to: Index) -> bool {
         self.network.connected(self.now, from, to)
     }
 
-    /// Whether the two have addresses at which they reach each other, and no present cut affects datagrams
-    /// from `from` to `to`, not even a gray one, or a flapping one that is open at the moment.
+    /// Returns whether the two processes have mutually reachable addresses, and no partition affects
+    /// datagrams from `from` to `to`. Gray partitions count, and so do flapping partitions that are currently
+    /// open.
     #[must_use]
     pub fn untouched(&self, from: Index, to: Index) -> bool {
         self.network.untouched(from, to)
     }
 
-    /// The present settings of the network.
+    /// Returns the current network settings.
     #[must_use]
     pub const fn network(&self) -> &NetworkConfig {
         self.network.config()
     }
 
-    /// The shortest time that a datagram from `from` to `to` can take, by the present settings.
+    /// Returns the current minimum delay of a datagram from `from` to `to`.
     #[must_use]
     pub fn delay_min(&self, from: Index, to: Index) -> Duration {
         self.network.delay_min(from, to)
     }
 
-    /// The counters of the network.
+    /// Returns the network counters.
     #[must_use]
     pub const fn counters(&self) -> &Counters {
         self.network.counters()
     }
 
-    /// The number of datagrams under way: in flight, held behind a cut, or in the inbox of a paused process.
+    /// Returns the number of datagrams that are in flight, held by a partition, or in the inbox of a paused
+    /// process.
     #[must_use]
     pub const fn under_way(&self) -> usize {
         self.datagrams.len()
     }
 
-    /// The number of ids that have a running process with a running node.
+    /// Returns the number of ids that have a running process with a running node.
     #[must_use]
     pub fn members_running(&self) -> usize {
         if !self.has_twins {
@@ -254,7 +257,7 @@ impl<P: Process> Cluster<P> {
         nodes.filter(|node| node.phase() == Phase::Running)
     }
 
-    /// Whether every running node holds exactly the running nodes alive.
+    /// Returns whether every running node considers exactly the running nodes alive.
     #[must_use]
     pub fn all_know_all(&self) -> bool {
         let running = self.members_running();
@@ -275,7 +278,8 @@ impl<P: Process> Cluster<P> {
         found.is_none()
     }
 
-    /// Whether all running nodes know all others and their tables are equal, tombstones included.
+    /// Returns whether membership has converged: all running nodes know each other and have equal tables,
+    /// including tombstones.
     #[must_use]
     pub fn agree(&self) -> bool {
         let mut roots = self.member_nodes().map(Node::roots);
@@ -284,7 +288,7 @@ impl<P: Process> Cluster<P> {
     }
 }
 
-/// Whether nodes have the same keys of the cluster, as far as they keep any.
+/// Returns whether all nodes that keep KV data have the same data.
 pub(crate) fn have_equal_keys<'a>(nodes: impl Iterator<Item = &'a Node>) -> bool {
     let mut roots = nodes.map(Node::kv).filter(|kv| kv.is_kept()).map(|kv| kv.fingerprint());
     let first = roots.next();

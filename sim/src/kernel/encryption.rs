@@ -15,14 +15,18 @@ use crate::network::Datagram;
 use crate::process::{Input, Process, Status};
 
 impl<P: Process> Sim<P> {
-    /// Writes the key file of one process, or of all that have and will have none of their own: so many of the keys of this run, which are
-    /// numbered from 0 to 3, and whether unencrypted datagrams are read. Who runs reads it at once, the others when they go on.
+    /// Writes the key file of one process, or the default key file for all current and future processes
+    /// without their own.
+    ///
+    /// The file contains the given encryption keys, numbered 0 to 3, and specifies whether unencrypted
+    /// datagrams are accepted. Running processes read it immediately, and the others when they resume or
+    /// restart.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     ///
     /// # Panics
-    /// There is no such key, or the file would have no line or more than four.
+    /// Panics if a key does not exist, or if the file would be empty or have more than four lines.
     pub fn set_key_file(
         &mut self,
         node: Option<Index>,
@@ -39,11 +43,13 @@ impl<P: Process> Sim<P> {
         nodes.into_iter().try_for_each(|node| self.read_key_file(node))
     }
 
-    /// Makes a key in the key file of a process, which replaces all others of it. With `now` these end as soon as all live members
-    /// have the new one. A process without a key, or with a full file, makes none.
+    /// Generates a key in the key file of a process, to replace all its other keys.
+    ///
+    /// With `now`, the old keys expire as soon as all live members have the new key. Does nothing if the
+    /// process has no key or its key file is full.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn rotate_keys(&mut self, node: Index, now: bool) -> Result<(), Violation> {
         let Some(held) = self.keys.of(node, self.cluster.now).filter(Keyring::has_keys) else {
             return Ok(());
@@ -122,7 +128,7 @@ impl<P: Process> Sim<P> {
         result
     }
 
-    /// Records the datagrams that arrive from now on, for [`replay`](Self::replay).
+    /// Starts recording delivered datagrams for [`replay`](Self::replay).
     pub fn record(&mut self) {
         self.recorder.get_or_insert_with(|| Box::new(Recorder::new(self.seed)));
     }
@@ -139,11 +145,11 @@ impl<P: Process> Sim<P> {
         }
     }
 
-    /// Sends some of the recorded datagrams again, each from its former source to the process that has the address now. In an encrypted
-    /// cluster that changes nothing.
+    /// Replays some of the recorded datagrams, each from its original source to the current owner of its
+    /// destination address. This must have no effect on an encrypted cluster.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn replay(&mut self, count: u32) -> Result<(), Violation> {
         for _ in 0..count {
             let Some(recorder) = &mut self.recorder else { return Ok(()) };

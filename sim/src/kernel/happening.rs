@@ -9,7 +9,8 @@ use crate::base::Index;
 use crate::network::{Cut, CutId, DropReason, Fate, Port};
 use crate::process::WallClock;
 
-/// A happening: one thing that happened in a run, such as a start, a datagram or a notice.
+/// A trace event: something that happened in a run, such as a process start, a datagram or a notice.
+#[doc(alias = "TraceEvent")]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Happening<'a> {
@@ -18,7 +19,7 @@ pub enum Happening<'a> {
         /// The new process.
         node: Index,
     },
-    /// A process crashed. Everything that it had not made durable is lost.
+    /// A process crashed, and lost all state that was not durable.
     Crashed {
         /// The crashed process.
         node: Index,
@@ -27,15 +28,15 @@ pub enum Happening<'a> {
     Restarted {
         /// The restarted process.
         node: Index,
-        /// The memory that the process has of earlier boots.
+        /// The state that the process retains from earlier boots.
         memory: Memory,
     },
-    /// A process was paused. Its clock runs on and its inbox fills.
+    /// A process was paused. Its clock keeps running and its inbox fills.
     Paused {
         /// The paused process.
         node: Index,
     },
-    /// A paused process was resumed. The datagrams and the tick that waited for it follow.
+    /// A paused process was resumed. It handles its queued datagrams and its pending tick next.
     Resumed {
         /// The resumed process.
         node: Index,
@@ -47,18 +48,18 @@ pub enum Happening<'a> {
         /// The new address of the process.
         addr: SocketAddr,
     },
-    /// A process was given a command.
+    /// A process received a command.
     Command {
-        /// The process that got the command.
+        /// The process that received the command.
         node: Index,
         /// The command.
         command: &'a Command,
     },
-    /// A node answered a command.
+    /// A node returned the result of a command.
     Answered {
         /// The process of the node.
         node: Index,
-        /// The answer.
+        /// The result.
         answer: &'a Result<Answer, Rejected>,
     },
     /// A node notified its application.
@@ -78,10 +79,10 @@ pub enum Happening<'a> {
         port: Port,
         /// The payload.
         bytes: &'a [u8],
-        /// The verdict of the network on the datagram.
+        /// What the network did with the datagram.
         fate: Fate,
     },
-    /// A datagram is about to be given to a process; `Handled` follows.
+    /// A datagram is about to be delivered to a process. `Handled` follows.
     Delivered {
         /// The sender.
         from: Index,
@@ -91,12 +92,12 @@ pub enum Happening<'a> {
         port: Port,
         /// The payload as it arrives.
         bytes: &'a [u8],
-        /// The true time at which the datagram was sent.
+        /// The global time at which the datagram was sent.
         sent: Time,
         /// Whether the network changed the bytes or the destination.
         damaged: bool,
     },
-    /// A datagram that was under way was lost.
+    /// A datagram was lost in flight.
     Lost {
         /// The sender.
         from: Index,
@@ -104,16 +105,16 @@ pub enum Happening<'a> {
         to: Option<Index>,
         /// The port that the datagram was sent on.
         port: Port,
-        /// The reason of the loss.
+        /// The reason for the loss.
         reason: DropReason,
     },
-    /// A node asked for a write to the disk of its process.
+    /// A node requested a write to the disk of its process.
     Storing {
         /// The process of the node.
         node: Index,
         /// The slot to be written.
         slot: Slot,
-        /// The number of the write.
+        /// The serial number of the write.
         serial: u64,
     },
     /// A write to the disk of a process became durable.
@@ -122,29 +123,30 @@ pub enum Happening<'a> {
         node: Index,
         /// The slot that was written.
         slot: Slot,
-        /// The number of the write.
+        /// The serial number of the write.
         serial: u64,
     },
-    /// A process is about to be given a tick; `Handled` follows.
+    /// A process is about to receive a tick. `Handled` follows.
     Ticked {
-        /// The process that is ticked.
+        /// The process that receives the tick.
         node: Index,
     },
-    /// A process has handled one input. Its notices, answers and datagrams were observed before this.
+    /// A process has handled one input. The resulting notices, command results and datagrams precede this
+    /// event.
     Handled {
         /// The process that handled the input.
         node: Index,
     },
-    /// The network was cut.
+    /// A network partition began.
     CutMade {
-        /// The id of the cut, which heals it.
+        /// The id with which the partition can be healed.
         id: CutId,
-        /// The shape of the cut.
+        /// The shape of the partition.
         cut: &'a Cut,
     },
-    /// A cut was removed.
+    /// A partition healed.
     Healed {
-        /// The id of the cut.
+        /// The id of the partition.
         id: CutId,
     },
     /// A second process with the same id was started.
@@ -154,93 +156,94 @@ pub enum Happening<'a> {
         /// The id that both processes have.
         id: NodeId,
     },
-    /// A snapshot of a process was made. It runs on.
+    /// A snapshot of a process was taken. The process keeps running.
     Saved {
         /// The process that was saved.
         node: Index,
     },
-    /// The disk of a process began to refuse all writes, or accepts them again.
+    /// The disk of a process started or stopped failing all writes.
     DiskChanged {
         /// The process that owns the disk.
         node: Index,
-        /// Whether the disk refuses all writes now.
+        /// Whether writes now fail.
         fails: bool,
     },
-    /// The wall clock of a process was set. The process notices it at its next start.
+    /// The wall clock of a process was set. This takes effect at its next start.
     ClockSet {
         /// The process.
         node: Index,
-        /// The error of its clock from now on.
+        /// The new error of its wall clock.
         clock: WallClock,
     },
-    /// The settings of the network changed, or the addresses at which processes reach each other.
+    /// The network settings or the topology changed.
     NetworkChanged,
-    /// A process of a cluster with key files sent these bytes. [`Sent`](Self::Sent) follows, with the datagram as an unencrypted cluster would
-    /// have sent it.
+    /// A process in a cluster with key files sent these bytes. [`Sent`](Self::Sent) follows, with the
+    /// unencrypted form of the datagram.
     Encrypted {
         /// The sender.
         from: Index,
-        /// The bytes on the network.
+        /// The bytes on the wire.
         bytes: &'a [u8],
-        /// Every key of the run. They must stand nowhere but in key files.
+        /// All encryption keys of the run. They must not appear anywhere except in key files.
         keys: &'a [[u8; 32]],
     },
-    /// Somebody sends a process of an encrypted cluster a datagram that they have recorded; `Handled` follows.
+    /// An attacker replays a recorded datagram to a process in an encrypted cluster. `Handled` follows.
     Replayed {
         /// The process.
         to: Index,
-        /// The datagram as an unencrypted cluster would have sent it.
+        /// The unencrypted form of the datagram.
         bytes: &'a [u8],
     },
-    /// A process is about to be given a request of a client; `Handled` follows.
+    /// A process is about to receive a client request. `Handled` follows.
     Requested {
         /// The process.
         node: Index,
-        /// The number of the request in its run.
+        /// The sequence number of the request in the run.
         number: u64,
     },
-    /// An application wrote a line into the timeline.
+    /// An application wrote a note to the timeline.
     Noted {
         /// The process of the application.
         node: Index,
-        /// The line.
+        /// The text of the note.
         text: &'a str,
     },
-    /// Somebody sent a datagram in the name of a process, from an address of their own.
+    /// A spoofer sent a datagram that impersonates a process, from the spoofer's own address.
     Forged {
-        /// The process in whose name they speak.
+        /// The impersonated process.
         name: Index,
-        /// Their address.
+        /// The spoofer's address.
         from: SocketAddr,
         /// The address that the datagram was sent to.
         to: SocketAddr,
         /// The payload.
         bytes: &'a [u8],
-        /// The verdict of the network on the datagram.
+        /// What the network did with the datagram.
         fate: Fate,
     },
 }
 
-/// The memory that a restarted process has of its earlier boots.
+/// The state that a restarted process retains from its earlier boots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Memory {
-    /// The process has everything that was durable on its disk.
+    /// The process retains everything that was durable on its disk.
     Disk,
-    /// The process has the content of each slot before its latest write, like a disk that was restored from a backup.
+    /// Each slot loses its latest write, as if the disk were restored from a backup.
     StaleDisk,
-    /// The process has nothing. Its clock is right, so the epoch still rises.
+    /// The disk is empty. The wall clock is correct, so the epoch still increases.
     Amnesia,
-    /// The process has nothing, and its clock was set back, so that it begins with a low epoch, which is about its first one if
-    /// epochs count boots.
+    /// The disk is empty and the wall clock was set back, so the process starts with a low epoch. If epochs
+    /// count boots, this is roughly its first epoch.
     AmnesiaClockBack,
-    /// The process goes on from its latest snapshot ([`Op::Save`](crate::Op::Save)), disk included, as a virtual machine
-    /// does. It is not started again, and it is told its address if that has changed.
+    /// The process and its disk resume from the latest snapshot ([`Op::Save`](crate::Op::Save)), like a
+    /// virtual machine. The process does not boot again, and is notified if its address has changed.
     Snapshot,
-    /// The process has the disk of a member of another cluster with the same name: a roster of its own with a higher number, and a map.
+    /// The disk comes from a member of a different cluster with the same name. It contains a roster with a
+    /// higher number, and a member map.
     ForeignDisk,
-    /// The process starts anew with the disk of its latest snapshot ([`Op::Save`](crate::Op::Save)), like a
-    /// host that was off for long, or a backup that was put back. Without a snapshot it has nothing.
+    /// The process boots with the disk of its latest snapshot ([`Op::Save`](crate::Op::Save)), like a host
+    /// that was off for a long time or restored from a backup. Without a snapshot, the disk is empty.
     SavedDisk,
 }
 
@@ -248,10 +251,10 @@ impl fmt::Display for Memory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Disk => "with its disk",
-            Self::StaleDisk => "with an old disk",
+            Self::StaleDisk => "with a stale disk",
             Self::SavedDisk => "with the disk of its snapshot",
-            Self::Amnesia => "without memory",
-            Self::AmnesiaClockBack => "without memory, its clock set back",
+            Self::Amnesia => "with an empty disk",
+            Self::AmnesiaClockBack => "with an empty disk and its clock set back",
             Self::Snapshot => "from its snapshot",
             Self::ForeignDisk => "with the disk of another cluster",
         })

@@ -15,19 +15,19 @@ use crate::process::queue::Due;
 use crate::process::{Join, Process, Spawn, Status, WallClock};
 
 impl<P: Process> Sim<P> {
-    /// Moves a process to the address of a crashed process, which gets a new address. A running process is told by
-    /// `Command::SetAddr`.
+    /// Moves a process to the address of a crashed process, which gets a new address. A running process is
+    /// notified with `Command::SetAddr`.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     ///
     /// # Panics
-    /// `former` is not crashed.
+    /// Panics if `former` is not crashed.
     pub fn take_over_address(&mut self, index: Index, former: Index) -> Result<(), Violation> {
         assert_eq!(
             self.cluster.status(former),
             Status::Crashed,
-            "only a crashed process gives its address away"
+            "only the address of a crashed process can be taken over"
         );
         let addr = self.swap_address(index, former);
         self.applied.addresses_taken += 1;
@@ -40,16 +40,15 @@ impl<P: Process> Sim<P> {
     /// run.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn clone_process(&mut self, index: Index) -> Result<Index, Violation> {
         self.clone_with_clock(index, WallClock::Right)
     }
 
-    /// Starts a second process with the same id, as [`clone_process`](Self::clone_process) does, whose wall clock has this
-    /// error.
+    /// Like [`clone_process`](Self::clone_process), but gives the wall clock of the new process this error.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn clone_with_clock(&mut self, index: Index, clock: WallClock) -> Result<Index, Violation> {
         let host = &self.cluster.places[index.get()].host;
         let (id, name, zone) = (host.id, host.name.clone(), host.zone.clone());
@@ -80,11 +79,11 @@ impl<P: Process> Sim<P> {
         self.cluster.addr(index)
     }
 
-    /// Starts a process with a new id, which joins through the first three processes. If `former` is crashed, the new process
-    /// has its address, and `former` gets a new one.
+    /// Starts a process with a new id, which joins through the first three processes. If `former` is crashed,
+    /// the new process takes its address, and `former` gets a new one.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn replace(&mut self, former: Index) -> Result<Index, Violation> {
         let zone = self.cluster.zone(former).to_owned();
         let index = self.place(Spawn::new().zone(zone).join(Join::First(3)));
@@ -99,10 +98,10 @@ impl<P: Process> Sim<P> {
         Ok(index)
     }
 
-    /// Makes a snapshot of a process that is not crashed, and of its disk. It replaces an earlier one.
+    /// Takes a snapshot of a running or paused process and its disk, replacing any earlier snapshot.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn save(&mut self, index: Index) -> Result<(), Violation> {
         let place = &mut self.cluster.places[index.get()];
         let Some(process) = place.process.as_ref().and_then(P::save) else { return Ok(()) };
@@ -114,11 +113,12 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::Saved { node: index })
     }
 
-    /// Lets the latest snapshot of a process go on as another process with the same id, at a new address. The original is
-    /// left as it is. Without a snapshot this starts a clone.
+    /// Resumes the latest snapshot of a process as a second process with the same id, at a new address.
+    ///
+    /// The original is not affected. Without a snapshot, this starts a clone.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn copy(&mut self, original: Index) -> Result<Index, Violation> {
         let host = &self.cluster.places[original.get()].host;
         let Some(saved) = host.saved.clone() else { return self.clone_process(original) };
@@ -148,7 +148,7 @@ impl<P: Process> Sim<P> {
         self.tell_address(index)
     }
 
-    /// Puts a saved process into its place. Its writes begin anew.
+    /// Installs a saved process. Its pending writes start again.
     fn go_on(&mut self, index: Index, saved: &Saved) {
         let now = self.cluster.now;
         let mut process = P::resume(&saved.process).expect("a process resumes from what it saved");

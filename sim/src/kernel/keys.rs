@@ -9,10 +9,10 @@ use crate::base::{Index, Purpose, Random};
 
 /// The number of keys that a run begins with. Each rotation makes another one.
 const KEYS: u64 = 4;
-/// The calendar at the start of each run, in seconds since 1970.
+/// The wall clock at the start of each run, in seconds since 1970.
 const START: u64 = 1_772_649_000;
 
-/// The calendar of all processes.
+/// The wall clock of all processes.
 pub(crate) fn calendar(now: Time) -> u64 {
     START + now.since(Time::ZERO).as_secs()
 }

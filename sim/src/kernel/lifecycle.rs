@@ -21,7 +21,7 @@ impl<P: Process> Sim<P> {
     /// Starts a new process.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn spawn(&mut self, spawn: Spawn) -> Result<Index, Violation> {
         let index = self.place(spawn);
         self.applied.late_starts += u64::from(self.cluster.now > Time::ZERO);
@@ -32,10 +32,10 @@ impl<P: Process> Sim<P> {
         Ok(index)
     }
 
-    /// Starts `count` new processes with all defaults; they join through the first process of the run.
+    /// Starts `count` new processes with default settings. They join through the first process of the run.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn spawn_many(&mut self, count: u32) -> Result<(), Violation> {
         (0..count).try_for_each(|_| self.spawn(Spawn::new()).map(drop))
     }
@@ -144,10 +144,10 @@ impl<P: Process> Sim<P> {
         self.command(index, Command::Join { seeds })
     }
 
-    /// Gives a command to a process. A paused or crashed process ignores it.
+    /// Sends a command to a process. A paused or crashed process ignores it.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn command(&mut self, index: Index, command: Command) -> Result<(), Violation> {
         if self.cluster.status(index) != Status::Running {
             return Ok(());
@@ -162,10 +162,10 @@ impl<P: Process> Sim<P> {
         Ok(())
     }
 
-    /// Crashes a process. Datagrams that it has sent stay under way.
+    /// Crashes a process. Datagrams that it has already sent remain in flight.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn crash(&mut self, index: Index) -> Result<(), Violation> {
         let Place { process, host } = &mut self.cluster.places[index.get()];
         if host.status == Status::Crashed {
@@ -186,10 +186,10 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::Crashed { node: index })
     }
 
-    /// Restarts a crashed process at its address, and lets it join as before.
+    /// Restarts a crashed process at the same address. It joins in the same way as before.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn restart(&mut self, index: Index, memory: Memory) -> Result<(), Violation> {
         let host = &mut self.cluster.places[index.get()].host;
         if host.status != Status::Crashed {
@@ -231,10 +231,10 @@ impl<P: Process> Sim<P> {
         self.join_after_start(index)
     }
 
-    /// Pauses a process: it handles nothing, while its clock runs on and its inbox fills.
+    /// Pauses a process. It handles no input, while its clock keeps running and its inbox fills.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn pause(&mut self, index: Index) -> Result<(), Violation> {
         let host = &mut self.cluster.places[index.get()].host;
         if host.status != Status::Running {
@@ -247,10 +247,10 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::Paused { node: index })
     }
 
-    /// Resumes a paused process. `release` says whether it handles its inbox or its timers first.
+    /// Resumes a paused process. `release` selects whether it handles its inbox or its timers first.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn resume(&mut self, index: Index, release: Release) -> Result<(), Violation> {
         let host = &mut self.cluster.places[index.get()].host;
         if host.status != Status::Paused {
@@ -289,10 +289,10 @@ impl<P: Process> Sim<P> {
         if known { Ok(()) } else { self.command(index, Command::SetAddr(addr)) }
     }
 
-    /// Moves a process to a new address. A running one is told by `Command::SetAddr`.
+    /// Moves a process to a new address. A running process is notified with `Command::SetAddr`.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn move_to_new_address(&mut self, index: Index) -> Result<(), Violation> {
         let address = self.cluster.addresses.assign(index);
         let host = &mut self.cluster.places[index.get()].host;
@@ -305,10 +305,10 @@ impl<P: Process> Sim<P> {
         self.command(index, Command::SetAddr(addr))
     }
 
-    /// Lets the clock of a process run fast (above zero) or slow from now on, by this many parts per million.
+    /// Sets the clock drift of a process in parts per million. A positive value makes the clock run fast.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn set_clock_rate(&mut self, index: Index, ppm: i32) -> Result<(), Violation> {
         let now = self.cluster.now;
         let host = &mut self.cluster.places[index.get()].host;
@@ -320,39 +320,42 @@ impl<P: Process> Sim<P> {
         Ok(())
     }
 
-    /// Delivers each tick of a process late, by a random time of up to `by`.
+    /// Delays each tick of a process by a random time of up to `by`.
     pub fn set_late_ticks(&mut self, index: Index, by: Duration) {
         self.cluster.places[index.get()].host.late_max = by;
     }
 
-    /// Sets the capacity of the inbox that a process has while it is paused, in bytes; 212 992 by default.
+    /// Sets the capacity in bytes of the inbox that buffers datagrams while a process is paused. The default
+    /// is 212,992.
     pub fn set_inbox(&mut self, index: Index, bytes: usize) {
         self.cluster.places[index.get()].host.inbox.set_capacity(bytes);
     }
 
-    /// Replaces the settings of the network.
+    /// Replaces the network settings.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn set_network(&mut self, config: NetworkConfig) -> Result<(), Violation> {
         self.cluster.network.configure(config);
         self.mark(7, Index(0));
         self.observe(&Happening::NetworkChanged)
     }
 
-    /// Cuts the network. Datagrams that are in flight across the cut are lost.
+    /// Partitions the network. Datagrams in flight across the partition are lost.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn cut(&mut self, cut: &Cut) -> Result<CutId, Violation> {
         self.cut_with(cut, InFlight::Drop, None, None)
     }
 
-    /// Cuts the network. `in_flight` says what happens to datagrams in flight; with `flap` the cut comes and goes, and with
-    /// `gray` it loses some datagrams and delays the others.
+    /// Partitions the network, with more options.
+    ///
+    /// `in_flight` selects what happens to datagrams in flight. `flap` makes the partition intermittent.
+    /// `gray` makes it drop only some datagrams and delay the rest.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn cut_with(
         &mut self,
         cut: &Cut,
@@ -373,10 +376,10 @@ impl<P: Process> Sim<P> {
         Ok(id)
     }
 
-    /// Removes a cut. Datagrams that it held arrive now.
+    /// Heals a partition, and delivers the datagrams that it held.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn heal(&mut self, id: CutId) -> Result<(), Violation> {
         if !self.cluster.network.heal(id) {
             return Ok(());
@@ -394,10 +397,10 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::Healed { id })
     }
 
-    /// Removes all cuts.
+    /// Heals all partitions.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn heal_all(&mut self) -> Result<(), Violation> {
         self.cluster.network.cut_ids().into_iter().try_for_each(|id| self.heal(id))
     }

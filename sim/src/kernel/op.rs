@@ -22,25 +22,27 @@ pub enum Op {
     Spawn {
         /// How many processes to start.
         count: u32,
-        /// The process that they join through, instead of the first process of all. A process that joins through itself
-        /// is a cluster of one.
+        /// The process to join through, instead of the first process of the run. A process that joins through
+        /// itself forms a cluster of one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         through: Option<Index>,
-        /// How many of the first processes they join through, unless `through` names one. With 0 they wait until they are told an address.
+        /// How many of the first processes to use as seeds if `through` is not set. With 0, the new processes
+        /// wait until they are given an address.
         #[serde(default = "one")]
         seeds: u32,
     },
-    /// Cuts the network.
+    /// Partitions the network.
+    #[doc(alias = "partition")]
     Cut {
-        /// The shape of the cut.
+        /// The shape of the partition.
         cut: Cut,
-        /// The treatment of the datagrams in flight.
+        /// What happens to datagrams in flight.
         #[serde(default)]
         in_flight: InFlight,
-        /// Lets the cut come and go.
+        /// Makes the partition intermittent.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         flap: Option<Flap>,
-        /// Heals the cut after this time. Without it the cut stands until a `heal`.
+        /// Heals the partition after this time. Without it, the partition lasts until a `heal`.
         #[serde(
             default,
             rename = "for",
@@ -48,16 +50,16 @@ pub enum Op {
             skip_serializing_if = "Option::is_none"
         )]
         lasts: Option<Duration>,
-        /// Lets the cut lose only some datagrams and delay the others.
+        /// Makes the partition drop only some datagrams and delay the rest.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         gray: Option<Gray>,
     },
-    /// Removes one cut.
+    /// Heals one partition.
     Heal {
-        /// The number of the cut in the run, counted from 1.
+        /// The number of the partition in the run, starting at 1.
         cut: CutId,
     },
-    /// Removes all cuts.
+    /// Heals all partitions.
     HealAll,
     /// Crashes a process.
     Crash {
@@ -68,7 +70,7 @@ pub enum Op {
     Restart {
         /// The process to restart.
         node: Index,
-        /// The memory that it has of earlier boots.
+        /// The state that the process retains from earlier boots.
         memory: Memory,
     },
     /// Pauses a process.
@@ -84,17 +86,18 @@ pub enum Op {
         #[serde(default)]
         release: Release,
     },
-    /// Moves a running process to a new address; the old one becomes unreachable. The node is told by
-    /// [`Command::SetAddr`].
+    /// Moves a running process to a new address, and notifies its node with [`Command::SetAddr`]. The old
+    /// address becomes unreachable.
     Move {
         /// The process to move.
         node: Index,
     },
-    /// Starts a second process with the same id, which has a boot of its own and joins through the first three processes.
+    /// Starts a second process with the same id and a separate boot. It joins through the first three
+    /// processes.
     Clone {
         /// The process to clone.
         node: Index,
-        /// The wall clock that the second process takes its epoch from.
+        /// The wall clock from which the second process derives its epoch.
         #[serde(default, skip_serializing_if = "is_right")]
         clock: WallClock,
     },
@@ -110,99 +113,99 @@ pub enum Op {
         /// The crashed process.
         former: Index,
     },
-    /// Makes a snapshot of a process and of its disk. A later `copy`, or a `restart` with the memory `snapshot`, goes on from
-    /// it.
+    /// Takes a snapshot of a process and its disk, for a later `copy` or a `restart` with the memory
+    /// `snapshot`.
     Save {
         /// The process to save.
         node: Index,
     },
-    /// Lets the latest snapshot of a process go on as another process at a new address, which it is told. The original
-    /// is left as it is.
+    /// Resumes the latest snapshot of a process as a second process, and notifies it of its new address. The
+    /// original is not affected.
     Copy {
         /// The process that was saved.
         node: Index,
     },
-    /// Sets the wall clock of a process, which decides the epoch of its next start.
+    /// Sets the wall clock of a process, which determines the epoch of its next start.
     WallClock {
         /// The process.
         node: Index,
         /// The error of the clock.
         clock: WallClock,
     },
-    /// Lets the disk of a process refuse all writes, or accept them again. Refused writes are tried again.
+    /// Makes all disk writes of a process fail, or succeed again. Failed writes are retried.
     Disk {
         /// The process that owns the disk.
         node: Index,
-        /// Whether the disk refuses all writes.
+        /// Whether writes fail.
         fails: bool,
     },
-    /// Sets the capacity of the inbox that a process has while it is paused.
+    /// Sets the capacity of the inbox that buffers datagrams while a process is paused.
     Inbox {
         /// The process.
         node: Index,
-        /// The capacity in bytes; 212 992 by default.
+        /// The capacity in bytes; 212,992 by default.
         #[serde(default = "inbox_bytes")]
         bytes: u32,
     },
-    /// Lets the clock of a process run fast or slow from now on.
+    /// Sets the clock drift of a process.
     ClockRate {
         /// The process.
         node: Index,
-        /// By how many parts per million the clock runs fast, or slow if negative.
+        /// The drift in parts per million. A positive value makes the clock run fast.
         ppm: i32,
     },
-    /// Delivers each tick of a process late, by a random time.
+    /// Delays each tick of a process by a random time.
     LateTicks {
         /// The process.
         node: Index,
-        /// The greatest delay.
+        /// The maximum delay.
         #[serde(with = "crate::base::span")]
         by: Duration,
     },
-    /// Replaces the settings of the network.
+    /// Replaces the network settings.
     Network {
         /// The new settings.
         network: NetworkConfig,
     },
-    /// Lets a process join as it did after its start. One that has left joins again.
+    /// Repeats the initial join of a process. A process that has left rejoins.
     Join {
         /// The process.
         node: Index,
     },
-    /// Gives a member new metadata, made up of a serial number.
+    /// Gives a member new metadata, generated from a serial number.
     SetMeta {
         /// The member.
         node: Index,
         /// The length of the metadata; at most 512.
         bytes: u32,
     },
-    /// Lets a member declare that another one has left, by [`Command::RemovePeer`].
+    /// Makes a member remove another member with [`Command::RemovePeer`].
     RemovePeer {
-        /// The member that is told.
+        /// The member that receives the command.
         node: Index,
         /// The member that is removed.
         peer: Index,
     },
-    /// Sets how the operator of a member answers when it asks for the admission of another one (`membership.admission`).
+    /// Sets how a member's operator responds to admission requests (`membership.admission`).
     Answers {
-        /// The member that asks.
+        /// The member whose operator responds.
         node: Index,
-        /// The answers.
+        /// The response policy.
         answers: Answers,
-        /// The time until each answer.
+        /// The delay of each response.
         #[serde(with = "crate::base::span")]
         after: Duration,
     },
-    /// Lets a member show another one in its view, or hide it, by [`Command::Admit`].
+    /// Makes a member show or hide another member in its view, with [`Command::Admit`].
     Admit {
-        /// The member whose view it is.
+        /// The member whose view changes.
         node: Index,
         /// The member that is shown or hidden.
         peer: Index,
         /// Whether it is shown.
         admission: Admission,
     },
-    /// Lets a member leave.
+    /// Makes a member leave.
     Leave {
         /// The member.
         node: Index,
@@ -210,27 +213,27 @@ pub enum Op {
         #[serde(with = "crate::base::span")]
         within: Duration,
     },
-    /// Lets a member broadcast.
+    /// Makes a member broadcast.
     Broadcast {
         /// The member.
         node: Index,
         /// The topic of the message.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         topic: String,
-        /// The payload. Without it, a payload is made up.
+        /// The payload. If it is absent, a payload is generated.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         text: Option<String>,
-        /// The length of a made-up payload; at least that of its stamp, 24 bytes.
+        /// The length of the generated payload; at least 24 bytes, the size of its header.
         #[serde(default)]
         bytes: u32,
-        /// How many messages the member broadcasts, all at the same time.
+        /// The number of messages, which are all sent at the same time.
         #[serde(default = "one")]
         count: u32,
-        /// How long the member wants reports on the broadcast; `None` asks for no reports.
+        /// How long the member receives delivery reports, or `None` for no reports.
         #[serde(default, with = "crate::base::span::option", skip_serializing_if = "Option::is_none")]
         report: Option<Duration>,
     },
-    /// Lets a member write keys of the cluster: several at once, named `c` and a number.
+    /// Makes a member write a batch of keys to the KV store. The keys are named `c` followed by a number.
     Kv {
         /// The member.
         node: Index,
@@ -239,28 +242,29 @@ pub enum Op {
         /// The number of keys.
         #[serde(default = "one")]
         count: u32,
-        /// The length of the made-up values, at least that of their stamp, 24 bytes; 0 deletes the keys.
+        /// The length of the generated values; at least 24 bytes, the size of their header. 0 deletes the
+        /// keys.
         #[serde(default)]
         bytes: u32,
-        /// The time after which the values end; `None` if they do not.
+        /// The TTL of the values, or `None` if they never expire.
         #[serde(default, with = "crate::base::span::option", skip_serializing_if = "Option::is_none")]
         ttl: Option<Duration>,
-        /// Whether they are written only if the keys have no values.
+        /// Whether to write only if the keys have no values.
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
         if_absent: bool,
     },
-    /// Lets a member ask all members. Most of them respond.
+    /// Makes a member send a query to all members. Most members respond.
     Query {
         /// The member.
         node: Index,
-        /// The length of the made-up payload, at least that of its stamp, 24 bytes.
+        /// The length of the generated payload; at least 24 bytes, the size of its header.
         #[serde(default)]
         bytes: u32,
-        /// For how long it waits for responses.
+        /// How long the member waits for responses.
         #[serde(with = "crate::base::span")]
         within: Duration,
     },
-    /// Lets a member write to its map of the store: several keys at once, named `k` and a number.
+    /// Makes a member write a batch of keys to its member map. The keys are named `k` followed by a number.
     Write {
         /// The member.
         node: Index,
@@ -269,27 +273,30 @@ pub enum Op {
         /// The number of keys.
         #[serde(default = "one")]
         count: u32,
-        /// The length of the made-up values, at least that of their stamp, 24 bytes; 0 deletes the keys.
+        /// The length of the generated values; at least 24 bytes, the size of their header. 0 deletes the
+        /// keys.
         #[serde(default)]
         bytes: u32,
-        /// The time after which the values end; `None` if they do not.
+        /// The TTL of the values, or `None` if they never expire.
         #[serde(default, with = "crate::base::span::option", skip_serializing_if = "Option::is_none")]
         ttl: Option<Duration>,
     },
-    /// Lets a member replace the roster: the first processes vote, and the next ones do not.
+    /// Makes a member replace the roster. The first processes become voters, and the following ones
+    /// non-voters.
     Roster {
         /// The member.
         node: Index,
         /// The number of voters.
         voters: u32,
-        /// The number of nodes that do not vote.
+        /// The number of non-voters.
         #[serde(default)]
         others: u32,
-        /// The number of domains over which the nodes are spread in turn; 0 for a majority of all voters.
+        /// The number of domains, to which nodes are assigned round-robin. With 0, the quorum is a majority
+        /// of all voters.
         #[serde(default)]
         domains: u32,
     },
-    /// Lets a member replace the roster by one in which some processes in a row vote.
+    /// Makes a member replace the roster with one whose voters are consecutive processes.
     Voters {
         /// The member.
         node: Index,
@@ -297,125 +304,135 @@ pub enum Op {
         first: Index,
         /// The number of voters.
         voters: u32,
-        /// Whether the roster is forced, as an operator does when a majority of the voters is gone for good.
+        /// Whether to force the roster, as an operator does when a majority of the voters is permanently
+        /// lost.
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
         force: bool,
     },
-    /// Names the members of a version that knows nothing of the lives of a cluster. They are made like that
-    /// when the plan begins.
+    /// Makes members behave like an older version that does not support cluster generations. This applies
+    /// from the start of the plan.
     Former {
         /// The members.
         #[serde(with = "crate::base::names::group")]
         nodes: Vec<Index>,
     },
-    /// Writes the key file of a process, which encrypts its datagrams from then on.
+    /// Writes the key file of a process, which then encrypts its datagrams.
     KeyFile {
-        /// The process; all that have no key file of their own, if none is named. At time zero they have it from their start on.
+        /// The process, or `None` for all processes without their own key file. At time zero, the file is
+        /// present when they start.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         node: Option<Index>,
         /// The keys, by their numbers in the run: 0 to 3.
         #[serde(default)]
         keys: Vec<u8>,
-        /// Whether unencrypted datagrams are read, too.
+        /// Whether unencrypted datagrams are also accepted.
         #[serde(default)]
         unsealed: bool,
     },
-    /// Makes a new key that replaces all others of a key file. Members pass it on.
+    /// Generates a key that replaces all other keys in a key file. The members distribute it.
     Rotate {
-        /// The process whose key file gets it.
+        /// The process whose key file receives the new key.
         node: Index,
-        /// Whether the old keys end as soon as all live members have the new one.
+        /// Whether the old keys expire as soon as all live members have the new key.
         #[serde(default)]
         now: bool,
     },
-    /// Sends datagrams again that somebody has recorded in an encrypted cluster. They record all the time.
+    /// Replays datagrams in an encrypted cluster, like an attacker who records all traffic.
     Replay {
-        /// How many.
+        /// The number of datagrams to replay.
         count: u32,
     },
-    /// Hits the member that leads: the first one, if several do. If nobody leads, the first process is hit.
+    /// Injects a fault into the leader. If there are several leaders it targets the first, and if there is
+    /// none it targets the first process.
     Leader {
-        /// The fault that hits it.
+        /// The fault to inject.
         fault: LeaderFault,
-        /// How long that lasts.
+        /// The duration of the fault.
         #[serde(with = "crate::base::span")]
         lasts: Duration,
     },
-    /// Tells a member the address of another one, by [`Command::AddPeer`].
+    /// Gives a member the address of another member, with [`Command::AddPeer`].
     AddPeer {
-        /// The member that is told.
+        /// The member that receives the command.
         node: Index,
-        /// The member whose address it is told.
+        /// The member whose address is added.
         peer: Index,
     },
-    /// Gives a command to a process.
+    /// Sends a command to a process.
     Command {
         /// The process.
         node: Index,
         /// The command.
         command: Command,
     },
-    /// Gives processes an address in one more network. At time zero they have it from their start on.
+    /// Adds a network interface to processes, with an address in another network. At time zero, the interface
+    /// is present when they start.
+    #[doc(alias = "interface")]
     Face {
         /// The processes.
         #[serde(with = "crate::base::names::group")]
         nodes: Vec<Index>,
-        /// The number of the network: 0 is the usual one, and 80 the last.
+        /// The number of the network, from 0 (the default network) to 80.
         #[serde(default = "first_network")]
         network: u8,
-        /// The version of the Internet protocol. With the other one the network is another network.
+        /// The IP version. IPv4 and IPv6 networks with the same number are separate.
         #[serde(default)]
         family: Family,
         /// Whether the processes lose their addresses in all other networks.
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
         only: bool,
     },
-    /// Changes the address of a process. Nobody tells it.
+    /// Changes the address of a process without notifying it.
+    #[doc(alias = "readdress")]
     Slip {
         /// The process.
         node: Index,
     },
-    /// Puts a translator (NAT) in front of a process. At time zero it is there from the start on.
+    /// Puts a process behind a NAT. At time zero, the NAT is present when the process starts.
+    #[doc(alias = "nat")]
     Translate {
         /// The process.
         node: Index,
-        /// The kind of the translator.
+        /// The type of NAT.
         #[serde(default)]
         kind: Translation,
     },
-    /// Makes an address that leads to one of these processes, by the source address and port. They join
-    /// through it.
+    /// Creates a load-balanced address that selects one of these processes by source address and port. The
+    /// processes join through it.
     Service {
         /// The processes.
         #[serde(with = "crate::base::names::group")]
         nodes: Vec<Index>,
     },
-    /// Lets somebody speak in the name of a process, from an address of their own.
+    /// Starts a spoofer that impersonates a process from a different address.
+    #[doc(alias = "spoof")]
     Thief {
         /// The process.
         node: Index,
-        /// How long that lasts.
+        /// How long the spoofer is active.
         #[serde(with = "crate::base::span")]
         lasts: Duration,
-        /// Whether they also answer what comes to their address, as the process would.
+        /// Whether the spoofer also responds to the datagrams that it receives, as the process would.
         #[serde(default)]
         answers: bool,
     },
-    /// Lets processes start without an address (`0.0.0.0`), which they learn from others.
+    /// Makes processes start with an unspecified address (`0.0.0.0`), and learn their address from other
+    /// members.
     Learn {
         /// The processes.
         #[serde(with = "crate::base::names::group")]
         nodes: Vec<Index>,
     },
-    /// Gives a process a request of a client: [`Process::request`](crate::Process::request). Bare nodes ignore it.
+    /// Sends a client request to a process; see [`Process::request`](crate::Process::request). Bare nodes
+    /// ignore it.
     Request {
         /// The process.
         node: Index,
-        /// The number of the request in its run.
+        /// The sequence number of the request in the run.
         number: u64,
     },
-    /// Names the datagrams that links lose, instead of drawing them: of the datagrams that could be lost at
-    /// random, exactly these are.
+    /// Replaces random loss with a fixed list. Of the datagrams that could be lost at random, exactly these
+    /// are lost.
     Lose {
         /// The datagrams.
         datagrams: Vec<Lost>,
@@ -478,7 +495,7 @@ pub enum Op {
     Expect {
         /// The assertion.
         that: Assertion,
-        /// The time that it has. Without it, the assertion must be true immediately.
+        /// The time limit. Without it, the assertion must be true immediately.
         #[serde(default, with = "crate::base::span")]
         within: Duration,
     },
@@ -500,17 +517,18 @@ const fn inbox_bytes() -> u32 {
     crate::process::host::INBOX_BYTES
 }
 
-/// A fault that hits a leader.
+/// A fault that targets the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LeaderFault {
-    /// It is cut off from all others.
+    /// The leader is isolated from all other members.
     Isolate,
-    /// It is paused.
+    /// The leader is paused.
     Pause,
-    /// It crashes, and restarts with its disk.
+    /// The leader crashes and restarts with its disk.
     Crash,
-    /// It is cut off from all others, and these restart at once with their disks: nobody else remembers the lease.
+    /// The leader is isolated, and all other members immediately restart with their disks, so that none of
+    /// them remembers the lease.
     RestartOthers,
 }
 
@@ -518,12 +536,12 @@ pub enum LeaderFault {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Release {
-    /// The datagrams in the inbox come first, then the timers, as in a good driver.
+    /// Queued datagrams are handled before timers, as a correct driver does.
     #[default]
     InboxFirst,
-    /// The timers come first, then the datagrams in the inbox.
+    /// Timers are handled before queued datagrams.
     TimersFirst,
-    /// The timers come at a random place between the datagrams.
+    /// Timers are handled at a random position among the queued datagrams.
     Random,
 }
 
@@ -602,7 +620,7 @@ impl Op {
         "tiny-limits",
     ];
 
-    /// The name of the operation, as scenarios and plans write it.
+    /// Returns the name of the operation in scenarios and plans.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -663,7 +681,7 @@ impl Op {
         }
     }
 
-    /// The processes that the operation names.
+    /// Returns the processes that the operation refers to.
     #[must_use]
     pub fn subjects(&self) -> Vec<Index> {
         match self {
@@ -744,7 +762,7 @@ impl Op {
         )
     }
 
-    /// The number of processes that the operation starts.
+    /// Returns the number of processes that the operation starts.
     #[must_use]
     #[expect(clippy::wildcard_enum_match_arm, reason = "few operations start processes")]
     pub const fn births(&self) -> u32 {

@@ -18,16 +18,16 @@ use crate::process::{Answers, Epochs, Process, WallClock};
 pub(super) type Counter = fn(&mut Applied) -> &mut u64;
 
 impl<P: Process> Sim<P> {
-    /// Sets where processes take the epochs of their boots from; the numbers of their boots by default. To be called before
-    /// the first process is spawned.
+    /// Sets the source of each boot's epoch; the boot count by default. Call this before spawning the first
+    /// process.
     pub const fn set_epochs(&mut self, epochs: Epochs) {
         self.epochs = epochs;
     }
 
-    /// Sets the wall clock of a process. It has an effect at the next start, with [`Epochs::Clock`].
+    /// Sets the wall clock of a process. With [`Epochs::Clock`], this takes effect at the next start.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn set_wall_clock(&mut self, index: Index, clock: WallClock) -> Result<(), Violation> {
         self.cluster.places[index.get()].host.wall = clock;
         self.applied.wall_clock_changes += 1;
@@ -35,11 +35,11 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::ClockSet { node: index, clock })
     }
 
-    /// Lets the disk of a process refuse all writes, or accept them again. Refused writes are then tried again, of each slot
-    /// the latest.
+    /// Makes all disk writes of a process fail, or succeed again. When the disk recovers, the latest failed
+    /// write of each slot is retried.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn set_disk_fails(&mut self, index: Index, fails: bool) -> Result<(), Violation> {
         let again = self.cluster.places[index.get()].host.disk.set_fails(fails);
         self.mark(16, index);
@@ -47,8 +47,8 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::DiskChanged { node: index, fails })
     }
 
-    /// Sets how the operator of a member answers questions of admission, and the time until each answer. By default nobody
-    /// answers.
+    /// Sets how a member's operator responds to admission requests, and the delay of each response. By
+    /// default, the operator never responds.
     pub fn set_answers(&mut self, index: Index, answers: Answers, after: Duration) {
         self.cluster.places[index.get()].host.answers = Some((answers, after));
     }

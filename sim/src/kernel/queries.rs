@@ -10,7 +10,7 @@ use super::sim::Sim;
 use crate::base::{Index, mix};
 use crate::process::Process;
 
-/// The reply of a member to a query. Whoever reads it can tell whose it is, and to what.
+/// A member's response to a query. Its content identifies the member and the query.
 pub(crate) fn reply(from: NodeId, query: MessageId) -> Reply {
     let MessageId { origin, epoch, seq } = query;
     if seq.is_multiple_of(5) {

@@ -21,14 +21,17 @@ use crate::process::{Process, Status};
 const SPEAKS_EVERY: Duration = Duration::from_secs(1);
 
 impl<P: Process> Sim<P> {
-    /// Gives processes an address in one more network, from 0 to 80. With `only` they have none in any other.
-    /// A process that is not started yet has it from its start on.
+    /// Adds a network interface to processes, with an address in a network numbered 0 to 80.
+    ///
+    /// With `only`, the processes lose their addresses in all other networks. A process that has not started
+    /// yet has the interface when it starts.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     ///
     /// # Panics
-    /// The number of the network is above 80.
+    /// Panics if the network number is above 80.
+    #[doc(alias = "interface")]
     pub fn add_faces(
         &mut self,
         nodes: &[Index],
@@ -36,7 +39,7 @@ impl<P: Process> Sim<P> {
         family: Family,
         only: bool,
     ) -> Result<(), Violation> {
-        assert!(network <= NETWORKS_MAX, "there are networks up to number {NETWORKS_MAX}");
+        assert!(network <= NETWORKS_MAX, "the maximum network number is {NETWORKS_MAX}");
         let lan = Lan { number: network, family };
         for node in nodes {
             let roads = self.cluster.network.roads_mut();
@@ -50,10 +53,11 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::NetworkChanged)
     }
 
-    /// Changes the address of a process in all networks, and does not tell it.
+    /// Changes the address of a process in all networks, without notifying the process.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
+    #[doc(alias = "readdress")]
     pub fn slip(&mut self, index: Index) -> Result<(), Violation> {
         let address = self.cluster.addresses.assign(index);
         let host = &mut self.cluster.places[index.get()].host;
@@ -66,10 +70,11 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::Moved { node: index, addr })
     }
 
-    /// Puts a translator in front of a process. It is not told.
+    /// Puts a process behind a NAT, without notifying the process.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
+    #[doc(alias = "nat")]
     pub fn translate(&mut self, index: Index, kind: Translation) -> Result<(), Violation> {
         let roads = self.cluster.network.roads_mut();
         roads.translate(index, kind);
@@ -79,11 +84,11 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::NetworkChanged)
     }
 
-    /// Makes an address that leads to one of these processes, by the source address and port of each
-    /// datagram. The processes join through it.
+    /// Creates a load-balanced address that selects one of these processes by the source address and port of
+    /// each datagram. The processes join through it.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn serve(&mut self, nodes: Vec<Index>) -> Result<(), Violation> {
         self.mark(20, nodes.first().copied().unwrap_or(Index(0)));
         self.cluster.network.roads_mut().serve(nodes);
@@ -91,7 +96,8 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::NetworkChanged)
     }
 
-    /// Lets processes start without an address from now on: they learn it from others.
+    /// Makes these processes start without an address from now on, and learn their address from other
+    /// members.
     pub fn learn_addresses(&mut self, nodes: &[Index]) {
         for node in nodes {
             self.cluster.network.roads_mut().learn(*node);
@@ -110,11 +116,12 @@ impl<P: Process> Sim<P> {
         if roads.learns(index) { (Ipv4Addr::UNSPECIFIED, addr.port()).into() } else { addr }
     }
 
-    /// Lets somebody speak in the name of a process for this long, from an address of their own. If they
-    /// answer what comes there, they do it as the process would.
+    /// Starts a spoofer that impersonates a process from a different address for this long. It can also
+    /// respond to the datagrams that it receives, as the process would.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
+    #[doc(alias = "spoof")]
     pub fn steal(&mut self, victim: Index, lasts: Duration, answers: bool) -> Result<(), Violation> {
         let goes_on = lasts > SPEAKS_EVERY;
         self.cluster.network.roads_mut().set_thief(victim, answers && goes_on);

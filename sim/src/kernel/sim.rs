@@ -95,7 +95,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 const LOOK_AT_LEAST_EVERY: Duration = Duration::from_millis(10);
 
 impl<P: Process> Sim<P> {
-    /// Creates an empty cluster at time zero. `factory` creates the process of each start and restart.
+    /// Creates an empty cluster at time zero. `factory` creates the process at each start and restart.
     pub fn new(seed: u64, factory: impl Fn(Boot) -> P + Send + Sync + 'static) -> Self {
         let tie_key = Random::of(seed, Purpose::Tie, 0).next_u64();
         Self {
@@ -117,20 +117,22 @@ impl<P: Process> Sim<P> {
         }
     }
 
-    /// Adds a check. It observes what happens from now on.
+    /// Adds a check, which observes all later trace events.
     pub fn check(&mut self, check: impl Check<Cluster<P>> + 'static) {
         self.engine.outputs.on = true;
         self.checks.push(Box::new(check));
     }
 
-    /// Lets a clone of the node handle every `every`-th event as well, and compares the two (check CS6). 0, the default,
-    /// switches this off.
+    /// Checks determinism by also passing every `every`-th event to a clone of the node and comparing the
+    /// results (check CS6). The default, 0, disables this.
     pub const fn check_purity(&mut self, every: u64) {
         self.engine.purity_every = every;
     }
 
-    /// Sets a filter that removes messages from datagrams as they are sent, or with `None` removes the filter. A datagram
-    /// whose messages are all removed is lost. Use it to test what happens when all messages of a kind are lost.
+    /// Sets a filter that removes messages from outgoing datagrams, or clears it with `None`.
+    ///
+    /// A datagram is lost if all its messages are removed. Use a filter to test the loss of all messages of
+    /// one kind.
     pub fn set_filter(&mut self, filter: Option<Filter>) {
         self.engine.filter = filter;
     }
@@ -145,54 +147,54 @@ impl<P: Process> Sim<P> {
         self.cluster.network.losses()
     }
 
-    /// Sets the time that a write takes until it is durable; 1 ms by default.
+    /// Sets the time until a disk write is durable; 1 ms by default.
     pub const fn set_disk_delay(&mut self, delay: Duration) {
         self.engine.disk_delay = delay;
     }
 
-    /// The seed of this run.
+    /// Returns the seed of this run.
     #[must_use]
     pub const fn seed(&self) -> u64 {
         self.seed
     }
 
-    /// The true time, which the local clocks of processes may differ from.
+    /// Returns the global simulation time. The local clocks of processes may differ from it.
     #[must_use]
     pub const fn now(&self) -> Time {
         self.cluster.now
     }
 
-    /// The processes and the network.
+    /// Returns the processes and the network.
     #[must_use]
     pub const fn cluster(&self) -> &Cluster<P> {
         &self.cluster
     }
 
-    /// The hash of everything that happened so far. Equal seeds and equal calls give equal hashes.
+    /// Returns the hash of all trace events so far. The same seed and the same calls produce the same hash.
     #[must_use]
     pub const fn trace_hash(&self) -> u64 {
         self.engine.hash.value()
     }
 
-    /// The trace hash with its value at each second, to find where two runs diverge.
+    /// Returns the trace hash with its per-second checkpoints, which show where two runs diverge.
     #[must_use]
     pub const fn trace(&self) -> &TraceHash {
         &self.engine.hash
     }
 
-    /// How often each kind of fault had an effect (check CS9).
+    /// Returns how often each kind of fault had an effect (check CS9).
     #[must_use]
     pub fn applied(&self) -> Applied {
         self.applied.with_network(&self.cluster.network)
     }
 
-    /// Calls `f` on a process now, with its local time and its access to the world.
+    /// Calls `f` immediately with a process, its local time and its I/O interface.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     ///
     /// # Panics
-    /// The process is crashed.
+    /// Panics if the process is crashed.
     pub fn at<R>(
         &mut self,
         index: Index,
@@ -203,8 +205,10 @@ impl<P: Process> Sim<P> {
         Ok(result)
     }
 
-    /// Schedules an operation. The seed decides the order of operations that are scheduled for the same time; give them
-    /// different times if the order matters.
+    /// Schedules an operation.
+    ///
+    /// The seed determines the order of operations that are scheduled for the same time. Use different times
+    /// if the order matters.
     pub fn schedule(&mut self, at: Time, op: Op) {
         let number = u32::try_from(self.plan.len()).expect("fewer than 2^32 scheduled operations");
         if matches!(op, Op::Replay { .. }) {
@@ -221,7 +225,7 @@ impl<P: Process> Sim<P> {
     /// Runs the simulation for this long.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn run_for(&mut self, duration: Duration) -> Result<(), Violation> {
         let until = self.cluster.now + duration;
         self.engine.outputs.skips_routine = !self.checks.iter().any(|check| check.needs_routine(until));
@@ -236,12 +240,14 @@ impl<P: Process> Sim<P> {
         Ok(())
     }
 
-    /// Runs until `reached` returns true, at most for `within`. Returns how long that took, or `None` if it did not
-    /// happen. The condition is evaluated at the end of each millisecond in which a notice, an answer or an operation
-    /// happened, and at least every 10 ms.
+    /// Runs until `reached` returns true, for at most `within`. Returns the elapsed time, or `None` on
+    /// timeout.
+    ///
+    /// The condition is evaluated at least every 10 ms, and at the end of each millisecond with a notice, a
+    /// command result or an operation.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn run_until(
         &mut self,
         within: Duration,
@@ -264,10 +270,10 @@ impl<P: Process> Sim<P> {
         }
     }
 
-    /// Ends the run: each check may now report what should have happened and did not.
+    /// Ends the run, and lets each check report anything that should have happened but did not.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn conclude(&mut self) -> Result<(), Violation> {
         let cluster = &self.cluster;
         self.checks.iter_mut().try_for_each(|check| check.conclude(cluster))

@@ -18,10 +18,10 @@ use crate::process::{Input, Io, Process, Status};
 const TRY_AGAIN: Duration = Duration::from_millis(100);
 
 impl<P: Process> Sim<P> {
-    /// Processes the next entry of the queue that is due at `until` or before. Returns false if there is none.
+    /// Processes the next queued event that is due at or before `until`. Returns false if there is none.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn step(&mut self, until: Time) -> Result<bool, Violation> {
         let Some((time, due)) = self.engine.queue.pop(until) else { return Ok(false) };
         self.advance(time);
@@ -65,7 +65,7 @@ impl<P: Process> Sim<P> {
         self.input(index, 3, Input::Tick)?;
         // A deadline that a tick sets for the same moment would never end (rule G3).
         if self.cluster.places[index.get()].host.next_wake <= self.cluster.now {
-            let text = "after a tick the next one is due at once";
+            let text = "the process requests another tick immediately after a tick";
             return Err(Violation::new("wake", self.cluster.now, text).at_node(index));
         }
         Ok(())
@@ -172,10 +172,10 @@ impl<P: Process> Sim<P> {
         self.after_input(node)
     }
 
-    /// Gives a process a request of a client. A paused or crashed process does not get it.
+    /// Sends a client request to a process. A paused or crashed process does not receive it.
     ///
     /// # Errors
-    /// A check objects.
+    /// Returns the violation if a check fails.
     pub fn request(&mut self, node: Index, number: u64) -> Result<(), Violation> {
         if self.cluster.status(node) != Status::Running {
             return Ok(());
@@ -212,7 +212,7 @@ impl<P: Process> Sim<P> {
 
     pub(super) fn after_input(&mut self, index: Index) -> Result<(), Violation> {
         if core::mem::take(&mut self.engine.impure) {
-            let text = "a clone of the node was given the same event and did something else";
+            let text = "nondeterminism: a clone of the node handled the same event differently";
             return Err(Violation::new("CS6", self.cluster.now, text).at_node(index));
         }
         if !self.engine.asked.is_empty() {

@@ -5,11 +5,11 @@ use core::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use crate::base::Index;
 
-/// A port of a process: it tells kinds of datagrams apart, as a UDP port does.
+/// A port of a process. Like a UDP port, it separates kinds of datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Port(pub u16);
 
-/// The port of the node. An application uses any others for its own datagrams.
+/// The port of the node. An application may use any other port for its own datagrams.
 pub const BRUIT_PORT: Port = Port(0);
 
 /// The number of an address: its lower 24 bits.

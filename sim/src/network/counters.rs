@@ -4,19 +4,19 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The reason for which a datagram did not arrive.
+/// The reason why a datagram did not arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DropReason {
-    /// The datagram is longer than the mtu of the link.
+    /// The datagram is larger than the MTU of the link.
     Mtu,
-    /// A cut blocked the link when the datagram was sent.
+    /// A partition blocked the link when the datagram was sent.
     Cut,
-    /// The filter of a test removed all its messages.
+    /// A test's filter removed all messages from the datagram.
     Filtered,
-    /// A cut was made while the datagram was in flight.
+    /// A partition began while the datagram was in flight.
     CutInFlight,
-    /// The link lost the datagram at random, by itself or in a burst.
+    /// The link lost the datagram at random, independently or in a burst.
     Loss,
     /// No process has the address.
     Unreachable,
@@ -55,37 +55,39 @@ impl fmt::Display for DropReason {
     }
 }
 
-/// The number of datagrams by what happened to them. At any time, `sent + fanned_out + duplicated` equals `delivered`
-/// plus all drops plus the datagrams under way (check CS2).
+/// Datagram counts by outcome.
+///
+/// At any time, `sent + fanned_out + duplicated` equals `delivered` plus all drops plus the datagrams in
+/// flight (check CS2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
     /// Datagrams that processes sent.
     pub sent: u64,
     /// The bytes of these datagrams.
     pub sent_bytes: u64,
-    /// Copies of datagrams to groups, beyond the first copy of each.
+    /// Copies of multicast datagrams, excluding the first copy of each.
     pub fanned_out: u64,
     /// Copies that the network made because of `duplicate_ppm`.
     pub duplicated: u64,
-    /// Datagrams that were given to a process.
+    /// Datagrams that were delivered to a process.
     pub delivered: u64,
     /// Datagrams whose bytes or destination the network changed.
     pub damaged: u64,
     /// Datagrams that were held back, so that others overtake them.
     pub reordered: u64,
-    /// Datagrams that were held behind a cut, to be delivered when it heals.
+    /// Datagrams that a partition held for delivery when it heals.
     pub held: u64,
     dropped: [u64; DropReason::ALL.len()],
 }
 
 impl Counters {
-    /// Datagrams that were dropped for this reason.
+    /// Returns the number of datagrams that were dropped for this reason.
     #[must_use]
     pub const fn dropped(&self, reason: DropReason) -> u64 {
         self.dropped[reason as usize]
     }
 
-    /// Datagrams that were dropped for any reason.
+    /// Returns the number of datagrams that were dropped for any reason.
     #[must_use]
     pub fn dropped_all(&self) -> u64 {
         self.dropped.iter().sum()

@@ -14,17 +14,19 @@ use super::Arrival;
 use crate::base::names::print_group;
 use crate::base::{Index, Random};
 
-/// The number of a cut in its run, counted from 1. It is used to heal the cut.
+/// Identifies a partition, so that it can be healed. Partitions are numbered from 1 in each run.
+#[doc(alias = "PartitionId")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CutId(pub u32);
 
 impl fmt::Display for CutId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cut #{}", self.0)
+        write!(f, "partition #{}", self.0)
     }
 }
 
-/// The shape of a cut.
+/// The shape of a network partition.
+#[doc(alias = "split brain")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub enum Cut {
@@ -34,7 +36,7 @@ pub enum Cut {
         #[serde(with = "crate::base::names::groups")]
         groups: Vec<Vec<Index>>,
     },
-    /// Cuts some processes off from all others and from each other.
+    /// Isolates some processes from all others and from each other.
     Isolate {
         /// The processes to isolate.
         #[serde(with = "crate::base::names::group")]
@@ -65,7 +67,7 @@ pub enum Cut {
         #[serde(with = "crate::base::names::group")]
         right: Vec<Index>,
     },
-    /// Cuts a zone off from all others.
+    /// Isolates a zone from all other zones.
     Zone {
         /// The name of the zone.
         zone: String,
@@ -85,7 +87,7 @@ pub enum Cut {
 }
 
 impl Cut {
-    /// The processes that the cut names.
+    /// Returns the processes that the partition refers to.
     #[must_use]
     pub fn subjects(&self) -> Vec<Index> {
         match self {
@@ -107,49 +109,51 @@ impl fmt::Display for Cut {
                 let groups: Vec<String> = groups.iter().map(|group| print_group(group)).collect();
                 write!(f, "{} | the others", groups.join(" | "))
             }
-            Self::Isolate { nodes } => write!(f, "{} each alone", print_group(nodes)),
-            Self::OneWay { from, to } => write!(f, "{} unheard by {}", print_group(from), print_group(to)),
+            Self::Isolate { nodes } => write!(f, "{} each isolated", print_group(nodes)),
+            Self::OneWay { from, to } => {
+                write!(f, "{} blocked towards {}", print_group(from), print_group(to))
+            }
             Self::Pair { a, b } => write!(f, "{a} and {b}"),
             Self::Bridge { left, right } => write!(f, "{} and {}", print_group(left), print_group(right)),
             Self::Zone { zone } => write!(f, "zone {zone}"),
-            Self::Egress { nodes } => write!(f, "{} unheard", print_group(nodes)),
-            Self::Ingress { nodes } => write!(f, "{} deaf", print_group(nodes)),
+            Self::Egress { nodes } => write!(f, "{} cannot send", print_group(nodes)),
+            Self::Ingress { nodes } => write!(f, "{} cannot receive", print_group(nodes)),
         }
     }
 }
 
-/// The treatment of datagrams that are in flight when a cut is made.
+/// What happens to datagrams that are in flight when a partition begins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum InFlight {
     /// The datagrams are dropped.
     #[default]
     Drop,
-    /// The datagrams wait at the cut and arrive when it is healed.
+    /// The datagrams are held, and arrive when the partition heals.
     Hold,
-    /// The datagrams arrive as if there were no cut.
+    /// The datagrams arrive as if there were no partition.
     Deliver,
 }
 
-/// The timetable of a cut that comes and goes: it blocks at first, then it is open, and so on.
+/// The schedule of an intermittent partition, which alternates between blocking and open. It blocks first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Flap {
-    /// How long the cut blocks each time.
+    /// The duration of each blocking phase.
     #[serde(with = "crate::base::span")]
     pub down: Duration,
-    /// How long the cut is open in between.
+    /// The duration of each open phase.
     #[serde(with = "crate::base::span")]
     pub up: Duration,
 }
 
-/// The harm of a gray cut, which does not block everything.
+/// The effect of a gray partition, which degrades links instead of blocking them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Gray {
     /// The share of datagrams that are lost, in parts per million.
     pub loss_ppm: u32,
-    /// The time by which the other datagrams are delayed.
+    /// The extra delay of the remaining datagrams.
     #[serde(with = "crate::base::span")]
     pub delay: Duration,
 }

@@ -7,17 +7,17 @@ use bruit_core::wire::{self, Message};
 
 use crate::base::Index;
 
-/// Decides for each message in the datagrams of nodes whether it stays. The decision may depend on nothing but the messages
-/// that the filter is shown.
+/// Decides which messages remain in the datagrams that nodes send. The decision must depend only on the
+/// messages that the filter sees.
 #[derive(Clone)]
 pub struct Filter(Arc<dyn Fn(&Passing<'_>) -> bool + Send + Sync>);
 
-/// A message that a filter decides on.
+/// A message that is passed to a filter.
 #[derive(Clone, Copy, Debug)]
 pub struct Passing<'a> {
     /// The sender.
     pub from: Index,
-    /// The receiver; `None` if no process has the address, or if it is that of a group.
+    /// The receiver, or `None` if the address is a multicast group or belongs to no process.
     pub to: Option<Index>,
     /// The message.
     pub message: Message<'a>,
@@ -30,12 +30,12 @@ impl fmt::Debug for Filter {
 }
 
 impl Filter {
-    /// A filter that keeps the messages for which `keeps` returns true.
+    /// Creates a filter that keeps the messages for which `keeps` returns true.
     pub fn new(keeps: impl Fn(&Passing<'_>) -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(keeps))
     }
 
-    /// A filter that removes every message of these kinds.
+    /// Creates a filter that removes every message of these kinds.
     #[must_use]
     pub fn without(kinds: &[wire::Kind]) -> Self {
         let kinds = kinds.to_vec();

@@ -1,18 +1,19 @@
-//! Forged datagrams for tests: as another version, an impostor or a recording would send them. The envelope is written
-//! from the documented format and not by the core's encoder.
+//! Forged datagrams for tests, such as those of another version, an impostor or a replay.
+//!
+//! The envelope is built from the documented wire format, independently of the core's encoder.
 
 use bruit_core::wire::{Candidacy, Header, Join, Message, Record, RecordFields, Swim, cluster_tag, open};
 use bruit_core::{Action, Event, Incarnation, Node, NodeId, Rank, Time, virtual_addr};
 
-/// The header of a datagram from the first boot of `sender`.
+/// Returns a datagram header for the first boot of `sender`.
 #[must_use]
 pub fn header(cluster: &str, sender: NodeId, receiver: NodeId) -> Header {
     let cluster = cluster_tag(cluster);
     Header { cluster, sender, incarnation: Incarnation::first(1), boot: sender.0, receiver, sequence: 0 }
 }
 
-/// The fields of the record of a member, at the address `virtual_addr(id)`, with the id as its boot and without a name.
-/// Encode them, or change some first.
+/// Returns the fields of a member record, which you can modify before encoding. The member has the address
+/// `virtual_addr(id)`, its id as its boot, and no name.
 #[must_use]
 pub fn record(id: u64, incarnation: Incarnation) -> RecordFields<'static> {
     RecordFields {
@@ -34,11 +35,11 @@ pub fn record(id: u64, incarnation: Incarnation) -> RecordFields<'static> {
     }
 }
 
-/// Lets a forged process join through `node`: it asks for a number and sends it back, so that the node takes it for a member
-/// at `virtual_addr(id)` and believes what it tells of others.
+/// Joins a forged process through `node`, including address validation. The node then treats it as a member
+/// at `virtual_addr(id)`, and trusts its reports about other members.
 ///
 /// # Panics
-/// The node does not run, or belongs to another cluster.
+/// Panics if the node is not running, or belongs to a different cluster.
 pub fn introduce(node: &mut Node, cluster: &str, id: NodeId, now: Time) {
     let record = record(id.0, Incarnation::first(1)).encode();
     let record = Record::read(&record).expect("it was encoded just now");
@@ -58,7 +59,7 @@ pub fn introduce(node: &mut Node, cluster: &str, id: NodeId, now: Time) {
     drop(join(node, cookie));
 }
 
-/// A datagram that contains these messages.
+/// Builds a datagram that contains these messages.
 #[must_use]
 pub fn datagram(header: &Header, messages: &[Message<'_>]) -> Vec<u8> {
     let mut body = Vec::new();
@@ -68,7 +69,7 @@ pub fn datagram(header: &Header, messages: &[Message<'_>]) -> Vec<u8> {
     raw(header, &body)
 }
 
-/// A datagram with any bytes as its body.
+/// Builds a datagram with arbitrary bytes as its body.
 #[must_use]
 pub fn raw(header: &Header, body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![1, 0, 0, 0, 0, 0, 0, 0];

@@ -6,26 +6,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::MILLION;
 
-/// The settings of a link: what happens to datagrams from one process to another. Probabilities are in parts per million.
+/// The settings of a link from one process to another. Probabilities are in parts per million.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Link {
     /// The delay of datagrams.
     pub delay: Delay,
-    /// The greatest fixed part of the delay. Each ordered pair of processes draws its own once, between zero and this.
+    /// The maximum fixed extra delay. Each ordered pair of processes picks its value once, at random, between
+    /// zero and this.
     #[serde(with = "crate::base::span")]
     pub pair_offset: Duration,
-    /// The loss of datagrams.
+    /// The loss model.
     pub loss: Loss,
     /// The share of datagrams that arrive twice.
     pub duplicate_ppm: u32,
-    /// The datagrams that are held back.
+    /// The reordering model.
     pub reorder: Reorder,
-    /// The share of datagrams that are damaged: a bit is flipped, the end is missing, bytes are added, or the datagram goes
-    /// to another process.
+    /// The share of datagrams that are corrupted: a bit is flipped, the datagram is truncated or extended, or
+    /// it goes to the wrong process.
     pub corrupt_ppm: u32,
-    /// The greatest length of a datagram in bytes; longer ones are lost. 65 507 by default, the most that UDP over IPv4
-    /// carries.
+    /// The maximum datagram size in bytes. Larger datagrams are lost. The default is 65,507, the limit of UDP
+    /// over IPv4.
     pub mtu: u32,
     /// Whether datagrams arrive in the order in which they were sent.
     pub fifo: bool,
@@ -47,7 +48,7 @@ impl Default for Link {
 }
 
 impl Link {
-    /// A link with this delay, and no loss or other faults.
+    /// Creates a link with this delay, and no loss or other faults.
     #[must_use]
     pub fn with_delay(delay: Delay) -> Self {
         Self { delay, ..Self::default() }
@@ -60,13 +61,13 @@ impl Link {
     }
 }
 
-/// The delay of the datagrams of a link.
+/// The delay distribution of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub enum Delay {
     /// Every datagram takes this time.
     Constant(#[serde(with = "crate::base::span")] Duration),
-    /// The delay is evenly distributed between two bounds.
+    /// The delay is uniformly distributed between two bounds.
     Uniform {
         /// The lower bound.
         #[serde(with = "crate::base::span")]
@@ -75,7 +76,7 @@ pub enum Delay {
         #[serde(with = "crate::base::span")]
         max: Duration,
     },
-    /// The delay is a constant plus an exponentially distributed time, which is cut off at 44 times its mean.
+    /// The delay is a constant plus an exponentially distributed time, which is capped at 44 times its mean.
     Exponential {
         /// The constant.
         #[serde(with = "crate::base::span")]
@@ -93,7 +94,7 @@ impl Default for Delay {
     }
 }
 
-/// The loss of datagrams on a link.
+/// The loss model of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub enum Loss {
@@ -105,8 +106,8 @@ pub enum Loss {
         /// The share of datagrams that are lost, in parts per million.
         ppm: u32,
     },
-    /// Datagrams are lost in bursts: the Gilbert–Elliott model with one step for each datagram, in which the bad state
-    /// loses everything. Each link has its own state.
+    /// Datagrams are lost in bursts, following the Gilbert–Elliott model. Each link has its own state, which
+    /// advances once per datagram. The bad state loses every datagram.
     Bursts {
         /// The share of datagrams that are lost in the long run, in parts per million; below a million.
         ppm: u32,
@@ -115,7 +116,7 @@ pub enum Loss {
     },
 }
 
-/// The datagrams that a link holds back, so that others overtake them.
+/// The reordering model of a link: some datagrams are held back, so that others overtake them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Reorder {
@@ -220,7 +221,7 @@ fn nanos(duration: Duration) -> u64 {
 }
 
 impl Loss {
-    /// The share of datagrams that are lost in the long run, in parts per million.
+    /// Returns the long-run loss rate, in parts per million.
     #[must_use]
     pub const fn ppm(self) -> u32 {
         match self {

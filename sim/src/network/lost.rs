@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::Index;
 
-/// A datagram that is lost.
+/// Identifies a lost datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lost {
-    /// The true time at which it is sent, since the start of the run.
+    /// The global time at which the datagram is sent, measured from the start of the run.
     #[serde(with = "crate::base::span")]
     pub at: Duration,
     /// The sender.

@@ -64,7 +64,7 @@ pub(crate) struct Road {
 pub(crate) enum End {
     /// The process with this address.
     Process(Index, AddressNumber),
-    /// Whoever speaks in the name of this process.
+    /// The spoofer that impersonates this process.
     Thief(Index),
 }
 
@@ -96,7 +96,7 @@ impl Roads {
         let ways = self.hosts.entry(node).or_default();
         ways.lans.remove(&Lan::USUAL);
         ways.translator = Some(Translator::new(kind));
-        // Behind a translator nobody knows the own address, unless a port is published.
+        // A process behind a NAT does not know its external address, unless a port is published.
         if kind == Translation::Published {
             self.learners.remove(&node)
         } else {

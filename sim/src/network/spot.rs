@@ -6,9 +6,9 @@
 //! | `10.0.0.5:7569` | the usual network |
 //! | `13.0.0.5:7569` | network 3 |
 //! | `[fd00:0:0:3::5]:7569` | network 3, over IPv6 |
-//! | `100.0.0.5:20569` | the outer side of its translator, in the usual network |
+//! | `100.0.0.5:20569` | the external side of its NAT, in the usual network |
 //! | `101.0.0.5:7569` | a service, in the usual network |
-//! | `102.0.0.5:7569` | whoever speaks in its name, in the usual network |
+//! | `102.0.0.5:7569` | its spoofer, in the usual network |
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::address::{AddressNumber, SOCKET_PORT};
 
-/// The greatest number of a network.
+/// The maximum network number.
 pub const NETWORKS_MAX: u8 = 80;
 
 const USUAL: u8 = 10;
@@ -25,7 +25,7 @@ const SERVICE: u8 = 101;
 const THIEF: u8 = 102;
 const IPV6: u16 = 0xfd00;
 
-/// A version of the Internet protocol. No datagram passes from one to the other.
+/// An IP version. Datagrams never cross between versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Family {
@@ -78,7 +78,7 @@ impl Spot {
         Self::inside(number, Lan::USUAL)
     }
 
-    /// The address of whoever speaks in the name of a process.
+    /// The address of the spoofer that impersonates a process.
     pub(crate) const fn thief(victim: AddressNumber) -> Self {
         Self { number: victim, side: Side::Thief, port: SOCKET_PORT }
     }

@@ -18,16 +18,17 @@ const LENT: u16 = 20_000;
 /// The published port.
 pub(super) const PUBLISHED: u16 = 17_569;
 
-/// The kinds of translators.
+/// The type of a NAT.
+#[doc(alias = "NAT")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Translation {
-    /// All receivers see the same port. Each can answer there for 30 s.
+    /// All receivers see the same external port, and each can respond to it for 30 s.
     #[default]
     Cone,
-    /// Each receiver sees another port, and only that one can answer there, for 30 s.
+    /// Each receiver sees a different external port. Only that receiver can respond to it, for 30 s.
     Symmetric,
-    /// As `cone`; besides, one port always leads to the process, and the process names it as its address.
+    /// Like `cone`, but one port is always forwarded to the process, which advertises it as its address.
     Published,
 }
 

@@ -58,7 +58,7 @@ pub enum Click {
     Heal,
     /// `say:n4:hello`: a member broadcasts a message.
     Say(Index, String),
-    /// `write:n4:colour:blue`: it writes a key of the cluster.
+    /// `write:n4:colour:blue`: the member writes a KV key.
     Write(Index, String, String),
     /// `lock:n4:printer`: it wants a lock, and waits for it.
     Lock(Index, String),
@@ -140,8 +140,8 @@ impl FromStr for Click {
             ["unlock", of, name] => Self::Unlock(node(of)?, unescape(name)?),
             _ => {
                 return Err(format!(
-                    "`{text}` is not a click; there are crash:n4, start:n4, cut:n1..n4, heal, say:n4:TEXT, write:n4:KEY:VALUE, \
-                     lock:n4:NAME and unlock:n4:NAME"
+                    "`{text}` is not an action; use crash:n4, start:n4, cut:n1..n4, heal, \
+                     say:n4:TEXT, write:n4:KEY:VALUE, lock:n4:NAME or unlock:n4:NAME"
                 ));
             }
         })
@@ -171,7 +171,7 @@ fn unescape(text: &str) -> Result<String, String> {
     }
     if bytes.is_empty() || bytes.len() > TEXT_MAX {
         return Err(format!(
-            "a text, a key or a name has {} bytes, and must have 1 to {TEXT_MAX}",
+            "a message, key or name has {} bytes, but must have 1 to {TEXT_MAX}",
             bytes.len()
         ));
     }
@@ -195,15 +195,17 @@ impl FromStr for Address {
         let mut address = Self::default();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let wrong = |what: &str| format!("`{pair}` in the address: {what}");
+            let wrong = |what: &str| format!("`{pair}` in the URL: {what}");
             let time = |text| span::parse(text).filter(|at| *at <= UNTIL_MAX);
             match key {
-                "nodes" => address.nodes = value.parse().map_err(|_| wrong("write a number"))?,
-                "seed" => address.seed = value.parse().map_err(|_| wrong("write a number below 2^64"))?,
-                "until" => address.until = Some(time(value).ok_or_else(|| wrong("write a time up to 1h"))?),
+                "nodes" => address.nodes = value.parse().map_err(|_| wrong("expected a number"))?,
+                "seed" => address.seed = value.parse().map_err(|_| wrong("expected a number below 2^64"))?,
+                "until" => {
+                    address.until = Some(time(value).ok_or_else(|| wrong("expected a time up to 1h"))?)
+                }
                 _ => {
-                    let at =
-                        time(key).ok_or_else(|| wrong("write nodes=, seed=, until= or a time up to 1h"))?;
+                    let at = time(key)
+                        .ok_or_else(|| wrong("expected nodes=, seed=, until= or a time up to 1h"))?;
                     let click = value.parse().map_err(|error: String| wrong(&error))?;
                     address
                         .clicks

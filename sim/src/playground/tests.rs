@@ -63,7 +63,7 @@ fn a_wrong_address_is_refused_with_its_mistake() {
         ("seed=x", "below 2^64"),
         ("until=2h", "a time up to 1h"),
         ("color=red", "nodes=, seed=, until="),
-        ("9s=fly:n1", "there are crash:n4"),
+        ("9s=fly:n1", "use crash:n4"),
         ("9s=crash:x", "`x` is not a member"),
         ("9s=cut:", "is not a group"),
         ("9s=say:n1:%+1", "two hexadecimal digits"),
@@ -83,7 +83,7 @@ fn a_wrong_request_changes_nothing() {
     let before = playground.ask("run 2000");
     for (request, part) in [
         ("click crash:n9", "there is no n9"),
-        ("run 3600001", "a run ends after 60 minutes"),
+        ("run 3600001", "a run is limited to 60 minutes"),
         ("run x", "not a request"),
         ("fly", "not a request"),
     ] {

@@ -19,7 +19,7 @@ impl Clock {
     /// A clock that shows true time.
     pub(crate) const TRUE: Self = Self { true_base: 0, local_base: 0, ppm: 0 };
 
-    /// Lets the clock begin anew: it shows zero now.
+    /// Resets the clock, so that it shows zero now.
     pub(crate) const fn begin(&mut self, now: Time) {
         (self.true_base, self.local_base) = (now.as_nanos(), 0);
     }

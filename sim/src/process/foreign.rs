@@ -9,9 +9,9 @@ use bruit_core::{Action, Boot, Command, Config, Event, Node, NodeId, Slot, Time,
 /// How often that cluster has changed its roster: more often than any run does.
 const CHANGES: u64 = 40;
 
-/// What the member `id` has written in that cluster: a roster with a high number, whose other voters nobody knows here, a map, and a key of the cluster. The
-/// `seed`
-/// also decides whether the roster is closed, and whether the domain of the member is inactive.
+/// The disk of member `id` in that cluster: a roster with a high number whose other voters are unknown here,
+/// a member map, and a KV key. `seed` also determines whether the roster is closed, and whether the member's
+/// domain is inactive.
 pub(crate) fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
     let mut config = Config::lan("another");
     config.store.persist_after = Duration::from_millis(1);

@@ -14,26 +14,27 @@ use super::wall::WallClock;
 use crate::base::Random;
 use crate::network::{AddressNumber, DatagramId};
 
-/// How an operator answers questions of admission.
+/// How an operator responds to admission requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Answers {
-    /// Nobody answers.
+    /// The operator never responds.
     Silence,
     /// Each member is admitted.
     Accept,
     /// Each member is refused.
     Veto,
-    /// One in three members is refused, one is admitted, and about one nobody answers.
+    /// A third of the members are refused, a third are admitted, and a third get no response.
     Mixed,
 }
 
 /// The status of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Status {
-    /// The process runs.
+    /// The process is running.
     Running,
-    /// The process is paused: it handles nothing until it is resumed, while its clock runs on and its inbox fills.
+    /// The process is paused. It handles no input until it is resumed, while its clock keeps running and its
+    /// inbox fills.
     Paused,
     /// The process has crashed; it may be restarted.
     Crashed,

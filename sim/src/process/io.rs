@@ -13,7 +13,7 @@ use super::queue::Due;
 use crate::base::{Index, Purpose, Random, mix, of_bytes};
 use crate::network::{AddressBook, BRUIT_PORT, Datagrams, Network, Port};
 
-/// The world as one process reaches it while it handles one input.
+/// The I/O interface of a process while it handles one input.
 #[derive(Debug)]
 pub struct Io<'a> {
     pub(crate) me: Index,
@@ -29,15 +29,15 @@ pub struct Io<'a> {
     pub(crate) seed: u64,
 }
 
-/// A line that an application wrote into the timeline. It outlives the process.
+/// A note that an application wrote to the timeline. It outlives the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Note {
-    /// The true time.
+    /// The global simulation time.
     pub at: Time,
     /// The process of the application.
     pub node: Index,
-    /// The line.
+    /// The text of the note.
     pub text: String,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct Heard {
 }
 
 impl Io<'_> {
-    /// Gives an event to the node and carries out its actions.
+    /// Passes an event to the node, and performs the resulting actions.
     pub fn drive(&mut self, node: &mut Node, event: Event<'_>, now: Time) {
         self.drive_for(node, event, now, None);
     }
@@ -77,7 +77,7 @@ impl Io<'_> {
         }
     }
 
-    /// Writes a line into the timeline of the run. It changes nothing else.
+    /// Writes a note to the timeline. This does not affect the run.
     pub fn note(&mut self, text: impl Into<String>) {
         let text = text.into();
         *self.changes += 1;
@@ -85,14 +85,17 @@ impl Io<'_> {
         self.notes.push(Note { at: self.now, node: self.me, text });
     }
 
-    /// Random numbers for the application. They depend on the seed of the run and the process alone.
+    /// Returns a random number generator for the application. Its output depends only on the seed and the
+    /// process.
     pub fn random(&mut self) -> &mut Random {
         let (seed, me) = (self.seed, u64::from(self.me.0));
         self.host.random.get_or_insert_with(|| Box::new(Random::of(seed, Purpose::App, me)))
     }
 
-    /// Writes a file of the application to the disk of its process. The write is durable a little later, and
-    /// [`Process::written`](crate::Process::written) says so; a crash before that loses it.
+    /// Writes an application file to the disk of this process.
+    ///
+    /// The write becomes durable after a short delay, and then [`Process::written`](crate::Process::written)
+    /// is called. A crash before that loses the write.
     pub fn write(&mut self, file: impl Into<String>, bytes: impl Into<Vec<u8>>) {
         let (file, bytes) = (file.into(), bytes.into());
         self.engine.hash.add(mix(of_bytes(file.as_bytes()), of_bytes(&bytes)));
@@ -103,7 +106,7 @@ impl Io<'_> {
         self.engine.push(due, self.me, self.host, Due::File(number));
     }
 
-    /// The durable content of a file; `None` if there is none.
+    /// Returns the durable content of a file, or `None` if there is none.
     #[must_use]
     pub fn read(&self, file: &str) -> Option<&[u8]> {
         self.host.files.read(file)
@@ -125,33 +128,35 @@ impl Io<'_> {
         }
     }
 
-    /// Carries out the actions of a node: sends datagrams, writes to the simulated disk (a later
-    /// [`Input::Stored`](crate::Input::Stored) confirms it), and reports answers and notices to the checks. Returns the
-    /// notices, for the application.
+    /// Performs the actions of a node, and returns its notices for the application.
+    ///
+    /// This sends datagrams, writes to the simulated disk, and reports command results and notices to the
+    /// checks. A later [`Input::Stored`](crate::Input::Stored) confirms each write.
     pub fn perform<'o>(&mut self, port: Port, out: &'o Outbox) -> impl Iterator<Item = Notice<'o>> + use<'o> {
         self.act(port, out);
         out.iter().filter_map(notice)
     }
 
-    /// Sends a datagram of the application.
+    /// Sends an application datagram.
     pub fn send(&mut self, port: Port, to: SocketAddr, bytes: &[u8]) {
         self.transmit(port, to, bytes);
     }
 
-    /// The index of this process.
+    /// Returns the index of this process.
     #[must_use]
     pub const fn me(&self) -> Index {
         self.me
     }
 
-    /// The present address of this process.
+    /// Returns the current address of this process.
     #[must_use]
     pub const fn addr(&self) -> SocketAddr {
         self.host.address.addr()
     }
 
-    /// Sends a datagram of the node from a port that it has not used yet, or with `again` from the latest
-    /// such port. What arrives there is given to the node as well.
+    /// Sends a node's datagram from a new source port, or with `again` from the most recent such port.
+    /// Datagrams that arrive at that port also go to the node.
+    #[doc(alias = "send_from_new_port")]
     pub fn send_anew(&mut self, to: SocketAddr, bytes: &[u8], again: bool) {
         if !again && self.network.has_roads() {
             self.network.roads_mut().open_socket(self.me);
@@ -160,7 +165,7 @@ impl Io<'_> {
         self.transmit_from(port, BRUIT_PORT, to, bytes);
     }
 
-    /// New randomness of the operating system, for [`Action::Reseed`].
+    /// Returns simulated operating system entropy for [`Action::Reseed`].
     pub fn seed(&mut self) -> [u8; 32] {
         self.host.entropy.seed()
     }

@@ -7,8 +7,10 @@ use bruit_core::NodeId;
 
 use crate::base::Index;
 
-/// The settings of a process to be spawned. Everything has a default: the id is the index plus one, the name is `n` and
-/// the id, and the process joins through the first process of the run.
+/// The settings of a new process.
+///
+/// By default, the id is the index plus one, the name is `n` followed by the id, and the process joins
+/// through the first process of the run.
 #[derive(Clone, Debug, Default)]
 pub struct Spawn {
     pub(crate) id: Option<NodeId>,
@@ -20,20 +22,20 @@ pub struct Spawn {
     pub(crate) clock_ppm: i32,
 }
 
-/// The seeds that the kernel gives to a process with the command to join, after each start.
+/// The seeds in the join command that a process receives after each start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Join {
-    /// The first processes of the run, as many as this says, at the addresses that they have at that time. The first
-    /// process of all gets itself as its seed, and so starts as a cluster of one.
+    /// This many of the first processes of the run, at their current addresses. The very first process is its
+    /// own seed, so it starts as a cluster of one.
     First(usize),
-    /// The process with this index, at the address that it has at that time. A process that joins through itself is a
+    /// The process with this index, at its current address. A process that joins through itself forms a
     /// cluster of one.
     Through(Index),
-    /// These addresses. Without any, the process is a cluster of one.
+    /// These addresses. If the list is empty, the process forms a cluster of one.
     Seeds(Vec<SocketAddr>),
-    /// None yet: the process is told that there are other members, and waits until it is told an address.
+    /// No seeds yet. The process expects other members, and waits until it is given an address.
     Later,
-    /// No command: the process is never told to join.
+    /// The process never receives a join command.
     Never,
 }
 
@@ -44,7 +46,7 @@ impl Default for Join {
 }
 
 impl Spawn {
-    /// A process with all defaults.
+    /// Creates the default settings.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -56,7 +58,7 @@ impl Spawn {
         Self { id: Some(id), ..self }
     }
 
-    /// Sets the name, which is `n` and the id by default.
+    /// Sets the name, which is `n` followed by the id by default.
     #[must_use]
     pub fn name(self, name: impl Into<String>) -> Self {
         Self { name: Some(name.into()), ..self }
@@ -87,7 +89,7 @@ impl Spawn {
         Self { join, ..self }
     }
 
-    /// Sets the rate of the local clock: parts per million that it runs fast, or slow if negative.
+    /// Sets the clock drift in parts per million. A positive value makes the clock run fast.
     #[must_use]
     pub fn clock_ppm(self, clock_ppm: i32) -> Self {
         Self { clock_ppm, ..self }

@@ -9,11 +9,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Epochs {
-    /// The number of the boot of this process: 1, 2, 3, in wide steps, because a node begins at random above the epoch that it is
-    /// given.
+    /// The boot count of the process, scaled to large steps because a node starts at a random offset above
+    /// its given epoch.
     #[default]
     Boots,
-    /// The wall clock in nanoseconds since 1970, as the drivers take it. Only these epochs show what a wrong clock does.
+    /// The wall clock in nanoseconds since 1970, as in the real drivers. Only this source shows the effects
+    /// of a wrong clock.
     Clock,
 }
 
@@ -35,14 +36,14 @@ impl Epochs {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub enum WallClock {
-    /// The clock is right.
+    /// The clock is correct.
     #[default]
     Right,
     /// The clock is ahead by this time.
     Ahead(#[serde(with = "crate::base::span")] Duration),
     /// The clock is behind by this time.
     Behind(#[serde(with = "crate::base::span")] Duration),
-    /// The machine has no clock that runs while it is off: each of its boots begins in 1970.
+    /// The host has no battery-backed clock, so each boot starts in 1970.
     Year1970,
 }
 

@@ -49,12 +49,12 @@ function mistakes(member, at, held = view(member, at)) {
 }
 
 function tellView(member, at) {
-  html(detail, "h3", isMember(member, at) ? "What it knows" : "What it knew last");
+  html(detail, "h3", isMember(member, at) ? "Its view" : "Its last view");
   const held = view(member, at);
   const others = [...held.keys()].filter((other) => other !== member);
   const wrong = isMember(member, at) ? mistakes(member, at, held) : [];
   const tell = (text, members, name = "") => members.length && html(detail, "p", `${text} ${group(members)}`, { className: name });
-  tell("✗ It misses, though they run:", wrong.filter((other) => held[other] > SUSPECT), "is-wrong");
-  tell("✗ It sees, though they are gone:", wrong.filter((other) => held[other] <= SUSPECT), "is-wrong");
+  tell("✗ Running, but not seen as alive:", wrong.filter((other) => held[other] > SUSPECT), "is-wrong");
+  tell("✗ Gone, but still seen as alive:", wrong.filter((other) => held[other] <= SUSPECT), "is-wrong");
   ["Alive:", "Suspected:", "Down:", "Left:"].forEach((text, opinion) => tell(text, others.filter((other) => held[other] === opinion)));
 }

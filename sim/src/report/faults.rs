@@ -55,7 +55,7 @@ impl Faults {
             Happening::Paused { node } => self.begin(Kind::Pause, *node, now, "is paused"),
             Happening::Resumed { node } => self.end(Kind::Pause, *node, now),
             Happening::DiskChanged { node, fails: true } => {
-                self.begin(Kind::Disk, *node, now, "has a disk that fails");
+                self.begin(Kind::Disk, *node, now, "has a disk failure");
             }
             Happening::DiskChanged { node, fails: false } => self.end(Kind::Disk, *node, now),
             Happening::CutMade { id, cut } => self.0.push(Fault {

@@ -65,8 +65,8 @@ impl HeatMap<'_> {
             "<title>{title}</title>\n<rect width=\"100%\" height=\"100%\" rx=\"8\" fill=\"{BACKGROUND}\"/>\n\
              <g fill=\"{TEXT}\">\n\
              <text x=\"{LEFT}\" y=\"30\" font-size=\"{size}\" font-weight=\"bold\">{title}</text>\n\
-             <text x=\"{LEFT}\" y=\"51\" fill=\"{FAINT}\">{} members, a row each. Blue: it knows the state of \
-             all others. Orange: of half.</text>",
+             <text x=\"{LEFT}\" y=\"51\" fill=\"{FAINT}\">{} members, one per row. Blue: correct view of \
+             all members. Orange: of half.</text>",
             self.rows.len(),
             title = escaped(self.title),
             // A bold letter is about 0.55 times as wide as it is high.

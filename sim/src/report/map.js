@@ -109,7 +109,7 @@ function paintLabels() {
     draw(shown, "title", {}, label(i));
   }
   if (count > 60 && concerned.length) {
-    const text = `the other ${count - concerned.length} members, a thin row each`;
+    const text = `the other ${count - concerned.length} members, one thin row each`;
     const y = rows[concerned[concerned.length - 1]].y + TALL + 13;
     draw(part("over"), "text", { class: "faint", x: left, y }, text);
   }
@@ -139,7 +139,7 @@ function paintWrong() {
   draw(marks, "path", { class: "wrong", d: `M${x(0)} ${base}${steps.join("")}V${base}z` });
   const most = run.wrong.some(Boolean) ? `${high} wrong` : "0 wrong";
   const label = draw(part("over"), "text", { class: "faint", x: left - 7, y: base - 4, "text-anchor": "end" }, most);
-  draw(label, "title", {}, "How many members are wrong about others, and the most at one time");
+  draw(label, "title", {}, "Number of members with an incorrect view, and its peak");
 }
 
 const steps = new Map();
@@ -178,7 +178,7 @@ function paintAbsence(member) {
     const crashed = run.faults.some(({ kind, nodes, from, until }) => kind === "crash" && nodes[0] === member && from < back && (until ?? run.end) >= gone);
     const [from, to] = [Math.max(x(gone), left), Math.min(x(back), left + wide)];
     if (crashed || to - from < 70 || high < 14) continue;
-    draw(marks, "text", { class: "faint", x: from + 5, y: y + high / 2 + 4 }, "no member");
+    draw(marks, "text", { class: "faint", x: from + 5, y: y + high / 2 + 4 }, "not a member");
   }
 }
 

@@ -15,7 +15,7 @@ pub(crate) enum Opinion {
     Left = 3,
     /// It knows nothing of it.
     Unknown = 4,
-    /// The member has started anew and knows nobody; the subject means nothing.
+    /// The member has restarted and knows no other member. The subject is unused.
     Blank = 5,
 }
 

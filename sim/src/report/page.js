@@ -1,7 +1,7 @@
 // The page: the verdict, what is told about a cell or a datagram, and the keys and buttons.
 
 function describe(which) {
-  const text = run.texts[datagrams.text[which]] || "(its content is not kept)";
+  const text = run.texts[datagrams.text[which]] || "(content not recorded)";
   const fate = datagrams.lost[which] ? `LOST: ${run.datagrams.reasons[datagrams.lost[which] - 1]}` : `took ${((datagrams.ended[which] - datagrams.sent[which]) / 1e3).toFixed(1)} ms`;
   return `${short(datagrams.from[which])} → ${short(datagrams.to[which])}, ${fate}: ${text}`;
 }
@@ -20,7 +20,7 @@ function condition(member, at) {
   const holds = (fault) => fault.nodes.includes(member) && fault.from <= at && (fault.until ?? Infinity) > at;
   const faults = run.faults.filter(holds).map((fault) => fault.text);
   const lease = run.leases.find(([leader, , from, until]) => leader === member && from <= at && until > at);
-  const words = [isMember(member, at) ? "It is a member." : "It is no member."];
+  const words = [isMember(member, at) ? "It is a member." : "It is not a member."];
   if (lease) words.push(`It leads with token ${lease[1]}.`);
   return words.concat(faults.map((text) => `${text}.`)).join(" ");
 }
@@ -35,7 +35,7 @@ function tellEvents(member, at) {
   const next = first(events.length, (i) => events[i][0] > at);
   const near = events.slice(Math.max(next - 7, 0), next + 4);
   if (!near.length) return;
-  html(detail, "h3", "What it was told and did");
+  html(detail, "h3", "Its commands and notices");
   const list = html(detail, "ul");
   near.forEach(([when, text]) => item(list, when, text).classList.toggle("here", when <= at));
 }
@@ -48,7 +48,7 @@ function tellDatagrams(member, at) {
   for (let i = next, more = 0; i < datagrams.length && more < 5; i++) if (isOwn(i)) more = near.push(i) && more + 1;
   html(detail, "h3", "Its datagrams");
   const { forgotten } = run.datagrams;
-  if (forgotten && at < datagrams.sent[0]) html(detail, "p", `The page has the last ${datagrams.length} datagrams, from ${clock(datagrams.sent[0])} on.`);
+  if (forgotten && at < datagrams.sent[0]) html(detail, "p", `The report contains the last ${datagrams.length} datagrams, from ${clock(datagrams.sent[0])} on.`);
   if (!near.length) return html(detail, "p", "None.");
   const list = html(detail, "ul");
   near.forEach((which) => item(list, datagrams.sent[which], describe(which), which));
@@ -60,7 +60,7 @@ function tellCell() {
   html(detail, "h2", `${label(member)} at ${clock(at, 1e6)}`);
   html(detail, "p", condition(member, at));
   if (run.opinions[member]) tellView(member, at);
-  else html(detail, "p", "The page had no room for its view. Run it with fewer members.");
+  else html(detail, "p", "Its view was omitted to limit the size of the report. Run again with fewer members.");
   tellEvents(member, at);
   tellDatagrams(member, at);
 }
@@ -77,12 +77,12 @@ function tellDatagram() {
     steps.forEach(({ by }) => item(list, datagrams.sent[by], describe(by), by));
   };
   const before = [...past(which).values()].sort((one, other) => other.at - one.at).slice(0, 8).reverse();
-  tell("Its past (dashed)", before.length ? "What its sender had last heard, directly or through others:" : "Its sender had heard nothing.", before);
+  tell("Its past (dashed)", before.length ? "The latest datagrams that had reached its sender, directly or indirectly:" : "Its sender had received nothing.", before);
   const after = [...future(which).values()].sort((one, other) => one.at - other.at);
   const through = after.filter(({ by }) => by !== which);
-  let reached = "It did not arrive, so nobody knows of it.";
-  if (after.length) reached = "Only its receiver could know of it.";
-  if (through.length) reached = `By ${clock(after[after.length - 1].at, 1e6)} ${after.length} others could know of it, through:`;
+  let reached = "It was not delivered, so it affected no member.";
+  if (after.length) reached = "It could affect only its receiver.";
+  if (through.length) reached = `By ${clock(after[after.length - 1].at, 1e6)} ${after.length} others could be affected, through:`;
   tell("Its future", reached, through.slice(0, 8));
 }
 
@@ -90,12 +90,12 @@ function tellRun() {
   detail.replaceChildren();
   html(detail, "h2", "How to read this");
   for (const text of [
-    "Each row is a member, and time runs from left to right. Where a member is wrong about others, its cells are coloured.",
-    "Choose a cell to see what the member knew. Choose a datagram to see its past and its future. Zoom in to see datagrams as arrows.",
+    "Each row is a member, and time runs from left to right. Coloured cells show when a member's view is incorrect.",
+    "Select a cell to see the member's view. Select a datagram to see its causal past and future. Zoom in to see datagrams as arrows.",
     "Keys: arrows move, with Shift further; + and − zoom; 0 shows the whole run; N and P go to the next and to the previous fault; F goes to the failure.",
   ]) html(detail, "p", text);
   if (!run.faults.length) return;
-  html(detail, "h3", "What was done to the cluster");
+  html(detail, "h3", "Injected faults");
   const list = html(detail, "ul");
   run.faults.slice(0, 30).forEach((fault) => {
     const button = html(html(list, "li"), "button", undefined, { type: "button" });
@@ -225,7 +225,7 @@ part("member").onchange = (event) => {
   const named = run.names.indexOf(text);
   const member = text && named >= 0 ? named : Number(text.replace(/^n/i, "")) - 1;
   const known = Number.isInteger(member) && member >= 0 && member < count;
-  event.target.setCustomValidity(known ? "" : `There are n1 to n${count}.`);
+  event.target.setCustomValidity(known ? "" : `Enter a member from n1 to n${count}.`);
   event.target.reportValidity();
   if (!known) return;
   if (count > 60 && !concerned.includes(member)) {
@@ -249,15 +249,15 @@ function tellMistakes(parent, at) {
     const more = others.length > 3 ? ` and ${others.length - 3} others` : "";
     html(parent, "p", `${begin} ${few.join(", ")}${more}.`);
   };
-  tell("At that time still seen, though gone:", all.filter(([other]) => !isMember(other, at)));
-  tell("At that time not seen, though running:", all.filter(([other]) => isMember(other, at)));
+  tell("Gone, but still seen as alive at that time:", all.filter(([other]) => !isMember(other, at)));
+  tell("Running, but not seen as alive at that time:", all.filter(([other]) => isMember(other, at)));
 }
 
 /** How it came to the failure. A long story is folded. */
 function tellCauses(parent) {
   if (!run.causes.length) return;
   const story = html(parent, "details", undefined, { open: run.causes.length <= 12 });
-  html(story, "summary", "How it came to this");
+  html(story, "summary", "Events that led to the failure");
   const list = html(story, "ul");
   for (const [at, member, text] of run.causes) {
     const button = html(html(list, "li"), "button", undefined, { type: "button" });
@@ -282,7 +282,7 @@ function tellVerdict() {
   verdict.className = "bad";
   html(verdict, "strong", `✗ ${failed.check} failed at ${clock(failed.at, 1e6)}${failed.node === null ? "" : `, ${label(failed.node)}`}`);
   html(verdict, "p", failed.text);
-  if (failed.promise) html(verdict, "p", `It promises: ${failed.promise}.`);
+  if (failed.promise) html(verdict, "p", `Guarantee: ${failed.promise}.`);
   tellMistakes(verdict, failed.at);
   tellCauses(verdict);
   part("fail").hidden = false;
@@ -293,7 +293,7 @@ function tellChecks() {
   const box = part("checks");
   box.hidden = !run.checks.length;
   const failed = run.violation?.check;
-  html(box, "summary", `The ${run.checks.length} checks, and how many cases each has judged`);
+  html(box, "summary", `The ${run.checks.length} checks, and the number of cases that each evaluated`);
   const table = html(box, "table");
   const head = html(table, "tr");
   ["", "Check", "Promise", "Cases"].forEach((text) => html(head, "th", text));
@@ -312,14 +312,14 @@ function tellLegend() {
     entry.append(icon, text);
   };
   const box = { width: "100%", height: "100%" };
-  sign("knows all", "rect", { ...box, class: "l8" });
-  sign("is wrong about some", "rect", { ...box, class: "l5" });
-  sign("about most", "rect", { ...box, class: "l1" });
+  sign("correct view", "rect", { ...box, class: "l8" });
+  sign("partly wrong", "rect", { ...box, class: "l5" });
+  sign("mostly wrong", "rect", { ...box, class: "l1" });
   const has = (kind) => run.faults.some((fault) => fault.kind === kind && fault.nodes.length <= 8);
   if (run.leases.length) sign("leads", "rect", { width: "100%", height: 4, class: "lease" });
-  if (has("pause") || has("disk")) sign("paused, or its disk fails", "rect", { ...box, class: "striped" });
+  if (has("pause") || has("disk")) sign("paused, or disk failure", "rect", { ...box, class: "striped" });
   if (has("crash")) sign("has crashed", "path", { class: "gone", d: "M0 6h30" });
-  if (has("cut")) sign("named by a cut", "path", { class: "named", d: "M0 8h30" });
+  if (has("cut")) sign("partitioned", "path", { class: "named", d: "M0 8h30" });
 }
 
 /** The end of the last fault, or of the last time in which a member was wrong. */

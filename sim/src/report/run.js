@@ -2,7 +2,7 @@
 
 const run = JSON.parse(document.getElementById("data").textContent);
 const count = run.names.length;
-const VERBS = ["sees", "suspects", "holds Down", "sees leave", "forgets"];
+const VERBS = ["sees", "suspects", "marks down", "sees the leave of", "forgets"];
 
 /** The first position at which `after` holds, in an order in which it holds from some position on. */
 function first(length, after) {

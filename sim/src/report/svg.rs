@@ -15,7 +15,7 @@ pub struct Axis {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scale {
     Linear,
-    /// By powers of ten. Values that are not above zero lie at the lower end.
+    /// Powers of ten. Zero and negative values are placed at the lower end.
     Logarithmic,
 }
 
@@ -23,7 +23,7 @@ pub enum Scale {
 const POWERS: core::ops::RangeInclusive<i32> = -40..=12;
 
 impl Axis {
-    /// The position of a value on the axis, from 0 to 1.
+    /// Returns the position of a value on the axis, from 0 to 1.
     #[must_use]
     pub fn place(self, value: f64) -> f64 {
         let scaled = |value: f64| match self.scale {
@@ -34,7 +34,7 @@ impl Axis {
         ((scaled(value) - from) / (to - from)).clamp(0.0, 1.0)
     }
 
-    /// The values that get a label: about six, or powers of ten.
+    /// Returns the values to label: about six values, or the powers of ten.
     #[must_use]
     pub fn ticks(self) -> Vec<(f64, String)> {
         match self.scale {
@@ -68,7 +68,7 @@ fn trimmed(value: f64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// Text in which no character has a meaning in SVG or HTML.
+/// Escapes text for SVG and HTML.
 #[must_use]
 pub fn escaped(text: &str) -> String {
     // XML cannot represent control characters or these two noncharacters.
@@ -76,7 +76,7 @@ pub fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// The start of a file.
+/// Returns the opening of an SVG file.
 pub fn opening(width: impl Display, height: impl Display, font_size: u32) -> String {
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \

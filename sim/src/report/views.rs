@@ -12,8 +12,9 @@ use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::{Cut, CutId};
 use crate::process::Process;
 
-/// How many members each member sees over a run, as a check that never objects. Clones share what was seen:
-/// give one to [`Sim::check`](crate::Sim::check), and draw with another.
+/// Records how many members each member sees over time. This check never fails.
+///
+/// Clones share the recording: pass one to [`Sim::check`](crate::Sim::check), and draw with another.
 #[derive(Clone, Debug, Default)]
 pub struct Views(Rc<RefCell<History>>);
 
@@ -34,7 +35,7 @@ impl<P: Process> Check<Cluster<P>> for Views {
 }
 
 impl Views {
-    /// Draws the run up to this time as an SVG file. `note` says how to make the picture again.
+    /// Renders the run up to this time as SVG. `note` should describe how to reproduce the image.
     #[must_use]
     pub fn picture(&self, title: &str, note: &str, end: Time) -> String {
         let history = self.0.borrow();
@@ -89,14 +90,14 @@ impl History {
                 self.events.push((now, format!("{node} leaves")));
             }
             Happening::CutMade { id, cut } => {
-                self.events.push((now, "the network is cut".into()));
+                self.events.push((now, "network partition".into()));
                 if let Cut::Split { groups } = cut {
                     let groups = groups_of(groups, cluster.len());
                     self.splits.push((*id, Split { from: now, until: None, groups }));
                 }
             }
             Happening::Healed { id } => {
-                self.events.push((now, "it heals".into()));
+                self.events.push((now, "healed".into()));
                 let split = self.splits.iter_mut().find(|(cut, _)| cut == id);
                 split.into_iter().for_each(|(_, split)| split.until = Some(now));
             }

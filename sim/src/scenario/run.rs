@@ -15,8 +15,9 @@ use crate::kernel::{Check, Cluster, Happening, Sim, Violation};
 use crate::network::{Delay, Link, Loss, Lost};
 use crate::process::Status;
 
-/// Runs a scenario with this seed, under all checks that it does not leave out and those of the caller. A panic of a node, or of a
-/// check, is reported as a violation with the id `panic`.
+/// Runs a scenario with this seed, the built-in checks that it does not skip, and the caller's checks.
+///
+/// A panic in a node or a check is reported as a violation with the id `panic`.
 #[must_use]
 pub fn run(scenario: &Scenario, seed: u64, more: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
     run_in(&mut simulation(scenario, seed), scenario, more)
@@ -154,7 +155,11 @@ impl Expected {
     fn object(&self, at: Time) -> Result<(), Violation> {
         let Expectation { after, within, that } = &self.of;
         let (after, within) = (span::print(*after), span::print(*within));
-        Err(Violation::new("expect", at, format!("not within {within} after {after}: {that}")))
+        Err(Violation::new(
+            "expect",
+            at,
+            format!("expectation not met within {within} after {after}: {that}"),
+        ))
     }
 }
 
@@ -235,7 +240,8 @@ impl Check<Cluster<Node>> for FalseDowns {
             return Ok(());
         }
         let text = format!(
-            "{subject} is neither harmed nor crashed and is called Down; this is number {}, and {} are allowed",
+            "{subject} is marked down although it is neither harmed nor crashed; this is false \
+             failure number {}, and {} are allowed",
             self.seen, self.most
         );
         Err(Violation::new("false-downs", cluster.now(), text).at_node(*node))

@@ -5,8 +5,10 @@ use crate::kernel::Violation;
 /// The words of a violation that are compared. Lists of members come later in its text.
 const WORDS: usize = 16;
 
-/// What two violations have in common if they are the same failure: the check, whether it concerns one process, and its words
-/// without the numbers, which name processes, times and values.
+/// The signature of a violation, which identifies the same failure in different runs.
+///
+/// It consists of the check, whether the violation concerns one process, and the words of its text. Numbers
+/// are ignored, because they name processes, times and values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reason {
     check: &'static str,
@@ -15,7 +17,7 @@ pub struct Reason {
 }
 
 impl Reason {
-    /// The reason of a violation.
+    /// Returns the signature of a violation.
     #[must_use]
     pub fn of(violation: &Violation) -> Self {
         let words = violation.text.split_whitespace();

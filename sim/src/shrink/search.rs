@@ -15,33 +15,33 @@ use crate::network::Lost;
 pub struct Shrunk<S> {
     /// The smallest run that still fails.
     pub smallest: S,
-    /// How it fails.
+    /// The violation in the smallest run.
     pub violation: Violation,
-    /// The size before.
+    /// The size before shrinking.
     pub before: Size,
-    /// The size after.
+    /// The size after shrinking.
     pub after: Size,
-    /// How many runs that took.
+    /// The number of runs that shrinking took.
     pub runs: u32,
-    /// Whether nothing can be left out. Otherwise the time was over.
+    /// Whether nothing more can be removed. False if the time limit was reached.
     pub complete: bool,
 }
 
 impl<S> Shrunk<S> {
-    /// The same result with `f` applied to what is left.
+    /// Applies `f` to the smallest run.
     pub fn map<T>(self, f: impl FnOnce(S) -> T) -> Shrunk<T> {
         let Self { smallest, violation, before, after, runs, complete } = self;
         Shrunk { smallest: f(smallest), violation, before, after, runs, complete }
     }
 }
 
-/// The state of a search.
+/// The progress of shrinking.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Progress {
     /// The number of runs so far.
     pub runs: u32,
-    /// The size of the smallest run that fails so far.
+    /// The size of the smallest failing run so far.
     pub size: Size,
 }
 

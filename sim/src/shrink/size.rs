@@ -8,13 +8,13 @@ use bruit_core::Time;
 /// The size of a run that can be shrunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Size {
-    /// The number of members that start.
+    /// The number of initial members.
     pub members: usize,
-    /// The number of operations: faults, and what members are told to do.
+    /// The number of operations: faults and commands.
     pub operations: usize,
     /// The number of settings of members and links that differ from the defaults.
     pub settings: usize,
-    /// The number of datagrams that are lost and named; `None` if chance decides which.
+    /// The number of explicitly listed datagram losses, or `None` if loss is random.
     pub lost: Option<usize>,
     /// The time until the check fails.
     pub lasts: Duration,

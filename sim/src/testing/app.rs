@@ -12,41 +12,40 @@ use crate::base::{Index, Random};
 use crate::network::Port;
 use crate::process::{Heard, Io};
 
-/// An application on top of a node: what decides, without sockets, clocks or threads. [`check`](crate::check) runs a cluster of
-/// it under faults.
+/// The logic of an application, without sockets, clocks or threads. [`check`](crate::check) runs a cluster of
+/// such applications under faults.
 ///
-/// The node runs by itself. The application hears its notices, and reaches it and everything else through [`Context`].
-/// Every method has a default, so an application implements those that it needs.
+/// The simulator drives the node. The application receives the node's notices, and uses [`Context`] for
+/// everything else. Every method has a default, so implement only those that you need.
 pub trait App: fmt::Debug + 'static {
-    /// The process has started, for the first time or again. An application is made anew then;
-    /// [`Context::read`] has what an earlier start wrote.
+    /// Called when the process starts or restarts. The application is a new instance; use [`Context::read`]
+    /// to load what an earlier instance wrote.
     fn start(&mut self, cx: &mut Context<'_>) {
         let _ = cx;
     }
 
-    /// The node has news: a message was delivered, a member changed, and so on.
+    /// Called for each notice from the node, such as a delivered message or a membership change.
     fn notice(&mut self, notice: Notice<'_>, cx: &mut Context<'_>) {
         let _ = (notice, cx);
     }
 
-    /// The time of [`Context::wake_in`] has come.
+    /// Called when the timer set with [`Context::wake_in`] fires.
     fn wake(&mut self, cx: &mut Context<'_>) {
         let _ = cx;
     }
 
-    /// A datagram of another application has arrived; see [`Context::send`].
+    /// Called when a datagram from another application arrives; see [`Context::send`].
     fn datagram(&mut self, from: SocketAddr, port: Port, bytes: &[u8], cx: &mut Context<'_>) {
         let _ = (from, port, bytes, cx);
     }
 
-    /// A file that [`Context::write`] has written is durable: it outlives a crash.
+    /// Called when a file written with [`Context::write`] is durable and will survive a crash.
     fn written(&mut self, file: &str, cx: &mut Context<'_>) {
         let _ = (file, cx);
     }
 }
 
-/// What an application reaches while it handles something: its node, its disk, random numbers, the network, and the timeline of
-/// the run.
+/// Gives an application callback access to its node, its disk, random numbers, the network and the timeline.
 pub struct Context<'a> {
     pub(super) node: &'a mut Node,
     pub(super) io: Io<'a>,
@@ -63,44 +62,44 @@ impl fmt::Debug for Context<'_> {
 }
 
 impl Context<'_> {
-    /// The id of this member.
+    /// Returns the id of this member.
     #[must_use]
     pub const fn id(&self) -> NodeId {
         self.node.id()
     }
 
-    /// The number of this process in the run.
+    /// Returns the index of this process.
     #[must_use]
     pub const fn index(&self) -> Index {
         self.io.me()
     }
 
-    /// The time on the clock of this process, since its start. It may run fast or slow.
+    /// Returns the time since this process started, on its local clock. The clock may drift.
     #[must_use]
     pub const fn now(&self) -> Time {
         self.now
     }
 
-    /// The node, to look at: its members, its store, who leads.
+    /// Returns the node, for reading its members, its store and the leader.
     #[must_use]
     pub const fn node(&self) -> &Node {
         self.node
     }
 
-    /// Gives the node a command. What it says about that comes as notices, after this call.
+    /// Sends a command to the node. The resulting notices are delivered after this call.
     ///
     /// # Errors
-    /// The node refuses the command.
+    /// Fails if the node rejects the command.
     pub fn command(&mut self, command: Command) -> Result<Answer, Rejected> {
         self.heard.answer = None;
         self.io.drive_for(self.node, Event::Command(command), self.now, Some(self.heard));
         self.heard.answer.take().expect("a node answers each command at once")
     }
 
-    /// Sends a message to all members, this one included.
+    /// Broadcasts a message to all members, including this one.
     ///
     /// # Errors
-    /// The node refuses it, for example because it has not joined yet.
+    /// Fails if the node rejects the message, for example because it has not joined yet.
     pub fn broadcast(
         &mut self,
         topic: impl Into<String>,
@@ -111,18 +110,20 @@ impl Context<'_> {
         Ok(id)
     }
 
-    /// Writes a key of the own map in the store, which all members read.
+    /// Writes a key to this member's map, which all members can read. For the KV store, use [`kv`](Self::kv).
     ///
     /// # Errors
-    /// The node refuses it: it is too long.
+    /// Fails if the key or value is too long.
     pub fn put(&mut self, key: impl Into<String>, value: impl Into<Vec<u8>>) -> Result<(), Rejected> {
         self.command(Command::Write(vec![Write::put(key, value)])).map(drop)
     }
 
-    /// Writes keys of the cluster, all of them or none. All members read them by [`Node::kv`], and [`Notice::KvChanged`] tells of changes.
+    /// Writes a batch of keys to the KV store atomically. All members read them with [`Node::kv`], and
+    /// [`Notice::KvChanged`] reports changes.
     ///
     /// # Errors
-    /// A condition is not met, or this member may lack keys and cannot judge it; or a key or value is too long.
+    /// Fails if a condition is not met, if a condition cannot be evaluated because the initial KV sync is
+    /// incomplete, or if a key or value is too long.
     pub fn kv(&mut self, writes: impl IntoIterator<Item = Write>) -> Result<Version, Rejected> {
         let answer = self.command(Command::Kv(writes.into_iter().collect()))?;
         let Answer::Kv { version, .. } = answer else {
@@ -131,57 +132,60 @@ impl Context<'_> {
         Ok(version)
     }
 
-    /// Waits in line for the lock of this name. [`Notice::Lock`] tells when it is won or lost.
+    /// Requests the lock with this name, and joins its queue. [`Notice::Lock`] reports when the lock is
+    /// acquired or lost.
     ///
     /// # Errors
-    /// The node takes no part in elections with leases, or waits for too many locks.
+    /// Fails if the node does not take part in lease elections, or is waiting for too many locks.
     pub fn lock(&mut self, name: impl Into<String>) -> Result<(), Rejected> {
         self.command(Command::Lock(name.into())).map(drop)
     }
 
-    /// Gives the lock of this name up, or the place in line.
+    /// Releases the lock with this name, or cancels the request for it.
     ///
     /// # Errors
-    /// This member neither holds it nor waits for it.
+    /// Fails if this member neither holds the lock nor is waiting for it.
     pub fn unlock(&mut self, name: impl Into<String>) -> Result<(), Rejected> {
         self.command(Command::Unlock(name.into())).map(drop)
     }
 
-    /// The token under which this member holds the lock of this name now. Ask before each step of the work.
+    /// Returns the fencing token if this member currently holds the lock with this name. Call this before
+    /// each step of the protected work.
     #[must_use]
+    #[doc(alias = "fencing token")]
     pub fn token(&self, name: &str) -> Option<u64> {
         self.node.locks().token(name, self.now)
     }
 
-    /// Asks for a call of [`App::wake`] after this time. It replaces an earlier wish.
+    /// Schedules a call of [`App::wake`] after this time, replacing any earlier timer.
     pub fn wake_in(&mut self, after: Duration) {
         *self.wake = Some(self.now + after.max(Duration::from_nanos(1)));
     }
 
-    /// Sends a datagram to another application. It may be lost, late, doubled or damaged.
+    /// Sends a datagram to another application. It may be lost, delayed, duplicated or corrupted.
     pub fn send(&mut self, port: Port, to: SocketAddr, bytes: &[u8]) {
         self.io.send(port, to, bytes);
     }
 
-    /// Begins to write a file to the disk of this process. [`App::written`] says when it is durable; a crash before that
-    /// loses it.
+    /// Starts writing a file to the disk of this process. [`App::written`] is called when the file is
+    /// durable; a crash before that loses the write.
     pub fn write(&mut self, file: impl Into<String>, bytes: impl Into<Vec<u8>>) {
         self.io.write(file, bytes);
     }
 
-    /// The durable content of a file; `None` if there is none.
+    /// Returns the durable content of a file, or `None` if there is none.
     #[must_use]
     pub fn read(&self, file: &str) -> Option<&[u8]> {
         self.io.read(file)
     }
 
-    /// Random numbers that the seed of the run decides.
+    /// Returns a random number generator that is derived from the seed of the run.
     pub fn random(&mut self) -> &mut Random {
         self.io.random()
     }
 
-    /// Writes a line into the timeline of the run, such as what a client was told.
-    /// [`Cluster::notes`](crate::Cluster::notes) has it for checks, also after a crash.
+    /// Writes a note to the timeline, such as a response to a client. Checks can read it with
+    /// [`Cluster::notes`](crate::Cluster::notes), even after a crash.
     pub fn note(&mut self, text: impl Into<String>) {
         self.io.note(text);
     }

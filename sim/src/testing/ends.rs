@@ -49,7 +49,8 @@ impl End {
             (Some(_), _) if app != self.app => (self.followed, self.passed_over) = (Some(now), None),
             (Some(change), Some(followed)) if self.passed_over.is_none() => {
                 self.passed_over = Some(format!(
-                    "{change} at {now}, and its application does not change; it did with the keys at {followed}"
+                    "{change} at {now}, but its application did not react; it last reacted to a KV \
+                     change at {followed}"
                 ));
             }
             _ => {}

@@ -24,17 +24,17 @@ const REPEATED: u32 = 4;
 pub struct Failure {
     /// The seed that fails.
     pub seed: u64,
-    /// What does not hold, in the smallest run that fails.
+    /// The violation in the smallest failing run.
     pub violation: Violation,
     /// The smallest plan that still fails.
     pub shrunk: Shrunk<Plan>,
-    /// What happens in it.
+    /// The events that led to the violation.
     pub story: Vec<Line>,
-    /// The applications at the end, as far as they run: the name of the process and the application.
+    /// The process name and final state of each application that is still running.
     pub apps: Vec<(String, String)>,
-    /// The page for a browser that shows the smallest run; `None` if it could not be written.
+    /// The path of the HTML report of the smallest run, or `None` if it could not be written.
     pub report: Option<PathBuf>,
-    /// The name of the test, by which cargo finds it; empty if it is not known.
+    /// The name of the test for `cargo test`, or an empty string if it is unknown.
     pub test: String,
 }
 
@@ -104,8 +104,8 @@ impl Failure {
 /// What is told of an application that does not do the same in two runs of a seed.
 pub(super) fn changes<A>() -> String {
     format!(
-        "{} does not do the same in two runs of this seed. Something decides that is not of the run: the order of a HashMap, the time of \
-         day, a thread, or random numbers that are not those of `Context::random`",
+        "{} is not deterministic: two runs of this seed differ. Look for HashMap iteration order, the \
+         wall clock, threads, or random numbers that do not come from `Context::random`",
         type_name::<A>()
     )
 }
@@ -144,12 +144,12 @@ impl fmt::Display for Failure {
         writeln!(f, "             the whole run: {}\n", shrunk.before)?;
         f.write_str(&explain::print(story))?;
         if !apps.is_empty() {
-            writeln!(f, "\nThe applications then:")?;
+            writeln!(f, "\nApplication state at the failure:")?;
             apps.iter().try_for_each(|(name, app)| writeln!(f, "  {name}: {app}"))?;
         }
         if let Some(report) = report {
             let here = std::env::current_dir().unwrap_or_default();
-            writeln!(f, "\nIn a browser: {}", report.strip_prefix(here).unwrap_or(report).display())?;
+            writeln!(f, "\nHTML report: {}", report.strip_prefix(here).unwrap_or(report).display())?;
         }
         write!(f, "\nRun this seed again: {}", again(*seed, test))
     }

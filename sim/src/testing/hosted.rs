@@ -19,12 +19,12 @@ use crate::process::{Heard, Input, Io, Process};
 const WAKES_MAX: u32 = 10_000;
 const MOMENT: Duration = Duration::from_millis(1);
 /// What is said of one that wants more.
-pub(super) const RESTLESS: &str = "asks to be woken again after no time";
+pub(super) const RESTLESS: &str = "keeps requesting an immediate wake-up";
 
 /// What a client asks of an application.
 pub(super) type Workload<A> = Arc<dyn Fn(&mut A, &mut Context<'_>) + Send + Sync>;
 
-/// An application with its node: a [`Process`]. It can be used as the application itself.
+/// A [`Process`] that combines an application with its node. It dereferences to the application.
 pub struct Hosted<A> {
     app: A,
     node: Node,
@@ -38,7 +38,7 @@ pub struct Hosted<A> {
 }
 
 impl<A> Hosted<A> {
-    /// Puts an application on a node.
+    /// Combines an application with a node.
     pub fn new(app: A, node: Node) -> Self {
         let voters = Voters::default();
         Self {
@@ -150,12 +150,12 @@ impl<A: App> Process for Hosted<A> {
 }
 
 impl<A: App> Cluster<Hosted<A>> {
-    /// The applications of all processes that are not crashed.
+    /// Returns the applications of the running and paused processes.
     pub fn apps(&self) -> impl Iterator<Item = &A> {
         self.indices().filter_map(|index| self.app(index))
     }
 
-    /// The application of a process; `None` while it is crashed.
+    /// Returns the application of a process, or `None` while the process is crashed.
     #[must_use]
     pub fn app(&self, index: Index) -> Option<&A> {
         self.process(index).map(|hosted| &**hosted)

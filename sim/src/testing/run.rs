@@ -31,14 +31,14 @@ pub(super) fn seeds(text: &str) -> Range<u64> {
     };
     let range = range.map(|(start, end)| start..end).filter(|range| !range.is_empty());
     range.unwrap_or_else(|| {
-        panic!("BRUIT_SEED is `{text}`, and must be a seed such as 17, or a range such as 0..1000")
+        panic!("BRUIT_SEED is `{text}`, but must be a seed such as 17, or a range such as 0..1000")
     })
 }
 
 /// The failure of a run that a panic has ended. The place of the panic is left out if it is not the application's.
 fn violation_of_panic(text: &str, now: Time) -> Violation {
     match text.split_once(": ").filter(|(_, text)| text.contains(RESTLESS)) {
-        Some((_, text)) => Violation::new("time goes on", now, text),
+        Some((_, text)) => Violation::new("time advances", now, text),
         None => Violation::new("panic", now, text),
     }
 }
@@ -147,7 +147,7 @@ impl<A: App> Test<A> {
         let missing = missing.or_else(|| self.finally.last());
         let name = missing.map_or("finally", |(name, _)| *name);
         let within = crate::span::print(self.within);
-        Violation::new(name, sim.now(), format!("this is not so {within} after everything has healed"))
+        Violation::new(name, sim.now(), format!("still false {within} after all faults healed"))
     }
 }
 

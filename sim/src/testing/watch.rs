@@ -31,7 +31,7 @@ impl<A: App> Check<Cluster<Hosted<A>>> for Always<A> {
         if (self.holds)(cluster) {
             return Ok(());
         }
-        Err(Violation::new(self.name, cluster.now(), "this does not hold").at_node(*node))
+        Err(Violation::new(self.name, cluster.now(), "the condition is false").at_node(*node))
     }
 }
 
@@ -68,7 +68,7 @@ impl<A: App, W> Check<Cluster<Hosted<A>>> for Whenever<A, W> {
         match self.awaited.iter().find(|(since, _)| is_late(*since)) {
             Some((since, _)) => {
                 let within = crate::span::print(self.within);
-                let text = format!("not within {within} after what happened at {since}");
+                let text = format!("not within {within} after the event at {since}");
                 Err(Violation::new(self.name, now, text))
             }
             None => Ok(()),

@@ -12,7 +12,7 @@ use load::Measured;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The numbers of processes, with commas between them
+    /// Comma-separated list of process counts
     #[arg(
         long,
         value_delimiter = ',',
@@ -20,7 +20,7 @@ pub(super) struct Arguments {
         value_parser = clap::value_parser!(u32).range(1..)
     )]
     nodes: Vec<u32>,
-    /// How many simulated seconds are measured with 1 000 processes; fewer processes run longer in proportion
+    /// Simulated seconds to measure with 1,000 processes; smaller runs last proportionally longer
     #[arg(long, default_value_t = 300)]
     seconds: u64,
 }

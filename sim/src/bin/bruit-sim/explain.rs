@@ -16,10 +16,10 @@ use super::{Exit, Failure};
 pub(super) struct Arguments {
     #[command(flatten)]
     run: subject::Chosen,
-    /// Explain the whole run, instead of shrinking it first
+    /// Explain the whole run without shrinking it first
     #[arg(long)]
     whole: bool,
-    /// Also write a page for a browser that shows the run
+    /// Also write an HTML report of the run to this file
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 }
@@ -28,7 +28,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     let mut subject = arguments.run.subject()?;
     if !arguments.whole {
         let Some(result) = arguments.run.shrink(subject) else {
-            writeln!(out, "all checks hold, so there is nothing to explain")?;
+            writeln!(out, "all checks passed, so there is nothing to explain")?;
             return Ok(Exit::Held);
         };
         writeln!(out, "the smallest run that fails: {}", result.after)?;
@@ -47,10 +47,10 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         Subject::Scenario(scenario) => scenario::run(scenario, scenario.seed, observers),
     };
     if let Some(page) = page {
-        page.fill("The run that fails", &arguments.run.again("explain"), &outcome)?;
+        page.fill("The failing run", &arguments.run.again("explain"), &outcome)?;
     }
     let Verdict::Violated(violation) = outcome.verdict else {
-        writeln!(out, "all checks hold, so there is nothing to explain")?;
+        writeln!(out, "all checks passed, so there is nothing to explain")?;
         return Ok(Exit::Held);
     };
     write!(out, "{}", explain::print(&story.tell(&violation)))?;

@@ -25,13 +25,13 @@ use anstream::AutoStream;
 use bruit_sim::faults::Generator;
 use clap::{Parser, Subcommand};
 
-/// Simulates bruit clusters in one process. The seed decides everything that happens.
+/// Deterministic simulator for bruit clusters. The same seed always produces the same run.
 ///
-/// Without a command, bruit-sim shows a tour: 32 members join and broadcast, the network is cut and heals,
-/// and members crash, leave and restart.
+/// Without a command, bruit-sim runs a tour: 32 members join and broadcast, the network is partitioned and
+/// heals, and members crash, leave and restart.
 ///
-/// Exit codes: 0, all checks held; 1, a check found a violation; 2, a kind of fault had no effect, so the run
-/// proves nothing about it; 3, wrong usage; 4, a replay gave another trace.
+/// Exit codes: 0, all checks passed; 1, a check failed; 2, inconclusive (a kind of fault had no effect); 3,
+/// usage error; 4, a replay produced a different trace.
 #[derive(Debug, Parser)]
 #[command(version, max_term_width = 100)]
 struct Arguments {
@@ -43,22 +43,21 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Request {
-    /// Runs a scenario, or the fault plan of a seed, and prints what happens.
+    /// Run a scenario or the fault plan of a seed, and print its timeline.
     Run(run::Arguments),
-    /// Runs the fault plans of many seeds with all checks, and prints the seeds that fail.
+    /// Run the fault plans of many seeds with all checks, and print the failing seeds.
     Sweep(sweep::Arguments),
-    /// Puts the output of the parts of a sweep together, which `sweep --shard K/N --json` has printed on several
-    /// machines.
+    /// Combine the outputs of a sharded sweep (`sweep --shard K/N --json`).
     Merge(sweep::merge::Arguments),
-    /// Runs the fault plan of one seed, prints everything that happens, and runs it again to compare the traces.
+    /// Run the fault plan of one seed, print its timeline, and run it again to compare the traces.
     Replay(replay::Arguments),
-    /// Cuts a run that fails until nothing can be left out, and writes what is left to a file.
+    /// Reduce a failing run to a minimal one, and write it to a file.
     Shrink(shrink::Arguments),
-    /// Tells in sentences why a run fails: what each member knew, what did not arrive, and what it concluded.
+    /// Explain why a run fails: what each member knew, which datagrams were lost, and what it concluded.
     Explain(explain::Arguments),
-    /// Repeats the experiments of a paper and prints the results beside those of the paper.
+    /// Reproduce the experiments of a paper, and compare the results with the published ones.
     Paper(paper::Arguments),
-    /// Measures how many datagrams the simulator handles in a second of CPU time.
+    /// Measure how many datagrams the simulator handles per second of CPU time.
     Bench(bench::Arguments),
 }
 
@@ -122,8 +121,7 @@ fn usage(text: &str) -> Exit {
 
 fn dispatch(arguments: Arguments, out: &mut StdoutLock<'static>) -> Result<Exit, Failure> {
     if arguments.command.is_some() && arguments.tour.svg.is_some() {
-        let text =
-            "--svg before a command would draw nothing; write it behind the command: run tour --svg FILE";
+        let text = "--svg has no effect before a command; put it after the command: run tour --svg FILE";
         return Err(Failure::Usage(text.into()));
     }
     match arguments.command {
@@ -141,7 +139,7 @@ fn dispatch(arguments: Arguments, out: &mut StdoutLock<'static>) -> Result<Exit,
 
 #[derive(Debug, clap::Args)]
 struct Jobs {
-    /// The number of threads; by default that of the cores. The result does not depend on it
+    /// Number of threads (default: one per core). It does not affect the result
     #[arg(short, long)]
     jobs: Option<NonZeroUsize>,
 }
@@ -161,7 +159,7 @@ impl FromStr for Seeds {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong =
-            || format!("`{text}` is not a range of seeds; write for example `0..1000`, which ends with 999");
+            || format!("`{text}` is not a range of seeds; use a range such as `0..1000` (seeds 0 to 999)");
         let number = |text: &str| text.parse::<u64>().map_err(|_| wrong());
         let (start, end) = match text.split_once("..") {
             Some((start, end)) => (number(start)?, number(end)?),

@@ -11,13 +11,13 @@ use super::{Exit, Failure, Jobs};
 pub(super) struct Arguments {
     /// The experiment: lifeguard, rapid, detection, bimodal, perturbed, broadcast or scuttlebutt
     name: String,
-    /// Do only one of this many runs of the experiment; 1 does all of them
+    /// Do only one in this many of the experiment's runs; 1 does all runs
     #[arg(long, default_value_t = 10)]
     one_in: u32,
-    /// The number of members; by default that of the paper
+    /// Number of members (default: as in the paper)
     #[arg(long)]
     members: Option<u32>,
-    /// The number of broadcasts of `bimodal`; by default 100 000 divided by --one-in
+    /// Number of broadcasts for `bimodal` (default: 100,000 divided by --one-in)
     #[arg(long)]
     broadcasts: Option<u64>,
     /// The first seed
@@ -25,10 +25,10 @@ pub(super) struct Arguments {
     seed: u64,
     #[command(flatten)]
     jobs: Jobs,
-    /// Draw the figure of `bimodal`, `perturbed` or `scuttlebutt` to this file
+    /// Write the figure of `bimodal`, `perturbed` or `scuttlebutt` to this SVG file
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
-    /// Print the numbers of `bimodal`, `perturbed`, `broadcast` or `scuttlebutt` as JSON instead of a table
+    /// Print the results of `bimodal`, `perturbed`, `broadcast` or `scuttlebutt` as JSON instead of a table
     #[arg(long)]
     json: bool,
 }

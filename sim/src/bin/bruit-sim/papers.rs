@@ -36,26 +36,27 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 /// The names of the experiments, with one line about each.
 pub(crate) const NAMES: [(&str, &str); 8] = [
-    ("lifeguard", "false failures while some members are paused: six detectors on one grid of anomalies"),
+    ("lifeguard", "false positives while some members are paused: six detectors on one grid of anomalies"),
     (
         "rapid",
         "flip-flop and 80 % loss at ten members of a thousand: which views oscillate, and for how long",
     ),
-    ("detection", "one crash among many: the first and last observer, false alarms, stragglers"),
-    ("bimodal", "10^5 broadcasts to 50 members at 5 % loss: all or nothing, beside the exact recurrence"),
+    ("detection", "one crash in a large cluster: first and last detection, false positives, stragglers"),
+    (
+        "bimodal",
+        "10^5 broadcasts to 50 members at 5 % loss: all or nothing, compared with the exact recurrence",
+    ),
     (
         "perturbed",
-        "a quarter of the members paused: what the healthy ones receive, beside a sender that waits",
+        "a quarter of the members paused: throughput of the healthy ones, compared with a blocking \
+         sender",
     ),
-    ("broadcast", "time, hops, bytes and redundancy of a broadcast, beside the goals"),
+    ("broadcast", "latency, hops, bytes and redundancy of a broadcast, compared with the goals"),
     (
         "election",
-        "leases: the time without a leader after a start, a crash and a resignation; and the messages",
+        "leases: time without a leader after a start, a crash and a resignation, and the message count",
     ),
-    (
-        "scuttlebutt",
-        "128 members write more than gossip can carry: how old the oldest outdated value becomes",
-    ),
+    ("scuttlebutt", "128 members write more than gossip can carry: the maximum staleness"),
 ];
 
 /// The experiments that have a figure.
@@ -112,7 +113,7 @@ pub(crate) struct UnknownPaper(String);
 impl fmt::Display for UnknownPaper {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = NAMES.iter().map(|(name, _)| *name).collect();
-        write!(f, "no experiment has the name `{}`; there are {}", self.0, names.join(", "))
+        write!(f, "unknown experiment `{}`; there are {}", self.0, names.join(", "))
     }
 }
 

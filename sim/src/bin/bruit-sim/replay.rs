@@ -18,13 +18,13 @@ pub(super) struct Arguments {
     /// The plan generator: mixed, basic, wide, elections, generations, topology, store or locks
     #[arg(long, default_value_t)]
     plans: Generator,
-    /// Run the plan in this file, which `--plan` has printed, instead of that of a seed
+    /// Run the plan in this file (the output of `--plan`) instead of generating one from a seed
     #[arg(long, conflicts_with_all = ["seed", "plans"])]
     from: Option<PathBuf>,
     /// Also print all datagrams
     #[arg(long)]
     datagrams: bool,
-    /// Write a page for a browser to this file: who knew what, which faults there were, and where a check failed
+    /// Write an HTML report to this file: each member's view over time, the faults, and any failed check
     #[arg(long, value_name = "FILE", conflicts_with = "plan")]
     report: Option<PathBuf>,
     /// Print the fault plan as JSON instead of running it
@@ -67,7 +67,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     }
     let again = trial::run(&plan, Vec::new());
     if again.trace.value() == first.trace.value() {
-        writeln!(out, "run again: the same trace")?;
+        writeln!(out, "second run: identical trace")?;
         return Ok(exit(&first));
     }
     let second = first.trace.diverges(&again.trace);
@@ -75,7 +75,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         second.map_or("after the last whole second".to_owned(), |second| format!("in second {second}"));
     writeln!(
         out,
-        "run again: ANOTHER TRACE {}, the first difference is {place}",
+        "second run: DIFFERENT TRACE {}, the first difference is {place}",
         trial::hash_text(again.trace.value())
     )?;
     Ok(Exit::TwoTraces)

@@ -20,28 +20,29 @@ use super::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// A scenario file, the name of a built-in scenario, or the address of a run in docs/playground.html, in quotes; without it, the
-    /// fault plan of the seed is run
+    /// A scenario file, the name of a built-in scenario, or the quoted URL of a run in docs/playground.html
+    /// (default: the fault plan of the seed)
     scenario: Option<PathBuf>,
-    /// The seed; by default that of the scenario, or 1
+    /// The seed (default: the scenario's seed, or 1)
     #[arg(long)]
     seed: Option<u64>,
     /// The plan generator: mixed, basic, wide, elections, generations, topology, store or locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
     plans: Generator,
-    /// The number of members that start; by default that of the scenario
+    /// Number of initial members (default: as in the scenario)
     #[arg(long, requires = "scenario")]
     nodes: Option<u32>,
-    /// Judge only what the scenario expects, and leave out the checks, which take most of the time of a large cluster
+    /// Evaluate only the scenario's expectations and skip the checks, which dominate the run time of a large
+    /// cluster
     #[arg(long, requires = "scenario")]
     no_checks: bool,
-    /// Print one JSON object a line instead of text
+    /// Print one JSON object per line instead of text
     #[arg(long)]
     json: bool,
-    /// Draw the run to this file: which members know each other, over time
+    /// Write an SVG image to this file that shows which members see each other over time
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
-    /// Write a page for a browser to this file: who knew what, which faults there were, and where a check failed
+    /// Write an HTML report to this file: each member's view over time, the faults, and any failed check
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
     /// Print more: -v all notices, -vv all datagrams
@@ -93,7 +94,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
 enum Subject {
     Scenario(Box<Scenario>),
     Plan(Box<Plan>),
-    /// What somebody has clicked together on the page of the playground, and the time that the page shows.
+    /// A run that was built in the playground, and the time shown on the page.
     Clicked(Box<Plan>, Duration),
 }
 
@@ -107,7 +108,7 @@ impl Subject {
         if let Some(text) = path.to_str().filter(|text| text.contains('=') && !path.exists()) {
             if arguments.no_checks {
                 return Err(Failure::Usage(
-                    "--no-checks is for a scenario, and not for an address".to_owned(),
+                    "--no-checks is for a scenario, not for a playground URL".to_owned(),
                 ));
             }
             let mut address: Address = text.parse().map_err(Failure::Usage)?;
@@ -167,7 +168,7 @@ impl Subject {
         let Self::Clicked(_, seen) = self else { return Ok(()) };
         let seconds = usize::try_from(seen.as_secs()).expect("an hour at most");
         if let Some(trace) = outcome.trace.seconds().get(..seconds).and_then(<[u64]>::last) {
-            writeln!(out, "trace {} at {seconds} s, as on the page", trial::hash_text(*trace))?;
+            writeln!(out, "trace {} at {seconds} s, as shown in the playground", trial::hash_text(*trace))?;
         }
         Ok(())
     }
@@ -211,7 +212,7 @@ impl Lines {
         for alike in self.0.borrow().chunk_by(|one, next| one.text == next.text) {
             match alike {
                 [first, between @ .., last] if alike.len() > ALIKE_MAX => {
-                    writeln!(out, "{first}\n{:12}and {} more such lines\n{last}", "", between.len())?;
+                    writeln!(out, "{first}\n{:12}and {} similar lines\n{last}", "", between.len())?;
                 }
                 _ => alike.iter().try_for_each(|line| writeln!(out, "{line}"))?,
             }
@@ -234,7 +235,7 @@ pub(super) fn describe_plan(plan: &Plan, out: &mut impl Write) -> Result<(), Fai
     if !plan.settings.is_empty() {
         writeln!(out, "settings: {}", settings(plan))?;
     }
-    writeln!(out, "faults: {kinds}; after {} everything heals\n", bruit_sim::span::print(plan.safety))?;
+    writeln!(out, "faults: {kinds}; all faults heal after {}\n", bruit_sim::span::print(plan.safety))?;
     Ok(())
 }
 
@@ -245,7 +246,7 @@ fn settings(plan: &Plan) -> String {
 /// The kinds of fault and the settings of a plan in one line.
 pub(super) fn about(plan: &Plan) -> String {
     let kinds = if plan.kinds.is_empty() { "none".to_owned() } else { trial::names(&plan.kinds) };
-    let settings = if plan.settings.is_empty() { "of the preset".to_owned() } else { settings(plan) };
+    let settings = if plan.settings.is_empty() { "preset defaults".to_owned() } else { settings(plan) };
     format!("{} members; faults: {kinds}; settings: {settings}", plan.nodes)
 }
 
@@ -253,7 +254,7 @@ pub(super) fn describe_outcome(outcome: &Outcome, out: &mut impl Write) -> Resul
     let counters = &outcome.counters;
     writeln!(
         out,
-        "{} simulated: {} datagrams sent, {} delivered, {} lost, {} copied, {} damaged",
+        "{} simulated: {} datagrams sent, {} delivered, {} lost, {} duplicated, {} corrupted",
         Time::ZERO + outcome.simulated,
         counters.sent,
         counters.delivered,
@@ -262,15 +263,17 @@ pub(super) fn describe_outcome(outcome: &Outcome, out: &mut impl Write) -> Resul
         counters.damaged,
     )?;
     if let Some(healed_in) = outcome.healed_in {
-        writeln!(out, "agreement {} after the last healing", Time::ZERO + healed_in)?;
+        writeln!(out, "converged {} after the last fault healed", Time::ZERO + healed_in)?;
     }
     match &outcome.verdict {
         Verdict::Passed if outcome.judged.iter().all(|(_, cases)| *cases == 0) => {
-            writeln!(out, "what the scenario expects has come true; no check has run")?;
+            writeln!(out, "all expectations met; checks were skipped")?;
         }
-        Verdict::Passed => writeln!(out, "all checks held")?,
+        Verdict::Passed => writeln!(out, "all checks passed")?,
         Verdict::Violated(violation) => writeln!(out, "VIOLATION {violation}")?,
-        Verdict::Inconclusive(kinds) => writeln!(out, "INCONCLUSIVE: no effect of: {}", trial::names(kinds))?,
+        Verdict::Inconclusive(kinds) => {
+            writeln!(out, "INCONCLUSIVE: these faults had no effect: {}", trial::names(kinds))?
+        }
     }
     writeln!(out, "trace {}", trial::hash_text(outcome.trace.value()))?;
     Ok(())

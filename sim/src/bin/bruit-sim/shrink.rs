@@ -12,7 +12,7 @@ use super::{Exit, Failure};
 pub(super) struct Arguments {
     #[command(flatten)]
     run: subject::Chosen,
-    /// Write what is left to this file; by default to one in this folder whose name is that of the run and `-small`
+    /// Write the minimal run to this file (default: the run's name plus `-small`, in the current directory)
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
@@ -26,14 +26,14 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     let path = || PathBuf::from(format!("{}-small.{extension}", arguments.run.name()));
     let path = arguments.out.clone().unwrap_or_else(path);
     let Some(result) = arguments.run.shrink(subject) else {
-        writeln!(out, "all checks hold, so there is nothing to shrink")?;
+        writeln!(out, "all checks passed, so there is nothing to shrink")?;
         return Ok(Exit::Held);
     };
     write(&path, &result.smallest)?;
     writeln!(out, "{}", result.violation)?;
     writeln!(out, "before: {}", result.before)?;
     writeln!(out, "after:  {}", result.after)?;
-    let end = if result.complete { "nothing more can be left out" } else { "the time was over" };
+    let end = if result.complete { "nothing more can be removed" } else { "time limit reached" };
     writeln!(out, "{} runs; {end}", result.runs)?;
     let shown = path.display();
     writeln!(out, "\nwritten to {shown}")?;
@@ -71,7 +71,7 @@ fn write(path: &Path, subject: &Subject) -> Result<(), Failure> {
         Subject::Plan(plan) => serde_json::to_string_pretty(plan).map_err(|error| error.to_string()),
         Subject::Scenario(scenario) => sparse(scenario).map_err(|error| error.to_string()),
     };
-    let text = text.map_err(|error| Failure::Usage(format!("the run cannot be written: {error}")))?;
+    let text = text.map_err(|error| Failure::Usage(format!("cannot serialise the run: {error}")))?;
     std::fs::write(path, text + "\n")
         .map_err(|error| Failure::Usage(format!("cannot write {}: {error}", path.display())))
 }

@@ -12,17 +12,17 @@ use super::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Chosen {
-    /// The seed of a fault plan, a file with a plan (.json) or a scenario (.toml), or the name of a built-in
+    /// The seed of a fault plan, a plan file (.json), a scenario file (.toml), or the name of a built-in
     /// scenario
     #[arg(value_name = "SEED|FILE|SCENARIO")]
     run: String,
     /// The plan generator: mixed, basic, wide, elections, generations, topology, store or locks
     #[arg(long, default_value_t)]
     plans: Generator,
-    /// The seed of a scenario; by default the one that it names
+    /// The seed for a scenario (default: the scenario's own seed)
     #[arg(long)]
     seed: Option<u64>,
-    /// Stop shrinking after this time, with the smallest run until then
+    /// Stop shrinking after this time, and use the smallest failing run found so far
     #[arg(long, default_value = "60s", value_parser = duration)]
     limit: Duration,
 }

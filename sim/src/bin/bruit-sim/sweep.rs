@@ -24,10 +24,10 @@ use shard::Shard;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The seeds, such as `0..1000`, which ends with seed 999
+    /// The range of seeds, such as `0..1000` (seeds 0 to 999)
     #[arg(long, default_value = "0..1000")]
     seeds: Seeds,
-    /// Run only one part of the seeds, such as 2/8: the second of eight. `merge` puts the parts together
+    /// Run only one shard of the seeds, such as 2/8 for the second of eight. `merge` combines the shards
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
     #[command(flatten)]
@@ -35,7 +35,7 @@ pub(super) struct Arguments {
     /// The plan generator: mixed (all features together), basic (frozen seeds), or one focus: wide, elections, generations, topology, store or locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
     plans: Generator,
-    /// Run this scenario with each seed instead of the fault plan of the seed
+    /// Run this scenario with each seed instead of the seed's fault plan
     #[arg(long)]
     scenario: Option<PathBuf>,
     /// Stop after this many seeds have failed; 0 for no limit
@@ -44,7 +44,7 @@ pub(super) struct Arguments {
     /// Fail if a main check of locks or the KV store applies in fewer than half of the runs that use the feature, or if no run reaches one of the counted limits
     #[arg(long, conflicts_with = "scenario")]
     require_coverage: bool,
-    /// Print one JSON object for each seed, and at the end one with the totals
+    /// Print one JSON object per seed, then one with the totals
     #[arg(long)]
     json: bool,
 }

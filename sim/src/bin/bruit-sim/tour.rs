@@ -23,7 +23,7 @@ pub(super) struct Arguments {
     /// The seed of the tour
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Draw the tour to this file: which members see each other, over time
+    /// Write an SVG image to this file that shows which members see each other over time
     #[arg(long, value_name = "FILE")]
     pub(super) svg: Option<PathBuf>,
 }
@@ -34,15 +34,16 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     let views = Views::default();
     let mut story = Story::new(*seed, views.clone());
     let about = format!(
-        "{NODES} members of one cluster run in this process, in virtual time. Links take 1 to 10 ms \
-         and lose 5 % of all datagrams. Watch the last column: how many members each one sees alive."
+        "A cluster of {NODES} members runs in this process, in virtual time. Links have a delay of 1 \
+         to 10 ms and lose 5 % of all datagrams. The last column shows how many members each member \
+         considers alive."
     );
     paragraph(out, &about)?;
     writeln!(out)?;
     screen::heading(out)?;
     let violation = story.run(out)?;
     if let Some(canvas) = canvas {
-        let title = "The network is cut in two. When it heals, so does the cluster.";
+        let title = "A network partition splits the cluster, which recovers when it heals.";
         canvas.fill(&views.picture(title, &format!("bruit-sim, seed {seed}"), story.sim().now()))?;
     }
     writeln!(out)?;
@@ -51,7 +52,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     summary(&story, *seed, out)?;
     writeln!(out)?;
     if let Some(path) = svg {
-        paragraph(out, &format!("The picture is in {}.", path.display()))?;
+        paragraph(out, &format!("The image was written to {}.", path.display()))?;
         writeln!(out)?;
     }
     next(*seed, out)?;
@@ -62,8 +63,8 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
 fn verdicts(violation: Option<&Violation>, out: &mut impl Write) -> io::Result<()> {
     let promises: Vec<(&str, &str)> = checks::promises().collect();
     match violation {
-        None => writeln!(out, "{} checks watched every step, and all held:", promises.len())?,
-        Some(_) => writeln!(out, "{} checks watched every step, and one FAILED:", promises.len())?,
+        None => writeln!(out, "{} checks ran at every step, and all passed:", promises.len())?,
+        Some(_) => writeln!(out, "{} checks ran at every step, and one FAILED:", promises.len())?,
     }
     let (left, right) = promises.split_at(promises.len().div_ceil(2));
     let width = left.iter().map(|(_, promise)| promise.chars().count()).max().unwrap_or(0);
@@ -92,23 +93,23 @@ fn summary(story: &Story, seed: u64, out: &mut impl Write) -> io::Result<()> {
     let seconds = (sim.now().as_millis() / 1_000).max(1);
     let rate = counters.sent_bytes / u64::from(NODES) / seconds;
     let text = format!(
-        "In these {seconds} s each member sent {rate} bytes a second on average. \
-         {} of {} datagrams were lost, those at the cut included.",
+        "In these {seconds} s each member sent {rate} bytes per second on average. {} of {} datagrams \
+         were lost, including those dropped by the partition.",
         counters.dropped_all(),
         counters.sent,
     );
     paragraph(out, &text)?;
     let hash = hash_text(sim.trace_hash());
-    paragraph(out, &format!("Seed {seed} gives this run on every machine: its trace is {hash}."))
+    paragraph(out, &format!("Seed {seed} reproduces this run on any machine. Its trace hash is {hash}."))
 }
 
 fn next(seed: u64, out: &mut impl Write) -> io::Result<()> {
     let another = format!("--seed {}", seed.wrapping_add(1));
     writeln!(out, "Try next:")?;
     for (command, what) in [
-        (another.as_str(), "with other luck"),
-        ("--svg cut.svg", "the cut as a picture"),
-        ("run partition-heals", "a cut into three"),
+        (another.as_str(), "a different run"),
+        ("--svg cut.svg", "this run as an image"),
+        ("run partition-heals", "a three-way partition"),
     ] {
         writeln!(out, "  cargo run --bin bruit-sim -- {command:<21} {what}")?;
     }

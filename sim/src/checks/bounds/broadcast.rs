@@ -9,29 +9,34 @@ use bruit_core::{
 
 use super::tries;
 
-/// The bounds of the broadcast for one configuration in a group of one size.
+/// The broadcast bounds for one configuration and cluster size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BroadcastBounds {
-    /// The time from knowing that a message exists to having it: the delay before it is asked for, and one `request_timeout`
-    /// for each try until a request and its answer get through.
+    /// The time from learning that a message exists to receiving it: the delay before the first request, plus
+    /// one `request_timeout` per attempt until a request and its response both arrive.
     pub ask: Duration,
-    /// The time in which the comparison of marks brings a message from one member to the next: the origin is silent for
-    /// `quiet_after`, one ping shows that the roots differ, another that they still differ after a spread, an exchange finds
-    /// the difference, and a request fetches the message.
+    /// The time in which anti-entropy moves a message from one member to the next.
+    ///
+    /// The origin is idle for `quiet_after`. One ping shows that the root hashes differ, and a second ping
+    /// that they still differ after a spread. An exchange of high-water marks then finds the message, and a
+    /// request fetches it.
     pub hop: Duration,
-    /// CB6: the time from submission until all undisturbed members have the message. A relay, a batch and a multicast take it if
-    /// nothing is lost, for each step of a relay up to a silent delegate. A push and a pull may fail by chance, so for them it is
-    /// the time of the comparison of marks: ⌈log₂(n + 1)⌉ hops at good health.
+    /// The time from submission until all members without faults have the message (check CB6).
+    ///
+    /// For relay, batch and multicast, this is the time without loss, with up to one silent delegate per
+    /// relay step. Push and pull can fail by chance, so their bound is that of anti-entropy: ⌈log₂(n + 1)⌉
+    /// hops at good local health.
     pub everywhere: Duration,
-    /// CB4: the time from the last disturbance until all members have the message: the agreement of membership, and
-    /// ⌈log₂(n + 1)⌉ hops at the worst health.
+    /// The time from the last fault until all members have the message: membership convergence, plus
+    /// ⌈log₂(n + 1)⌉ hops at the worst local health (check CB4).
     pub repair: Duration,
-    /// CB10: the time from the later of the last disturbance and the last submission until nothing is sent for broadcasts:
-    /// the repair ends, the gaps that remain are given up, and the rounds of digests end.
+    /// The time from the last fault or submission until broadcast traffic stops. By then repair has
+    /// completed, remaining gaps are reported as lost, and digest rounds have ended (check CB10).
     pub quiet: Duration,
-    /// CB3: the time in which a member asks all others for a message before it reports it as lost.
+    /// The time in which a member requests a message from all other members before it reports the message as
+    /// lost (check CB3).
     pub poll: Duration,
-    /// The bytes of payloads a second that one node sends at least, if so many are waiting.
+    /// The minimum payload bytes per second that a node sends while it has a backlog.
     pub bytes_per_second: u64,
 }
 
@@ -55,7 +60,7 @@ impl BroadcastBounds {
         let (well, worst) =
             (membership.probe_interval, membership.probe_interval * u32::from(membership.health_max));
         let repair = agreement + hop_at(worst) * log;
-        // Whoever has to wait for a silent delegate does so for three tries, each at most four round trips long.
+        // A member waits for a silent delegate for three attempts, each at most four round trips long.
         let step = settings.batch + round_trip * 12 * tries;
         let everywhere = match settings.first {
             FirstPhase::Relay { .. } => step * log,
@@ -79,7 +84,7 @@ impl BroadcastBounds {
         Self { ask, hop: hop_at(worst), everywhere, repair, quiet, poll, bytes_per_second }
     }
 
-    /// The time that this many bytes take over ⌈log₂(n + 1)⌉ hops, each at the least rate.
+    /// Returns the time to transfer this many bytes over ⌈log₂(n + 1)⌉ hops at the minimum rate.
     #[must_use]
     pub fn transfer(&self, bytes: u64, members: u32) -> Duration {
         let log = u64::from(u32::BITS - members.leading_zeros());

@@ -45,11 +45,12 @@ impl Case<'_> {
             .marks(node)
             .into_iter()
             .find(|mark| (mark.origin, mark.epoch) == (self.id.origin, self.id.epoch));
-        let known = known.map_or("knows nothing of that epoch".to_owned(), |mark| {
-            format!("knows up to {} of {}, without {:?}", mark.contiguous, mark.highest, mark.gaps)
+        let known = known.map_or("knows nothing about that epoch".to_owned(), |mark| {
+            format!("knows up to {} of {}, except {:?}", mark.contiguous, mark.highest, mark.gaps)
         });
         let text = format!(
-            "{} was sent at {} and {holder} holds it; this one was neither given it nor told that it is lost: it {known}",
+            "{} was sent at {} and {holder} has it cached, but this member neither delivered it nor \
+             reported it lost: it {known}",
             self.id, self.sent.at
         );
         Err(scene.violation(node, text))
@@ -157,12 +158,12 @@ mod tests {
     fn a_missing_message_is_found_after_the_bound() {
         let mut history = given_to_two();
         history.ends().is_silent();
-        history.after(bound()).ends().fires("n1:1:1 was sent at 1.000s and n1 holds it");
+        history.after(bound()).ends().fires("n1:1:1 was sent at 1.000s and n1 has it cached");
     }
 
     #[test]
     fn a_missing_message_is_found_at_once_where_nobody_waits_for_anything() {
-        given_to_two().root(2, 0).ends().fires("n1:1:1 was sent at 1.000s and n1 holds it");
+        given_to_two().root(2, 0).ends().fires("n1:1:1 was sent at 1.000s and n1 has it cached");
     }
 
     #[test]

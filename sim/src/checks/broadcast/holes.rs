@@ -23,7 +23,7 @@ impl Holes {
         let receiver = scene.messages.receiver(node);
         let object = |text: String| Err(scene.violation(node, text));
         if receiver.is_lost(id) {
-            return object(format!("it is given {id}, which was reported as lost"));
+            return object(format!("delivered {id}, which was reported as lost"));
         }
         let unjudged = scene.world.has_twin(id.origin) || scene.world.has_hidden(node, id.origin);
         if scene.config.broadcast.order == Order::Arrival || unjudged {
@@ -31,14 +31,14 @@ impl Holes {
         }
         let Some(latest) = receiver.latest(id.origin) else { return Ok(()) };
         if (latest.epoch, latest.seq) >= (id.epoch, id.seq) {
-            return object(format!("it is given {id} after {latest}"));
+            return object(format!("delivered {id} after {latest}"));
         }
         let passed = (latest.seq + 1..id.seq).take_while(|_| latest.epoch == id.epoch);
         let settled =
             |id: &MessageId| receiver.is_lost(*id) || receiver.times(*id) > 0 || earlier(node, *id, scene);
         match passed.map(|seq| MessageId { seq, ..id }).find(|passed| !settled(passed)) {
             Some(hole) => {
-                object(format!("it is given {id} after {latest}, and {hole} was not reported as lost"))
+                object(format!("delivered {id} after {latest}, but {hole} was not reported as lost"))
             }
             None => Ok(()),
         }
@@ -51,29 +51,26 @@ impl Holes {
     ) -> Result<(), Violation> {
         let receiver = scene.messages.receiver(node);
         let object = |text: &str| {
-            Err(scene.violation(
-                node,
-                format!("it is told that {origin}:{epoch}:{first}..={last} is lost, {text}"),
-            ))
+            Err(scene.violation(node, format!("reported {origin}:{epoch}:{first}..={last} as lost, {text}")))
         };
         if first == 0 || first > last {
             return object("which is not a range");
         }
         if let Some(seq) = receiver.of(origin, epoch, first).find(|seq| *seq <= last) {
-            return object(&format!("and was given number {seq}"));
+            return object(&format!("but delivered number {seq}"));
         }
         if receiver.lost(origin, epoch).iter().any(|range| *range.start() <= last && first <= *range.end()) {
-            return object("a part of it for the second time");
+            return object("part of it for the second time");
         }
         if last > scene.messages.highest(origin, epoch) && !scene.world.has_twin(origin) {
-            return object("and the last of them were never sent");
+            return object("but the end of the range was never sent");
         }
         let held = (first..=last).find_map(|seq| {
             let id = MessageId { origin, epoch, seq };
             scene.world.indices().find(|other| Self::could_serve(node, *other, id, scene)).map(|by| (seq, by))
         });
         match held {
-            Some((seq, by)) => object(&format!("and {by}, which it can reach, holds number {seq}")),
+            Some((seq, by)) => object(&format!("but {by} is reachable and has number {seq}")),
             None => Ok(()),
         }
     }
@@ -118,7 +115,8 @@ impl Holes {
             (base.unwrap_or(contiguous + 1)..=*contiguous).find(|seq| !settled(*seq) && !earlier(*seq));
         if let Some(hole) = hole {
             let text = format!(
-                "{origin}:{epoch}:{hole} counts as settled, and it was neither delivered nor reported as lost"
+                "{origin}:{epoch}:{hole} counts as settled, but was neither delivered nor reported as \
+                 lost"
             );
             return Err(scene.violation(node, text));
         }
@@ -133,7 +131,7 @@ impl Holes {
         };
         if waiting.len() > may_wait {
             let text = format!(
-                "{origin}:{epoch}:{} is known, and neither delivered, nor lost, nor asked for ({} held back)",
+                "{origin}:{epoch}:{} is known, but not delivered, lost or requested ({} held back)",
                 waiting[0], may_wait
             );
             return Err(scene.violation(node, text));
@@ -264,7 +262,7 @@ mod tests {
             history
         };
         let poll = Fixture::new(3, "CB3").bounds().broadcast.poll;
-        lost(poll).fires("and n3, which it can reach, holds number 1");
+        lost(poll).fires("but n3 is reachable and has number 1");
         lost(poll / 2).is_silent();
     }
 
@@ -298,7 +296,7 @@ mod tests {
             history.after(poll).loses(1, 1, (1, 1));
             history
         };
-        lost(&[2]).fires("holds number 1");
+        lost(&[2]).fires("has number 1");
         lost(&[2, 3]).is_silent();
     }
 
@@ -306,7 +304,7 @@ mod tests {
     fn an_impossible_loss_is_found() {
         let mut history = sent(4, Order::Arrival);
         gets(&mut history, &[2]);
-        history.loses(1, 1, (1, 3)).fires("was given number 2");
+        history.loses(1, 1, (1, 3)).fires("delivered number 2");
         sent(4, Order::Arrival).loses(1, 1, (4, 5)).fires("never sent");
         sent(4, Order::Arrival).loses(1, 1, (3, 2)).fires("not a range");
         sent(4, Order::Arrival).loses(1, 1, (1, 2)).loses(1, 1, (2, 3)).fires("second time");

@@ -22,13 +22,14 @@ impl Integrity {
         let object = |text: String| Err(scene.violation(node, text));
         scene.judges();
         let Some(sent) = scene.messages.get(id) else {
-            return object(format!("it is given {id}, which was never sent"));
+            return object(format!("delivered {id}, which was never sent"));
         };
         if !sent.contents.iter().any(|(of, bytes)| of == topic && bytes == payload) {
             let (of, bytes) = &sent.contents[0];
             let made_by = stamp(payload).map_or(NodeId::NOBODY, |(origin, _)| origin);
             return object(format!(
-                "it is given {} bytes about `{topic}` (made by {made_by}) as {id}, and {} bytes about `{of}` were sent",
+                "delivered {} bytes on topic `{topic}` (created by {made_by}) as {id}, but {} bytes \
+                 on topic `{of}` were sent",
                 payload.len(),
                 bytes.len()
             ));
@@ -38,7 +39,7 @@ impl Integrity {
         if (hops == 0) == own || scene.world.has_twin(id.origin) {
             return Ok(());
         }
-        object(format!("it is given {id} after {hops} hops, and {} has sent it", sent.by))
+        object(format!("delivered {id} after {hops} hops, but its sender is {}", sent.by))
     }
 
     fn accepted(node: Index, id: MessageId, scene: &Scene<'_>) -> Result<(), Violation> {
@@ -59,7 +60,7 @@ impl Integrity {
             return Ok(());
         }
         let before = scene.messages.issued(node).map_or("nothing".to_owned(), |last| last.to_string());
-        Err(scene.violation(node, format!("it sends {id} after {before}")))
+        Err(scene.violation(node, format!("sent {id} after {before}")))
     }
 }
 
@@ -80,7 +81,7 @@ impl Check<Scene<'_>> for Integrity {
             }
             Happening::Answered { node, answer: Err(why) } => match scene.messages.asked(node) {
                 Some((_, Some(id))) => {
-                    Err(scene.violation(node, format!("it delivers {id} and refuses to send it: {why:?}")))
+                    Err(scene.violation(node, format!("delivered {id} but refuses to send it: {why:?}")))
                 }
                 _ => Ok(()),
             },
@@ -102,10 +103,10 @@ mod tests {
     fn other_bytes_and_another_topic_are_found() {
         let mut history = Fixture::new(2, "CB1");
         history.broadcasts(0, 1, b"hello").gets(1, message(1, 1, 1), b"hallo");
-        history.fires("5 bytes about ``");
+        history.fires("5 bytes on topic ``");
         let mut history = Fixture::new(2, "CB1");
         history.broadcasts(0, 1, b"hello").gets_about(1, message(1, 1, 1), "news", b"hello", 1);
-        history.fires("about `news`");
+        history.fires("on topic `news`");
     }
 
     #[test]

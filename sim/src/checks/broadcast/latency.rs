@@ -30,10 +30,9 @@ impl Latency {
         if took <= bound {
             return Ok(());
         }
-        let how = if scene.messages.receiver(node).times(id) > 0 { "is given" } else { "still lacks" };
-        let text = format!(
-            "it {how} {id} {took:.1?} after it was sent, without a disturbance; the bound is {bound:.1?}"
-        );
+        let how = if scene.messages.receiver(node).times(id) > 0 { "delivered" } else { "is still missing" };
+        let text =
+            format!("{how} {id} {took:.1?} after it was sent, without a fault; the bound is {bound:.1?}");
         Err(scene.violation(node, text))
     }
 }
@@ -82,7 +81,7 @@ mod tests {
     #[test]
     fn a_message_that_does_not_arrive_is_found() {
         let bound = Fixture::new(3, "CB6").bounds().broadcast.everywhere;
-        late(bound + Duration::from_secs(1)).ends().fires("still lacks n1:1:1");
+        late(bound + Duration::from_secs(1)).ends().fires("is still missing n1:1:1");
         late(bound / 2).ends().is_silent();
     }
 

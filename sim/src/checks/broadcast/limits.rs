@@ -33,7 +33,7 @@ impl Check<Scene<'_>> for Limits {
         ];
         match counted.iter().find(|(_, count, most)| count > most) {
             Some((what, count, most)) => {
-                Err(scene.violation(node, format!("it holds {count} {what}, and the limit is {most}")))
+                Err(scene.violation(node, format!("limit exceeded: {count} {what}, the limit is {most}")))
             }
             None => Ok(()),
         }

@@ -24,7 +24,7 @@ impl Check<Scene<'_>> for Once {
             Some(since) => format!("which its boot at {since} should remember"),
             None => format!("in the same boot since {}", receiver.since),
         };
-        Err(scene.violation(node, format!("it is given {id} again, {boot}")))
+        Err(scene.violation(node, format!("delivered {id} again, {boot}")))
     }
 }
 

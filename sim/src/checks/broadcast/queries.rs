@@ -42,19 +42,19 @@ impl Queries {
     ) -> Result<(), Violation> {
         scene.judges();
         let object = |text: &str| {
-            Err(scene.violation(node, format!("it is given the response of {from} to {query}, {text}")))
+            Err(scene.violation(node, format!("received the response of {from} to {query}, {text}")))
         };
         let Some(asked) = self.asked.get_mut(&(node, query)) else {
-            return object("which it has not asked");
+            return object("which it never sent");
         };
         if asked.has_ended || scene.node(node).is_some_and(|inside| inside.now() >= asked.ends) {
-            return object("which has ended");
+            return object("which has completed");
         }
         if !asked.responded.insert(from) {
             return object("for the second time");
         }
         if *replied != reply(from, query) {
-            return object("and it is that of another member, or to another query");
+            return object("but it belongs to a different member or query");
         }
         Ok(())
     }
@@ -68,14 +68,16 @@ impl Queries {
         scene: &Scene<'_>,
     ) -> Result<(), Violation> {
         let Some(asked) = self.asked.get_mut(&(node, query)) else {
-            return Err(scene.violation(node, format!("{query} ends, which it has not asked")));
+            return Err(scene.violation(node, format!("completed {query}, which it never sent")));
         };
         if core::mem::replace(&mut asked.has_ended, true) {
-            return Err(scene.violation(node, format!("{query} ends for the second time")));
+            return Err(scene.violation(node, format!("completed {query} for the second time")));
         }
         let wrong = silent.iter().find(|id| asked.responded.contains(id));
         if let Some(id) = wrong {
-            return Err(scene.violation(node, format!("{id} has responded to {query}, and is called silent")));
+            return Err(
+                scene.violation(node, format!("{id} responded to {query}, but is reported as silent"))
+            );
         }
         let is_prompt = |id| silent.contains(&id) && responds_after(id, query) == Some(Duration::ZERO);
         // Progress under load: a response needs a path, but no direct link.
@@ -133,7 +135,7 @@ impl Check<Scene<'_>> for Queries {
             Happening::Notice { node, notice: Notice::Query { id, .. } } => {
                 scene.judges();
                 if self.shown.insert((node, *id), scene.at).is_some() {
-                    return Err(scene.violation(node, format!("it is asked {id} for the second time")));
+                    return Err(scene.violation(node, format!("received query {id} for the second time")));
                 }
             }
             Happening::Notice { node, notice: Notice::Response { query, from, reply } }
@@ -191,13 +193,13 @@ mod tests {
         history.fires("for the second time");
         let mut history = asked();
         responds(&mut history, 1, 2, &two);
-        history.fires("which it has not asked");
+        history.fires("which it never sent");
         let mut history = asked();
         responds(&mut history, 0, 3, &two);
-        history.fires("that of another member");
+        history.fires("belongs to a different member");
         let mut history = asked();
         responds(&mut history, 0, 2, &Reply::Failed("no disk".to_owned()));
-        history.fires("that of another member");
+        history.fires("belongs to a different member");
     }
 
     #[test]
@@ -206,7 +208,7 @@ mod tests {
         ends(&mut history, &[2, 3]);
         history.is_silent();
         responds(&mut history, 0, 2, &reply(NodeId(2), ID));
-        history.fires("which has ended");
+        history.fires("which has completed");
     }
 
     #[test]
@@ -214,7 +216,7 @@ mod tests {
         let mut history = asked();
         responds(&mut history, 0, 2, &reply(NodeId(2), ID));
         ends(&mut history, &[2]);
-        history.fires("is called silent");
+        history.fires("is reported as silent");
         let mut history = asked();
         let asks = || Notice::Query {
             id: ID,
@@ -223,6 +225,6 @@ mod tests {
             within: core::time::Duration::from_secs(1),
         };
         history.notices(1, &asks()).is_silent();
-        history.notices(1, &asks()).fires("asked n1:1:1 for the second time");
+        history.notices(1, &asks()).fires("received query n1:1:1 for the second time");
     }
 }

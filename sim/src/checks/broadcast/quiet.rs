@@ -27,7 +27,7 @@ impl Check<Scene<'_>> for Quiet {
         match datagram.kinds().find(ends) {
             Some(kind) => {
                 let text = format!(
-                    "it sends {}, and the last broadcast was {:.0?} ago",
+                    "sent {}, although the last broadcast was {:.0?} ago",
                     kind.name(),
                     scene.at.since(last)
                 );
@@ -59,7 +59,7 @@ mod tests {
         let mut history = Fixture::new(2, "CB10");
         let bound = history.bounds().broadcast.quiet;
         history.acquainted().broadcasts(0, 1, b"a").after(bound).sends(0, &fragment()).is_silent();
-        history.after(Duration::from_secs(1)).sends(0, &fragment()).fires("it sends publish");
+        history.after(Duration::from_secs(1)).sends(0, &fragment()).fires("sent publish");
     }
 
     #[test]

@@ -32,8 +32,8 @@ struct Open {
 
 impl Reports {
     fn has(&self, id: MessageId, member: NodeId, scene: &Scene<'_>) -> bool {
-        // A message that waits for its order or for the disk is held, and was not delivered yet. Whoever has started again since
-        // the message was sent may have held it before.
+        // A message that waits for ordering or for the disk is cached, but not yet delivered. A member that
+        // restarted after the message was sent may have had it before.
         let sent = scene.messages.get(id).map(|sent| sent.at);
         let since = |index: Index| {
             scene.messages.receiver(index).since.max(self.resumed.get(&index).copied().unwrap_or(Time::ZERO))
@@ -70,7 +70,7 @@ impl Reports {
                 return Ok(());
             }
             return Err(
-                scene.violation(node, format!("it reports {reached:?} of {id}, for which no report is open"))
+                scene.violation(node, format!("reported {reached:?} for {id}, but no report is open"))
             );
         };
         scene.judges();
@@ -83,7 +83,7 @@ impl Reports {
         };
         if wrong {
             let text = format!(
-                "it reports {reached:?} of {id}, and {lacking:?} of {} have not had it",
+                "reported {reached:?} for {id}, but {lacking:?} of {} have not received it",
                 members.len()
             );
             return Err(scene.violation(node, text));
@@ -125,9 +125,10 @@ impl Check<Scene<'_>> for Reports {
         // A paused process may have its tick late, and clocks run at different speeds.
         let late = |open: &Open| open.ends + scene.bounds.agreement < scene.at;
         match self.open.iter().find(|((node, _), open)| late(open) && scene.world.is_up(*node)) {
-            Some(((node, id), open)) => {
-                Err(scene.violation(*node, format!("its report of {id} should have ended at {}", open.ends)))
-            }
+            Some(((node, id), open)) => Err(scene.violation(
+                *node,
+                format!("the delivery report for {id} should have completed at {}", open.ends),
+            )),
             None => Ok(()),
         }
     }
@@ -162,7 +163,7 @@ mod tests {
     #[test]
     fn a_report_of_all_while_one_lacks_the_message_is_found() {
         let all = |without: &[u64]| Reached::All { without: without.iter().copied().map(NodeId).collect() };
-        reports(&mut reported(), all(&[])).fires("[NodeId(3)] of 3 have not had it");
+        reports(&mut reported(), all(&[])).fires("[NodeId(3)] of 3 have not received it");
         reports(&mut reported(), all(&[3])).is_silent();
         reports(reported().gets(2, message(1, 1, 1), b"a"), all(&[])).is_silent();
         // Member 3 may have held it before it went back to its snapshot.
@@ -182,6 +183,6 @@ mod tests {
     fn a_report_that_does_not_end_is_found() {
         let agreement = Fixture::new(3, "CB11").bounds().agreement;
         reported().after(agreement).ends().is_silent();
-        reported().after(agreement + Duration::from_secs(11)).ends().fires("should have ended");
+        reported().after(agreement + Duration::from_secs(11)).ends().fires("should have completed");
     }
 }

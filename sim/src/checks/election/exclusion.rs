@@ -41,7 +41,9 @@ impl Check<Scene<'_>> for Exclusion {
             self.leaders.iter().filter(|other| **other != node && !are_apart(node, **other, scene));
         match others.find_map(|other| Some((other, token(*other, scene)?))) {
             Some((other, token)) => {
-                let text = format!("it leads with token {own}, and {other} with token {token}");
+                let text = format!(
+                    "two leaders: this member leads with token {own}, and {other} with token {token}"
+                );
                 Err(scene.violation(node, text))
             }
             None => Ok(()),

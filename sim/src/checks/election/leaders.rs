@@ -80,7 +80,7 @@ impl Leaders {
         if told_token == token {
             return Ok(());
         }
-        Err(scene.violation(node, format!("it was told that {told}, and its token is {token:?}")))
+        Err(scene.violation(node, format!("the last notice was that {told}, but its token is {token:?}")))
     }
 
     fn judge(side: &[Index], scene: &Scene<'_>) -> Result<(), Violation> {
@@ -90,15 +90,16 @@ impl Leaders {
         scene.judges();
         let Some((leader, token)) = leader else {
             return match candidates.first() {
-                Some(Candidate { index, .. }) => {
-                    Err(scene.violation(*index, "nobody leads, long after the last change, and it could"))
-                }
+                Some(Candidate { index, .. }) => Err(scene.violation(
+                    *index,
+                    "no leader long after the last change, although this member could lead",
+                )),
                 None => Ok(()),
             };
         };
         let highest = candidates.first().map(|candidate| candidate.index);
         if scene.config.election.mode == ElectionMode::Bully && highest != Some(leader) {
-            return Err(scene.violation(leader, "it leads, and is not the highest candidate"));
+            return Err(scene.violation(leader, "this member leads, but is not the highest candidate"));
         }
         let id = scene.world.id(leader);
         for index in side.iter().filter(|index| **index != leader) {
@@ -107,7 +108,8 @@ impl Leaders {
             let follows = matches!(leadership, Leadership::Following { leader, token: of, .. }
                 if (leader, of) == (id, token));
             if !follows {
-                let text = format!("it says that {leadership}, and {leader} leads with token {token}");
+                let text =
+                    format!("this member reports that {leadership}, but {leader} leads with token {token}");
                 return Err(scene.violation(*index, text));
             }
         }
@@ -123,10 +125,10 @@ impl Check<Scene<'_>> for Leaders {
         match *happening {
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
                 if self.told.insert(node, *leadership) == Some(*leadership) {
-                    return Err(scene.violation(node, format!("it is told twice that {leadership}")));
+                    return Err(scene.violation(node, format!("duplicate notice that {leadership}")));
                 }
                 if self.is_settled(scene.bounds.agreement, scene) {
-                    let text = format!("it is told that {leadership}, long after the last change");
+                    let text = format!("notice that {leadership}, long after the last change");
                     return Err(scene.violation(node, text));
                 }
             }
@@ -173,9 +175,9 @@ mod tests {
         let (node, at) = leader(1, Duration::from_secs(20));
         let mut history = Fixture::configured(1, "CE3", leased());
         history.after(at).becomes(0, node.clone()).ends().is_silent();
-        history.after(Duration::from_secs(9)).ends().fires("nobody leads");
+        history.after(Duration::from_secs(9)).ends().fires("no leader");
         let mut history = Fixture::configured(2, "CE3", leased());
-        history.after(at).becomes(0, node).ends().fires("it says that");
+        history.after(at).becomes(0, node).ends().fires("this member reports that");
     }
 
     #[test]
@@ -187,7 +189,7 @@ mod tests {
         history
             .notices(0, &Notice::Leadership(Leadership::Vacant))
             .becomes(0, node)
-            .fires("and its token is");
+            .fires("but its token is");
     }
 
     #[test]
@@ -195,7 +197,7 @@ mod tests {
         let vacant = Notice::Leadership(Leadership::Vacant);
         let mut history = Fixture::configured(2, "CE3", leased());
         history.notices(0, &vacant).is_silent();
-        history.notices(0, &vacant).fires("told twice");
+        history.notices(0, &vacant).fires("duplicate notice");
         let mut history = Fixture::configured(2, "CE3", leased());
         let bound = history.bounds().agreement;
         history.after(bound + Duration::from_secs(20)).notices(0, &vacant).fires("long after");

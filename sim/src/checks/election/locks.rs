@@ -1,4 +1,5 @@
-//! CE4 to CE6: one process at a time holds a name, under tokens that rise, and whoever waits has its turn (rules E19 to E22).
+//! CE4 to CE6: a lock has one holder at a time, its fencing tokens increase, and every waiter eventually
+//! acquires it (rules E19 to E22).
 
 use std::collections::BTreeMap;
 
@@ -47,7 +48,9 @@ impl Check<Scene<'_>> for Holders {
             // Two clusters of one name have a leader each until they have met.
             holders.retain(|holder, _| *holder == node || token(*holder, name, scene).is_some());
             if let Some((other, _)) = holders.iter().find(|(other, of)| **other != node && **of == won_in) {
-                let text = format!("it holds {name} with token {own}, and so does {other}");
+                let text = format!(
+                    "two holders: this member holds {name} with token {own}, and {other} holds it too"
+                );
                 return Err(scene.violation(node, text));
             }
         }
@@ -78,8 +81,10 @@ impl Check<Scene<'_>> for LockTokens {
                 scene.judges();
                 let highest = self.highest.entry((life(*node, scene), name.to_string())).or_default();
                 if token <= highest {
-                    let text =
-                        format!("it holds {name} with token {token}, and an earlier one was {highest}");
+                    let text = format!(
+                        "fencing token did not increase: holds {name} with token {token}, but an \
+                         earlier one was {highest}"
+                    );
                     return Err(scene.violation(*node, text));
                 }
                 *highest = *token;
@@ -127,7 +132,7 @@ impl Check<Scene<'_>> for Line {
                 if self.is_settled(scene) =>
             {
                 scene.judges();
-                return Err(scene.violation(*node, format!("it loses {name}, long after the last change")));
+                return Err(scene.violation(*node, format!("lost lock {name} long after the last change")));
             }
             _ => {}
         }
@@ -150,7 +155,7 @@ impl Check<Scene<'_>> for Line {
             }
             scene.judges();
             if !running(scene).any(|other| token(other, name, scene).is_some()) {
-                return Err(scene.violation(*node, format!("it waits for {name}, and nobody holds it")));
+                return Err(scene.violation(*node, format!("still waiting for lock {name}, which is free")));
             }
         }
         Ok(())
@@ -183,7 +188,7 @@ mod tests {
         history.after(Duration::from_secs(20)).becomes(1, other.clone()).is_silent();
         let mut history = Fixture::configured(2, "CE4", leased());
         history.after(at).becomes(0, one).is_silent();
-        history.becomes(1, other).fires("it holds x with token");
+        history.becomes(1, other).fires("this member holds x with token");
     }
 
     #[test]

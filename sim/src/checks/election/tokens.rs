@@ -32,7 +32,10 @@ impl Check<Scene<'_>> for Tokens {
                 scene.judges();
                 let highest = self.highest.entry(super::life(node, scene)).or_default();
                 if *token <= *highest {
-                    let text = format!("it leads with token {token}, and an earlier one was {highest}");
+                    let text = format!(
+                        "fencing token did not increase: leads with token {token}, but an earlier one was \
+                     {highest}"
+                    );
                     return Err(scene.violation(node, text));
                 }
                 *highest = *token;

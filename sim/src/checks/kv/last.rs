@@ -42,7 +42,7 @@ impl LastWrite {
         let is_alone = || scene.node(node).is_some_and(|inside| inside.members().count() <= 1);
         if self.waiting.contains(&node) && self.asked.get(&node).is_some_and(compares) && is_alone() {
             scene.judges();
-            return Err(scene.violation(node, "it has met nobody, and takes a write with a condition"));
+            return Err(scene.violation(node, "accepted a conditional write before contacting any member"));
         }
         Ok(())
     }
@@ -75,7 +75,7 @@ impl LastWrite {
             scene.judges();
             let shown = kv.entry(key).map(|entry| entry.version);
             if !shown.map_or_else(|| self.has_ended(key, seen.epoch), |shown| shown >= *seen) {
-                return Err(scene.violation(node, format!("it has had {key} at {seen}, and has lost it")));
+                return Err(scene.violation(node, format!("lost {key}, which it had at {seen}")));
             }
         }
         Ok(())
@@ -94,11 +94,11 @@ impl LastWrite {
             let Some(value) = value else { continue };
             scene.judges();
             if !self.values.contains(&(key.clone().into_owned(), of_bytes(&value.bytes))) {
-                return Err(scene.violation(node, format!("nobody has written what {key} has")));
+                return Err(scene.violation(node, format!("{key} has a value that was never written")));
             }
             let seen = reader.seen.entry(key.clone().into_owned()).or_default();
             if value.version < *seen {
-                let text = format!("{key} returns at {}, after {seen}", value.version);
+                let text = format!("{key} went back to {}, after {seen}", value.version);
                 return Err(scene.violation(node, text));
             }
             *seen = value.version;
@@ -152,7 +152,7 @@ impl Check<Scene<'_>> for LastWrite {
                     None => !stays || self.has_ended(key, *stamp),
                 };
                 if !is_later {
-                    let text = format!("it wrote {key} at {stamp}, and shows what was there before");
+                    let text = format!("wrote {key} at {stamp}, but still shows the previous value");
                     return Err(scene.violation(*node, text));
                 }
             }
@@ -182,7 +182,7 @@ mod tests {
         let before = inside.clone();
         inside.handle(put("k"), Time::ZERO);
         history.becomes(0, inside).notices(0, &Notice::KvChanged).is_silent();
-        history.becomes(0, before).notices(0, &Notice::KvChanged).fires("k returns at");
+        history.becomes(0, before).notices(0, &Notice::KvChanged).fires("k went back to");
     }
 
     #[test]
@@ -190,7 +190,10 @@ mod tests {
         let (mut history, mut inside) = (Fixture::new(1, "CK5"), node(1, 1, config()));
         history.becomes(0, inside.clone()).notices(0, &Notice::KvChanged);
         inside.handle(put("k"), Time::ZERO);
-        history.becomes(0, inside).notices(0, &Notice::KvChanged).fires("nobody has written what k has");
+        history
+            .becomes(0, inside)
+            .notices(0, &Notice::KvChanged)
+            .fires("k has a value that was never written");
     }
 
     #[test]
@@ -201,7 +204,7 @@ mod tests {
         inside.handle(put("k"), Time::ZERO);
         history.writes_kv(0, &Command::Kv(vec![Write::put("k", "v")]));
         history.becomes(0, inside).notices(0, &Notice::KvChanged).is_silent();
-        history.becomes(0, before).ends().fires("it has had k at");
+        history.becomes(0, before).ends().fires("lost k, which it had at");
     }
 
     #[test]
@@ -210,13 +213,13 @@ mod tests {
         history.becomes(0, inside).commanded(0, &Command::ExpectMembers { within: Duration::MAX });
         history.writes_kv(0, &Command::Kv(vec![Write::put("k", "v")])).is_silent();
         let write = Write::put("k", "v").expect(Expect::Nothing);
-        history.writes_kv(0, &Command::Kv(vec![write])).fires("it has met nobody");
+        history.writes_kv(0, &Command::Kv(vec![write])).fires("before contacting any member");
     }
 
     #[test]
     fn a_write_that_has_no_effect_is_found() {
         let (mut history, inside) = (Fixture::new(1, "CK5"), node(1, 1, config()));
         let write = Command::Kv(vec![Write::put("k", "v")]);
-        history.becomes(0, inside).writes_kv(0, &write).ends().fires("it wrote k at 7");
+        history.becomes(0, inside).writes_kv(0, &write).ends().fires("wrote k at 7");
     }
 }

@@ -1,4 +1,4 @@
-//! CK4: members that can reach each other show the same keys of the cluster (rules D9 to D11).
+//! CK4: members that can reach each other converge on the same KV data (rules D9 to D11).
 
 use core::time::Duration;
 
@@ -36,11 +36,11 @@ impl Check<Scene<'_>> for Shared {
                 scene.judges();
                 let differs = missing(one, other).or_else(|| missing(other, one));
                 if let Some(Entry { key, version, .. }) = differs {
-                    let text = format!("{key} at {version} is not the same here as at {first}");
+                    let text = format!("{key} at {version} differs between this member and {first}");
                     return Err(scene.violation(node, text));
                 }
                 if one.fingerprint() != other.fingerprint() {
-                    let text = format!("its root of the cluster's keys differs from that of {first}");
+                    let text = format!("the KV root hash differs between this member and {first}");
                     return Err(scene.violation(node, text));
                 }
             }
@@ -63,6 +63,6 @@ mod tests {
         history.acquainted().becomes(0, node(1, 1, config())).becomes(1, inside.clone());
         history.after(bound).ends().is_silent();
         inside.handle(Event::Command(Command::Kv(vec![Write::put("k", "v")])), Time::ZERO);
-        history.becomes(1, inside).ends().fires("is not the same here as at");
+        history.becomes(1, inside).ends().fires("differs between this member and");
     }
 }

@@ -1,4 +1,5 @@
-//! CK6: whoever follows the changes of the cluster's keys knows in the end what the node shows, or is told to read anew (rule D8).
+//! CK6: a KV watcher eventually matches the node, or is notified that it must read everything again (rule
+//! D8).
 
 use std::collections::BTreeMap;
 
@@ -55,7 +56,7 @@ impl Check<Scene<'_>> for KvWatched {
             let missed = shown.iter().find(|(key, value)| known.get(*key) != Some(value));
             let missed = missed.or_else(|| known.iter().find(|(key, _)| !shown.contains_key(*key)));
             if let Some((key, _)) = missed {
-                return Err(scene.violation(*node, format!("no change told of {key}")));
+                return Err(scene.violation(*node, format!("no change notice for {key}")));
             }
         }
         Ok(())
@@ -80,7 +81,7 @@ mod tests {
             if is_told {
                 history.notices(0, &Notice::KvChanged).ends().is_silent();
             } else {
-                history.ends().fires("no change told of l");
+                history.ends().fires("no change notice for l");
             }
         }
     }

@@ -46,7 +46,8 @@ impl Accuracy {
         }
         let since = if free == Time::ZERO { "ever".to_owned() } else { format!("since {free}") };
         let text = format!(
-            "{id} is called Down, but it runs, and no cut, pause, restart, move or high loss has disturbed the two {since}"
+            "{id} is marked down although it is running, and no partition, pause, restart, address \
+             change or high loss has affected either member {since}"
         );
         Err(scene.violation(observer, text))
     }
@@ -85,14 +86,14 @@ mod tests {
     #[test]
     fn a_false_down_is_found() {
         let mut history = Fixture::new(3, "CM2");
-        history.tells(0, MemberChange::Down, 2, 0).fires("n2 is called Down");
+        history.tells(0, MemberChange::Down, 2, 0).fires("n2 is marked down");
     }
 
     #[test]
     fn a_false_down_about_the_own_side_after_a_cut_is_found() {
         let mut history = Fixture::new(3, "CM2");
         history.cut(0, 2).cut(1, 2).tells(0, MemberChange::Down, 3, 0).heals().is_silent();
-        history.tells(0, MemberChange::Down, 2, 0).fires("n2 is called Down");
+        history.tells(0, MemberChange::Down, 2, 0).fires("n2 is marked down");
     }
 
     #[test]
@@ -108,8 +109,8 @@ mod tests {
             history.after(if late { doubt } else { doubt / 2 }).tells(0, MemberChange::Down, 2, 0);
             history
         };
-        down(false, true).fires("n2 is called Down");
-        down(true, true).fires("has disturbed the two since 2.000s");
+        down(false, true).fires("n2 is marked down");
+        down(true, true).fires("has affected either member since 2.000s");
         down(true, false).is_silent();
         down(false, false).is_silent();
     }
@@ -125,9 +126,9 @@ mod tests {
             history.after(if late { doubt } else { doubt / 2 }).tells(0, MemberChange::Down, 2, 0);
             history
         };
-        after(Hearsay::Doubt, false).fires("n2 is called Down");
+        after(Hearsay::Doubt, false).fires("n2 is marked down");
         after(Hearsay::Believe, false).is_silent();
-        after(Hearsay::Believe, true).fires("n2 is called Down");
+        after(Hearsay::Believe, true).fires("n2 is marked down");
     }
 
     #[test]
@@ -135,7 +136,7 @@ mod tests {
         let mut history = Fixture::new(3, "CM2");
         history.loses_datagrams(100_001).tells(0, MemberChange::Down, 2, 0).is_silent();
         let mut history = Fixture::new(3, "CM2");
-        history.loses_datagrams(100_000).tells(0, MemberChange::Down, 2, 0).fires("n2 is called Down");
+        history.loses_datagrams(100_000).tells(0, MemberChange::Down, 2, 0).fires("n2 is marked down");
     }
 
     #[test]
@@ -149,7 +150,7 @@ mod tests {
             2,
             1,
         );
-        history.after(doubt).tells(0, MemberChange::Down, 2, 1).fires("n2 is called Down");
+        history.after(doubt).tells(0, MemberChange::Down, 2, 1).fires("n2 is marked down");
     }
 
     #[test]

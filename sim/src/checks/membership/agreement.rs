@@ -22,7 +22,8 @@ impl Agreement {
                 let missing: Vec<_> = expected.iter().filter(|id| !live.contains(id)).collect();
                 let spare: Vec<_> = live.iter().filter(|id| !expected.contains(id)).collect();
                 let text = format!(
-                    "of the members that it can reach it lacks {missing:?}, and it also holds {spare:?} alive"
+                    "wrong view: it is missing the reachable members {missing:?}, and wrongly \
+                     considers {spare:?} alive"
                 );
                 return Err(scene.violation(*observer, text));
             }
@@ -31,7 +32,8 @@ impl Agreement {
         let Some((first, root)) = roots.next() else { return Ok(()) };
         for (node, other) in roots {
             if other != root {
-                let text = format!("its roots differ from those of {first}, long after the last change");
+                let text =
+                    format!("its root hashes differ from those of {first}, long after the last change");
                 return Err(scene.violation(node, text));
             }
         }
@@ -76,21 +78,21 @@ mod tests {
             .tells(2, MemberChange::Down, 1, 0)
             .after(bound)
             .ends()
-            .fires("lacks [NodeId(1)]");
+            .fires("is missing the reachable members [NodeId(1)]");
     }
 
     #[test]
     fn a_crashed_member_that_is_still_held_alive_is_found() {
         let mut history = Fixture::new(3, "CM7");
         let bound = history.bounds().agreement;
-        history.acquainted().crashes(2).after(bound).ends().fires("also holds [NodeId(3)] alive");
+        history.acquainted().crashes(2).after(bound).ends().fires("wrongly considers [NodeId(3)] alive");
     }
 
     #[test]
     fn unequal_roots_are_found() {
         let mut history = Fixture::new(3, "CM7");
         let bound = history.bounds().agreement;
-        history.acquainted().root(1, 9).after(bound).ends().fires("roots differ");
+        history.acquainted().root(1, 9).after(bound).ends().fires("root hashes differ");
     }
 
     #[test]

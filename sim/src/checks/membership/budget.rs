@@ -119,9 +119,8 @@ impl Budget {
             let limit = scene.bounds.transmissions * if is_record { 1 } else { 2 };
             if *count > limit {
                 let (id, incarnation, state, ..) = update;
-                let text = format!(
-                    "it has passed on {state:?} {id}@{incarnation} {count} times, and the limit is {limit}"
-                );
+                let text =
+                    format!("gossiped {state:?} {id}@{incarnation} {count} times; the limit is {limit}");
                 return Err(scene.violation(from, text));
             }
         }
@@ -155,7 +154,7 @@ impl Budget {
         let contacts = window.contacts.iter().max_by_key(|(node, count)| (**count, **node));
         if let Some((node, count)) = contacts.filter(|(_, count)| u128::from(**count) > 2 * healings) {
             let text =
-                format!("it contacted {count} silent addresses in {healings} healings of {length:.0?}");
+                format!("contacted {count} silent addresses in {healings} heal intervals of {length:.0?}");
             return Err(scene.violation(*node, text));
         }
         let voters = scene.node(from).and_then(|node| node.quorum().roster());
@@ -171,9 +170,7 @@ impl Budget {
         self.window = None;
         match worst {
             Some((node, bytes)) if bytes > cap => {
-                let text = format!(
-                    "it sent {bytes} bytes in {length:.0?} of a settled cluster, and the limit is {cap}"
-                );
+                let text = format!("sent {bytes} bytes in {length:.0?} of steady state; the limit is {cap}");
                 Err(scene.violation(node, text))
             }
             _ => Ok(()),
@@ -201,7 +198,7 @@ fn digest(record: Record<'_>) -> u64 {
 
 impl Check<Scene<'_>> for Budget {
     fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
-        // What a process has passed on before a leave, it passes on anew after it.
+        // After a leave, a process may gossip the same updates again.
         if let Happening::Crashed { node } | Happening::Notice { node, notice: Notice::Departed { .. } } =
             *happening
         {
@@ -228,7 +225,7 @@ impl Check<Scene<'_>> for Budget {
         }
         let mtu = usize::from(scene.config.mtu);
         if bytes.len() > mtu {
-            let text = format!("it sent a datagram of {} bytes, above the mtu of {mtu}", bytes.len());
+            let text = format!("sent a datagram of {} bytes, above the mtu of {mtu}", bytes.len());
             return Err(scene.violation(from, text));
         }
         scene.judges();
@@ -263,7 +260,7 @@ mod tests {
         forge::datagram(&forge::header("fixture", NodeId(sender), NodeId(receiver)), &[verdict.into()])
     }
 
-    /// The own record of member 1, as a Down member gets it.
+    /// The record of member 1 itself, as a Down member receives it.
     fn contact() -> Vec<u8> {
         let record = forge::record(1, incarnation(1, 0)).encode();
         let header = forge::header("fixture", NodeId(1), NodeId(2));
@@ -321,7 +318,7 @@ mod tests {
         for _ in 0..300 {
             history.after(Duration::from_millis(100)).sends(0, &[0; 1_000]);
         }
-        history.fires("settled cluster");
+        history.fires("steady state");
     }
 
     #[test]

@@ -59,7 +59,8 @@ impl Completeness {
             if matches!(state, MemberState::Alive | MemberState::Suspect) {
                 let bound = scene.bounds.completeness;
                 let text = format!(
-                    "{id} crashed at {since} and is still {state:?} here after the bound of {bound:.1?}"
+                    "{id} crashed at {since}, but is still {state:?} here after the bound of \
+                     {bound:.1?}"
                 );
                 return Err(scene.violation(observer, text));
             }

@@ -50,8 +50,7 @@ impl Contact {
             return Ok(());
         }
         let since = last.map_or_else(|| "ever".to_owned(), |last| format!("since {last}"));
-        let text =
-            format!("no ping of it has reached {to} {since}, although datagrams can pass between them");
+        let text = format!("none of its pings has reached {to} {since}, although the link works");
         Err(scene.violation(from, text))
     }
 }
@@ -98,7 +97,7 @@ mod tests {
         history.after(Duration::from_secs(1)).delivers(0, 1, &ping(1, 2)).delivers(1, 0, &ping(2, 1));
         history.after(bound).ends().is_silent();
         history.delivers(0, 1, &ping(1, 2)).after(Duration::from_secs(1)).ends();
-        history.fires("no ping of it has reached n1 since");
+        history.fires("none of its pings has reached n1 since");
     }
 
     #[test]

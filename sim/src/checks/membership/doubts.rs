@@ -64,7 +64,8 @@ impl Check<Scene<'_>> for Doubts {
         }
         scene.judges();
         let text = format!(
-            "it suspects {subject}, which runs and which others reach, {bound:.0?} after all changes"
+            "suspects {subject} {bound:.0?} after the last change, although it is running and others \
+             reach it"
         );
         Err(scene.violation(observer, text))
     }
@@ -84,7 +85,7 @@ mod tests {
         history.acquainted().cut(0, 1).tells(0, MemberChange::Suspected, 2, 0).is_silent();
         let bound = history.bounds().doubts;
         history.tells(0, MemberChange::Refuted, 2, 1).after(bound + Duration::from_secs(1));
-        history.tells(0, MemberChange::Suspected, 2, 1).fires("it suspects n2, which runs");
+        history.tells(0, MemberChange::Suspected, 2, 1).fires("although it is running and others reach it");
     }
 
     #[test]
@@ -94,7 +95,7 @@ mod tests {
         history.cut(0, 1).after(bound / 2).tells(2, MemberChange::Suspected, 2, 1);
         history.after(bound).tells(0, MemberChange::Suspected, 2, 1).is_silent();
         history.tells(0, MemberChange::Refuted, 2, 2).tells(0, MemberChange::Suspected, 2, 2);
-        history.fires("it suspects n2, which runs");
+        history.fires("although it is running and others reach it");
     }
 
     #[test]
@@ -108,8 +109,8 @@ mod tests {
         };
         suspected(2, false).is_silent();
         suspected(1, false).is_silent();
-        suspected(2, true).fires("it suspects n2, which runs");
-        suspected(4, false).fires("it suspects n2, which runs");
+        suspected(2, true).fires("although it is running and others reach it");
+        suspected(4, false).fires("although it is running and others reach it");
     }
 
     #[test]

@@ -8,7 +8,8 @@ use crate::base::Index;
 use crate::checks::scene::{Scene, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM8: judges the own state of a node after each event, each Down notice about a member that has left, and the end.
+/// CM8: checks a node's own state after each event, each Down notice about a member that has left, and the
+/// final state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Farewell {
     /// The members that were told of a leave, and since when.
@@ -42,8 +43,11 @@ impl Check<Scene<'_>> for Farewell {
             let fine =
                 matches!(state, None | Some(MemberState::Alive)) || gone && state == Some(MemberState::Left);
             if !fine {
-                let text =
-                    format!("it holds itself {:?} in phase {:?}", state.expect("None is fine"), node.phase());
+                let text = format!(
+                    "considers itself {:?} in phase {:?}",
+                    state.expect("None is fine"),
+                    node.phase()
+                );
                 return Err(scene.violation(index, text));
             }
             return Ok(());
@@ -63,7 +67,7 @@ impl Check<Scene<'_>> for Farewell {
         let free = free.is_some_and(|free| free == Time::ZERO || free < left);
         if was_there && left < scene.at && free && self.could_hear(observer, subject, left, scene) {
             scene.judges();
-            let text = format!("{} left at {left}, and is called Down", member.id);
+            let text = format!("{} left at {left}, but is marked down", member.id);
             return Err(scene.violation(observer, text));
         }
         Ok(())
@@ -85,7 +89,7 @@ impl Check<Scene<'_>> for Farewell {
                 let state = scene.nodes.view(observer, id);
                 scene.judges();
                 if matches!(state, Some(MemberState::Alive | MemberState::Suspect)) {
-                    let text = format!("{id} left at {left}, and is still a member here");
+                    let text = format!("{id} left at {left}, but is still a member here");
                     return Err(scene.violation(observer, text));
                 }
             }
@@ -108,7 +112,7 @@ mod tests {
         history
             .tells(0, MemberChange::Down, 1, 0)
             .becomes(0, node(1, 1, config()))
-            .fires("holds itself Down");
+            .fires("considers itself Down");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::checks::scene::{Scene, change};
 use crate::kernel::{Check, Happening, Memory, Violation};
 use lives::Lives;
 
-/// CM4: looks at the own incarnation of each node after each event, at the accusations that arrive, and at the incarnation
+/// CM4: checks each node's own incarnation after each event, the accusations that arrive, and the incarnation
 /// in each notice.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Incarnations {
@@ -79,7 +79,8 @@ impl Incarnations {
         let reasons = account.reasons + account.accusations.len() as u64;
         // Digests tell the copy of a node that another life of it went on, which is a reason that is not counted.
         if account.rises > reasons && !scene.world.is_copied(node.id()) {
-            let text = format!("it raised its incarnation {} times for {reasons} reasons", account.rises);
+            let text =
+                format!("raised its incarnation {} times, but had only {reasons} reasons", account.rises);
             return Err(scene.violation(index, text));
         }
         Ok(())
@@ -130,12 +131,12 @@ impl Incarnations {
         if !scene.world.processes(id).is_empty()
             && issued.is_none_or(|counter| *counter < incarnation.counter)
         {
-            let text = format!("it holds {id} at {incarnation}, which {id} never had");
+            let text = format!("shows {id} at {incarnation}, which {id} never had");
             return Err(scene.violation(observer, text));
         }
         let told = self.told.entry((observer, id)).or_insert(incarnation);
         if incarnation < *told {
-            let text = format!("its incarnation of {id} fell from {told} to {incarnation}");
+            let text = format!("the incarnation it shows for {id} fell from {told} to {incarnation}");
             return Err(scene.violation(observer, text));
         }
         *told = incarnation;
@@ -291,14 +292,14 @@ mod tests {
         let mut history = comes_back(1);
         let bound = history.bounds().agreement;
         history.ends().is_silent();
-        history.after(bound).ends().fires("at 1.0, and n1 held a former life at 1.0");
+        history.after(bound).ends().fires("at incarnation 1.0, but n1 knew an earlier boot at 1.0");
     }
 
     #[test]
     fn a_restarted_member_that_repeats_a_life_that_a_crashed_member_held_is_found() {
         let mut history = comes_back(1);
         let bound = history.bounds().agreement;
-        history.crashes(0).after(bound).ends().fires("a former life was held at the same incarnation");
+        history.crashes(0).after(bound).ends().fires("an earlier boot was known at the same incarnation");
     }
 
     #[test]
@@ -316,7 +317,7 @@ mod tests {
             history.after(bound).ends();
             history
         };
-        comes_back(true).fires("n1 held a former life at 1.0");
+        comes_back(true).fires("n1 knew an earlier boot at 1.0");
         comes_back(false).is_silent();
     }
 

@@ -73,7 +73,8 @@ impl Joining {
         let (Some(ours), Some(theirs)) = (cluster(node), cluster(owner)) else { return Ok(()) };
         scene.judges();
         if !silent && ours == theirs {
-            let text = format!("it reports {addr} as one of another cluster, and {owner} is of its own");
+            let text =
+                format!("reported {addr} as part of a different cluster, but {owner} is in the same cluster");
             return Err(scene.violation(node, text));
         }
         let both = [node, owner].map(|index| scene.world.joined(index));
@@ -81,7 +82,8 @@ impl Joining {
         let due = calm.max(since).max(theirs) + scene.bounds.join;
         let reachable = scene.world.is_connected(node, owner) && scene.nodes.loss_ppm() == 0;
         if silent && reachable && scene.nodes.is_member(owner) && due <= scene.at {
-            let text = format!("it reports {addr} as silent, where {owner} was in reach since {since}");
+            let text =
+                format!("reported {addr} as silent, but {owner} has been reachable there since {since}");
             return Err(scene.violation(node, text));
         }
         Ok(())
@@ -144,10 +146,10 @@ impl Joining {
             }
             let bound = scene.bounds.join;
             if misses(other, id) {
-                let text = format!("{bound:.1?} after {id} joined it does not know {id}");
+                let text = format!("does not know {id} {bound:.1?} after {id} joined");
                 return Err(scene.violation(other, text));
             }
-            let text = format!("{bound:.1?} after its join it does not know {}", theirs.id());
+            let text = format!("does not know {} {bound:.1?} after its own join", theirs.id());
             return Err(scene.violation(joiner, text));
         }
         Ok(None)
@@ -228,7 +230,7 @@ mod tests {
     fn an_address_of_the_own_cluster_that_is_reported_as_one_of_another_is_found() {
         let of = |id| Notice::SeedOfOtherCluster { addr: virtual_addr(id) };
         two_clusters().notices(0, &of(3)).is_silent();
-        two_clusters().notices(0, &of(2)).fires("as one of another cluster");
+        two_clusters().notices(0, &of(2)).fires("as part of a different cluster");
     }
 
     #[test]
@@ -237,7 +239,7 @@ mod tests {
         let mut history = two_clusters();
         history.notices(0, &notice).is_silent();
         let bound = history.bounds().join;
-        history.after(bound).notices(0, &notice).fires("as silent, where");
+        history.after(bound).notices(0, &notice).fires("as silent, but");
     }
 
     #[test]

@@ -148,7 +148,8 @@ impl Lattice {
             scene.judges();
             if roots(&order) != first {
                 let text = format!(
-                    "{} updates in the order {order:?} give another table than in the order of arrival",
+                    "applying {} updates in the order {order:?} gives a different table than the \
+                     order of arrival",
                     order.len()
                 );
                 return Err(scene.violation_of_cluster(text));
@@ -246,6 +247,6 @@ mod tests {
             let bytes = record(id, 0, &[]);
             hears(&mut history, Alive(Record::read(&bytes).expect("well made")).into());
         }
-        history.ends().fires("another table");
+        history.ends().fires("a different table");
     }
 }

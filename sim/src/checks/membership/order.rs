@@ -106,12 +106,12 @@ impl Check<Scene<'_>> for Order {
         let before = self.told.get(&key).copied();
         let Some(after) = next(before.map(|told| told.state), change) else {
             let before = before.map_or("unknown".to_owned(), |told| format!("{:?}", told.state));
-            let text = format!("it reported {change:?} of {}, which was {before}", member.id);
+            let text = format!("reported {change:?} of {}, which was {before}", member.id);
             return Err(scene.violation(observer, text));
         };
         let now = Told::of(member);
         if let Some(what) = misfit(before, change, now) {
-            let text = format!("it reported {change:?} of {}, and it was {what}", member.id);
+            let text = format!("reported {change:?} of {}, but it was {what}", member.id);
             return Err(scene.violation(observer, text));
         }
         // The application has asked not to be shown a member that it has refused, or that its closed roster does not name, although that
@@ -124,7 +124,7 @@ impl Check<Scene<'_>> for Order {
             change == MemberChange::Left && now.state.is_live() && (self.vetoed.remove(&key) || unlisted);
         match after {
             Some(after) if now.state != after && !veto => {
-                let text = format!("it reported {change:?} of {} and shows it {:?}", member.id, now.state);
+                let text = format!("reported {change:?} of {}, but shows it as {:?}", member.id, now.state);
                 return Err(scene.violation(observer, text));
             }
             Some(_) if !veto => _ = self.told.insert(key, now),
@@ -144,14 +144,14 @@ impl Check<Scene<'_>> for Order {
                 if told.state.is_live() { shown == *told } else { shown.state == told.state }
             };
             if !shown.is_some_and(agrees) {
-                let text = format!("its last notice made {id} {told:?}, and it shows {shown:?}");
+                let text = format!("its last notice made {id} {told:?}, but it shows {shown:?}");
                 return Err(scene.violation(*observer, text));
             }
         }
         for observer in scene.world.indices().filter(|node| scene.world.joined(*node).is_some()) {
             for id in scene.nodes.live(observer) {
                 if !self.told.contains_key(&(observer, id)) {
-                    return Err(scene.violation(observer, format!("it shows {id}, and never reported it")));
+                    return Err(scene.violation(observer, format!("shows {id}, but never reported it")));
                 }
             }
         }
@@ -198,12 +198,12 @@ mod tests {
 
     #[test]
     fn a_change_that_is_called_by_another_name_is_found() {
-        changes(Updated, 1, &[0]).fires("Updated of n2, and it was a restart");
-        changes(Updated, 0, &[0]).fires("Updated of n2, and it was nothing new");
+        changes(Updated, 1, &[0]).fires("Updated of n2, but it was a restart");
+        changes(Updated, 0, &[0]).fires("Updated of n2, but it was nothing new");
         changes(Updated, 0, &[1]).is_silent();
-        changes(Restarted, 0, &[1]).fires("Restarted of n2, and it was the same process");
+        changes(Restarted, 0, &[1]).fires("Restarted of n2, but it was the same process");
         changes(Restarted, 1, &[0]).is_silent();
-        changes(Suspected, 1, &[0]).fires("Suspected of n2, and it was a new record");
+        changes(Suspected, 1, &[0]).fires("Suspected of n2, but it was a new record");
         changes(Suspected, 0, &[0]).is_silent();
     }
 
@@ -220,7 +220,7 @@ mod tests {
         let veto = Command::Admit { id: NodeId(2), admission: Admission::Veto };
         let left = |state| Notice::Member { change: Left, member: member(2, 0, state) };
         let mut lives = history(&[Up]);
-        lives.notices(0, &left(MemberState::Alive)).fires("it reported Left of n2 and shows it Alive");
+        lives.notices(0, &left(MemberState::Alive)).fires("reported Left of n2, but shows it as Alive");
         let mut lives = history(&[Up]);
         lives.commanded(0, &veto).notices(0, &left(MemberState::Alive)).tells(0, Up, 2, 0).is_silent();
         let mut gone = history(&[Up]);
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn a_process_that_does_not_report_itself_is_found() {
-        Fixture::new(1, "CM11").ends().fires("it shows n1, and never reported it");
+        Fixture::new(1, "CM11").ends().fires("shows n1, but never reported it");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! CM17: whoever sends a datagram with a false source cannot make the members flood that address.
+//! CM17: an attacker who spoofs a source address cannot make the members flood that address.
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -38,7 +38,8 @@ impl Check<Scene<'_>> for Reflection {
                 scene.judges();
                 let Some(rest) = left.checked_sub(bytes.len() as u64) else {
                     let text = format!(
-                        "it sends {} bytes to {to}, in whose name only {left} more came",
+                        "traffic amplification: sent {} bytes to {to}, whose remaining allowance is \
+                         {left}",
                         bytes.len()
                     );
                     return Err(scene.violation(from, text));
@@ -60,6 +61,6 @@ mod tests {
         let mut history = Fixture::new(2, "CM17");
         history.sends(1, &[0; 500]).is_silent();
         history.is_spoken_for(0, &[0; 100]).sends(1, &[0; 60]).sends(1, &[0; 40]).is_silent();
-        history.sends(1, b"?").fires("it sends 1 bytes to");
+        history.sends(1, b"?").fires("sent 1 bytes to");
     }
 }

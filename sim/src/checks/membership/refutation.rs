@@ -60,7 +60,8 @@ impl Check<Scene<'_>> for Refutation {
             return Ok(());
         }
         let text = format!(
-            "its suspicion of {} was not refuted: {} runs, and the two could reach each other since before {since}",
+            "its suspicion of {} was not refuted, although {} is running and the link has worked \
+             since before {since}",
             member.id, member.id
         );
         Err(scene.violation(observer, text))
@@ -74,7 +75,7 @@ impl Check<Scene<'_>> for Refutation {
             let runs = scene.world.joined(*observer).is_some() && scene.nodes.is_member(*observer);
             let free = scene.world.in_reach(*observer, *observer).is_some_and(|free| free <= *since);
             if runs && free && scene.nodes.view(*observer, *id) == Some(MemberState::Suspect) {
-                let text = format!("it suspects {id} since {since}, longer than the bound of {bound:.1?}");
+                let text = format!("has suspected {id} since {since}, longer than the bound of {bound:.1?}");
                 return Err(scene.violation(*observer, text));
             }
         }
@@ -163,7 +164,7 @@ mod tests {
             .tells(0, MemberChange::Suspected, 2, 0)
             .after(Duration::from_secs(600))
             .ends()
-            .fires("suspects n2");
+            .fires("has suspected n2");
     }
 
     #[test]

@@ -82,7 +82,7 @@ impl Stability {
             }
             if 2 * holders.len() > healthy.len() {
                 let text = format!(
-                    "{} of {} healthy observers hold healthy {id} Down for longer than {bound:.1?}",
+                    "{} of {} healthy observers consider healthy {id} down for longer than {bound:.1?}",
                     holders.len(),
                     healthy.len()
                 );
@@ -153,7 +153,7 @@ mod tests {
         history
             .after(bound + Duration::from_secs(1))
             .ends()
-            .fires("2 of 2 healthy observers hold healthy n2 Down");
+            .fires("2 of 2 healthy observers consider healthy n2 down");
     }
 
     #[test]
@@ -175,7 +175,10 @@ mod tests {
         history.after(doubt + Duration::from_secs(1));
         history.tells(0, MemberChange::Down, 2, 0).tells(2, MemberChange::Down, 2, 0);
         history.after(refutation).ends().is_silent();
-        history.after(Duration::from_secs(1)).ends().fires("2 of 2 healthy observers hold healthy n2 Down");
+        history
+            .after(Duration::from_secs(1))
+            .ends()
+            .fires("2 of 2 healthy observers consider healthy n2 down");
     }
 
     #[test]

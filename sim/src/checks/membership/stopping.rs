@@ -1,5 +1,5 @@
-//! CM14: a node stops for good only for a reason: another process with its id runs or ran just before (rules A2a and A2b), or an
-//! operator has removed it (rule A7). Its application is told.
+//! CM14: a node stops permanently only if another process with its id is or was just running (rules A2a and
+//! A2b), or if an operator removed it (rule A7). It notifies its application.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -50,7 +50,8 @@ impl Stopping {
                 }
                 let verb = if *stopped { "stops because of" } else { "reports" };
                 let text = format!(
-                    "it {verb} another process with the id {id}, whose boot is {other:x}, and none has run in the last {lately:?}"
+                    "it {verb} another process with the id {id}, whose boot is {other:x}, but none \
+                     has run in the last {lately:?}"
                 );
                 Err(scene.violation(node, text))
             }
@@ -59,14 +60,14 @@ impl Stopping {
                 if scene.world.has_rival_since(node, scene.at - RECENTLY) {
                     return Ok(());
                 }
-                Err(scene.violation(node, format!("it gives up {id}, and nobody has that id")))
+                Err(scene.violation(node, format!("gave up the id {id}, but no other process has it")))
             }
             Notice::Removed => {
                 scene.judges();
                 if scene.world.is_removed(id) {
                     return Ok(());
                 }
-                Err(scene.violation(node, format!("it stops as removed, and nobody has removed {id}")))
+                Err(scene.violation(node, format!("stopped as removed, but no member removed {id}")))
             }
             _ => Ok(()),
         }
@@ -86,7 +87,7 @@ impl Stopping {
         let is_silent =
             scene.node(node).is_some_and(|inside| inside.quorum().reason() == Reason::InactiveDomain);
         if boot.is_none() && former.is_some() && !is_silent && scene.world.joined(node).is_some() {
-            return Err(scene.violation(node, "it has stopped, and its application was not told why"));
+            return Err(scene.violation(node, "stopped without notifying its application"));
         }
         Ok(())
     }
@@ -141,7 +142,7 @@ mod tests {
         history.notices(0, &conflict(false)).fires("it reports another");
         let mut history = Fixture::new(2, "CM14");
         let other = Notice::IdentityConflict { other: 7, stopped: false };
-        history.handles(0).cloned(0).handles(2).notices(0, &other).fires("whose boot is 7, and none has run");
+        history.handles(0).cloned(0).handles(2).notices(0, &other).fires("whose boot is 7, but none has run");
     }
 
     #[test]
@@ -156,13 +157,13 @@ mod tests {
     fn a_member_that_stops_as_removed_and_was_not_is_found() {
         let mut history = Fixture::new(3, "CM14");
         history.commanded(0, &Command::RemovePeer(NodeId(3))).notices(2, &Notice::Removed).is_silent();
-        history.notices(1, &Notice::Removed).fires("nobody has removed n2");
+        history.notices(1, &Notice::Removed).fires("no member removed n2");
     }
 
     #[test]
     fn a_member_that_stops_without_a_notice_is_found() {
         let mut history = Fixture::new(2, "CM14");
-        history.handles(1).stops(1).fires("was not told why");
+        history.handles(1).stops(1).fires("without notifying its application");
     }
 
     #[test]

@@ -84,7 +84,7 @@ impl Check<Scene<'_>> for Theft {
                 if describe(bytes).is_ok_and(|it| it.kinds().any(|kind| kind == Kind::Ping)) {
                     let victim = thief.victim;
                     let text =
-                        format!("it looks for {victim} at {to}, where somebody else speaks for that one");
+                        format!("sends the traffic for {victim} to {to}, which is a spoofer's address");
                     return Err(scene.violation(from, text));
                 }
             }
@@ -113,7 +113,7 @@ mod tests {
         history.after(Duration::from_secs(1)).is_spoken_for(0, b"?").sends(1, &ping).is_silent();
         history.delivers(0, 1, b"?").sends(1, &ping).is_silent();
         history.delivers(0, 1, &answer).sends(1, &answer).is_silent();
-        history.sends(1, &ping).fires("it looks for n1 at");
+        history.sends(1, &ping).fires("sends the traffic for n1 to");
     }
 
     #[test]

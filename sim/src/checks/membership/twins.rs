@@ -36,7 +36,7 @@ impl Check<Scene<'_>> for Twins {
                 let conflict = self.conflicts.entry(id).or_default();
                 (conflict.cloned, conflict.epochs) = (scene.at, 0);
             }
-            // A restart of one of the two begins the conflict anew.
+            // A restart of either process restarts the conflict.
             Happening::Restarted { node, .. } => {
                 if let Some(conflict) = self.conflicts.get_mut(&scene.world.id(node)) {
                     conflict.epochs = 0;
@@ -64,7 +64,8 @@ impl Check<Scene<'_>> for Twins {
                 let rivals = scene.world.processes(id).len().saturating_sub(1);
                 if conflict.epochs > EPOCHS_MAX * rivals {
                     let text = format!(
-                        "{id} and its twin raise each other: they are at {incarnation}, in epoch {} since they met",
+                        "{id} and its duplicate keep refuting each other: they are at {incarnation}, \
+                         in epoch {} since they met",
                         conflict.epochs
                     );
                     return Err(scene.violation(node, text));
@@ -88,8 +89,7 @@ impl Check<Scene<'_>> for Twins {
             for stopped in processes.iter().filter(stopped) {
                 scene.judges();
                 if is_silent(&stopped) {
-                    let text =
-                        format!("it has stopped, and did not report the other process with the id {id}");
+                    let text = format!("stopped without reporting the other process with the id {id}");
                     return Err(scene.violation(*stopped, text));
                 }
             }
@@ -105,7 +105,7 @@ impl Check<Scene<'_>> for Twins {
             } else {
                 "and one reported the other"
             };
-            let text = format!("two processes with the id {id} run on, {reported}");
+            let text = format!("two processes with the id {id} keep running, {reported}");
             return Err(scene.violation(*first, text));
         }
         Ok(())
@@ -128,7 +128,7 @@ mod tests {
     fn a_twin_that_stops_without_a_notice_is_found() {
         let mut history = Fixture::new(2, "CM13");
         history.cloned(1).notices(1, &Notice::IdentityConflict { other: 1, stopped: false }).stops(2);
-        history.ends().fires("it has stopped, and did not report");
+        history.ends().fires("stopped without reporting");
     }
 
     #[test]
@@ -138,7 +138,7 @@ mod tests {
         for epoch in 0..9 {
             history.notices(1, &Notice::Reincarnated { incarnation: incarnation(epoch, 0) });
         }
-        history.fires("raise each other");
+        history.fires("keep refuting each other");
     }
 
     #[test]
@@ -151,7 +151,7 @@ mod tests {
         history.is_silent();
         history
             .notices(1, &Notice::Reincarnated { incarnation: incarnation(16, 0) })
-            .fires("raise each other");
+            .fires("keep refuting each other");
     }
 
     #[test]

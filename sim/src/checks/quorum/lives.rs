@@ -44,7 +44,8 @@ impl Lives {
             scene.judges();
             if !is_recent(self.awake.get(&origin), scene) && !self.is_together(index, roster, scene) {
                 let text = format!(
-                    "it follows a roster from a disk, of life {}, and no majority of its voters is there",
+                    "uses a roster of generation {} from a disk, but no majority of its voters is \
+                     present",
                     quorum.life()
                 );
                 return Err(scene.violation(index, text));
@@ -129,7 +130,8 @@ impl Check<Scene<'_>> for Lives {
             };
             let own = life(*first, scene);
             if let Some(other) = members.iter().find(|other| life(**other, scene) != own) {
-                let text = format!("it is of life {own}, and {other} is of life {}", life(*other, scene));
+                let text =
+                    format!("is in generation {own}, but {other} is in generation {}", life(*other, scene));
                 return Err(scene.violation(*first, text));
             }
         }
@@ -148,7 +150,7 @@ mod tests {
     #[test]
     fn a_disk_that_counts_at_once_is_found() {
         let mut history = Fixture::new(1, "CQ3");
-        history.becomes(0, voter(1, 3, 1)).fires("no majority of its voters is there");
+        history.becomes(0, voter(1, 3, 1)).fires("no majority of its voters is present");
         let mut history = Fixture::new(1, "CQ3");
         let replace = RosterChange::Replace(Roster::default());
         history.commanded(0, &Command::ChangeRoster(replace)).becomes(0, voter(1, 3, 1)).is_silent();
@@ -158,6 +160,6 @@ mod tests {
     fn two_lives_in_one_group_are_found() {
         let mut history = Fixture::new(2, "CQ3");
         let bound = history.bounds().agreement;
-        history.becomes(0, voter(1, 1, 1)).after(bound).ends().fires("is of life");
+        history.becomes(0, voter(1, 1, 1)).after(bound).ends().fires("is in generation");
     }
 }

@@ -1,4 +1,5 @@
-//! CQ2: of the sides of a cut only one with a majority of voters is up, and in the end all members hold one roster (rules E9 and E12).
+//! CQ2: during a partition only a side with a majority of the voters has a quorum, and all members eventually
+//! have the same roster (rules E9 and E12).
 
 use core::time::Duration;
 
@@ -41,8 +42,7 @@ impl Sides {
         };
         let other = members.iter().find(|other| version(other) != version(&index));
         if is_end && let Some(other) = other.filter(|_| members.iter().any(follows)) {
-            let text =
-                format!("it holds the roster {}, and {other} holds {}", version(&index), version(other));
+            let text = format!("has the roster {}, but {other} has {}", version(&index), version(other));
             return Err(scene.violation(index, text));
         }
         let Some(quorum) = scene.node(index).map(bruit_core::Node::quorum) else { return Ok(()) };
@@ -66,7 +66,7 @@ impl Sides {
         let is_up = quorum.standing() == Standing::Up;
         if is_up && !tally.has_quorum() || is_end && !is_up && tally.has_quorum() {
             let text = format!(
-                "it is {}, and {} of {} voters run on its side, long after the last change",
+                "quorum state is {}, but {} of {} voters run on its side, long after the last change",
                 quorum.standing(),
                 tally.up,
                 tally.voters
@@ -114,6 +114,6 @@ mod tests {
     fn two_rosters_in_one_group_are_found() {
         let mut history = Fixture::new(2, "CQ2");
         let bound = history.bounds().agreement;
-        history.becomes(0, voter(1, 1, 1)).after(bound).ends().fires("holds the roster");
+        history.becomes(0, voter(1, 1, 1)).after(bound).ends().fires("has the roster");
     }
 }

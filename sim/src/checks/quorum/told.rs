@@ -1,4 +1,4 @@
-//! CQ4: whoever leaves something aside says so, and so does whoever waits for long (rule E17).
+//! CQ4: a member reports when it archives state, and when it waits for a long time (rule E17).
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ impl Told {
         if let Some((before, _)) = last.filter(|last| !is_one_cluster(*last, (life, version))) {
             scene.judges();
             if !left.contains(&before) {
-                let text = format!("it has left the life {before} for {life} without a word");
+                let text = format!("moved from generation {before} to {life} without a notice");
                 return Err(scene.violation(index, text));
             }
         }
@@ -52,7 +52,10 @@ impl Told {
         }
         let since = *known.sleeps_since.get_or_insert(now);
         if was_ticked && !known.knows_sleep && since + scene.config.quorum.timeout < now {
-            return Err(scene.violation(index, "its roster sleeps, and nobody was told for whom it waits"));
+            return Err(scene.violation(
+                index,
+                "its roster is unverified, and no notice names the voters that it waits for",
+            ));
         }
         Ok(())
     }
@@ -100,7 +103,7 @@ mod tests {
     fn a_life_that_is_left_without_a_word_is_found() {
         let mut history = Fixture::new(1, "CQ4");
         history.becomes(0, sleeper()).is_silent();
-        history.becomes(0, voter(1, 3, 1)).fires("without a word");
+        history.becomes(0, voter(1, 3, 1)).fires("without a notice");
     }
 
     #[test]
@@ -120,6 +123,6 @@ mod tests {
     fn a_long_sleep_that_nobody_was_told_of_is_found() {
         let mut history = Fixture::new(1, "CQ4");
         history.becomes(0, sleeper()).after(Duration::from_secs(59)).ticks(0).handles(0).is_silent();
-        history.after(Duration::from_secs(2)).ticks(0).handles(0).fires("its roster sleeps");
+        history.after(Duration::from_secs(2)).ticks(0).handles(0).fires("its roster is unverified");
     }
 }

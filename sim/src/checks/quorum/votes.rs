@@ -24,7 +24,7 @@ impl Votes {
         let is_live = |id| scene.nodes.shown(index, id).is_some_and(bruit_core::MemberState::is_live);
         for listed in quorum.nodes().filter(|listed| listed.id != node.id()) {
             if (listed.status == NodeStatus::Up) != is_live(listed.id) {
-                let text = format!("it counts {} as {}, and its view does not", listed.id, listed.status);
+                let text = format!("counts {} as {}, which contradicts its view", listed.id, listed.status);
                 return Err(scene.violation(index, text));
             }
         }
@@ -42,8 +42,10 @@ impl Votes {
         if is_right {
             return Ok(());
         }
-        let text =
-            format!("it is {standing} because {reason}, and {} of {} voters are up", tally.up, tally.voters);
+        let text = format!(
+            "quorum state is {standing} because {reason}, but {} of {} voters are up",
+            tally.up, tally.voters
+        );
         Err(scene.violation(index, text))
     }
 }
@@ -56,7 +58,9 @@ impl Check<Scene<'_>> for Votes {
             }
             Happening::Notice { node, notice: Notice::Standing { standing, .. } } => {
                 if self.told.insert(node, *standing) == Some(*standing) {
-                    return Err(scene.violation(node, format!("it is told twice that it is {standing}")));
+                    return Err(
+                        scene.violation(node, format!("duplicate notice of the quorum state {standing}"))
+                    );
                 }
                 Ok(())
             }
@@ -88,6 +92,6 @@ mod tests {
         let up = Notice::Standing { standing: Standing::Up, reason: Reason::Open };
         let mut history = Fixture::new(1, "CQ1");
         history.notices(0, &up).is_silent();
-        history.notices(0, &up).fires("told twice");
+        history.notices(0, &up).fires("duplicate notice");
     }
 }

@@ -67,7 +67,10 @@ impl Check<Scene<'_>> for Apart {
             }
             scene.judges();
             if !self.is_told(scene, a, b) && !self.is_told(scene, b, a) {
-                return Err(scene.violation(a, format!("it shares no key with {b}, and neither was told")));
+                return Err(scene.violation(
+                    a,
+                    format!("shares no encryption key with {b}, and neither member reported it"),
+                ));
             }
         }
         Ok(())
@@ -101,7 +104,7 @@ mod tests {
 
     #[test]
     fn two_members_without_a_shared_key_of_which_nobody_is_told_are_found() {
-        apart(false).fires("neither was told");
+        apart(false).fires("neither member reported it");
         apart(true).is_silent();
     }
 }

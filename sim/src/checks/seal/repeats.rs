@@ -54,7 +54,7 @@ impl Check<Scene<'_>> for Repeats {
                     header.and_then(|header| Some((to, scene.node(to)?.clone().into(), header.sender)));
             }
             Happening::Notice { node, notice: Notice::Delivered { .. } } if self.is_at(node) => {
-                return Err(scene.violation(node, "a recorded datagram has brought a broadcast"));
+                return Err(scene.violation(node, "a replayed datagram delivered a broadcast"));
             }
             Happening::Handled { node } if self.is_at(node) => {
                 let Some((_, mut without, sender)) = self.before.take() else { return Ok(()) };
@@ -65,7 +65,7 @@ impl Check<Scene<'_>> for Repeats {
                 let after = scene.node(node).map(|node| View::of(node, sender));
                 scene.judges();
                 if after.as_ref() != Some(&before) {
-                    let text = format!("a recorded datagram has changed {before:?} to {after:?}");
+                    let text = format!("a replayed datagram has changed {before:?} to {after:?}");
                     return Err(scene.violation(node, text));
                 }
             }

@@ -32,7 +32,7 @@ impl Check<Scene<'_>> for OneRing {
             for (new, rotation) in keyring.into_iter().flat_map(|keyring| keyring.rotations()) {
                 scene.judges();
                 if let Some(other) = members.iter().find(|other| lacks(scene, **other, new)) {
-                    return Err(scene.violation(*other, format!("it lacks the new key {new} of {index}")));
+                    return Err(scene.violation(*other, format!("is missing the new key {new} of {index}")));
                 }
                 let age = Duration::from_secs(calendar(scene.at).saturating_sub(rotation.since));
                 let is_over = age > scene.config.membership.forget_after + ENDS_WITHIN
@@ -43,7 +43,7 @@ impl Check<Scene<'_>> for OneRing {
                 let stays = |old: &KeyId| is_over && reads(scene, *index, *old) == Some(true);
                 if let Some(old) = rotation.replaces.iter().find(stays) {
                     return Err(
-                        scene.violation(*index, format!("the key {old} was replaced, and is still read"))
+                        scene.violation(*index, format!("the key {old} was replaced, but is still accepted"))
                     );
                 }
             }
@@ -96,12 +96,12 @@ mod tests {
 
     #[test]
     fn a_member_that_never_gets_a_new_key_is_found() {
-        ends(false, Duration::from_secs(61)).fires("it lacks the new key");
+        ends(false, Duration::from_secs(61)).fires("is missing the new key");
     }
 
     #[test]
     fn a_replaced_key_that_never_ends_is_found() {
-        ends(true, config().membership.forget_after + Duration::from_secs(800)).fires("is still read");
+        ends(true, config().membership.forget_after + Duration::from_secs(800)).fires("is still accepted");
         ends(true, Duration::from_secs(800)).is_silent();
     }
 }

@@ -17,13 +17,14 @@ impl Check<Scene<'_>> for Sealed {
         scene.judges();
         let mtu = usize::from(node.config().mtu);
         if bytes.len() > mtu {
-            let text = format!("with its seal a datagram has {} bytes, above the mtu of {mtu}", bytes.len());
+            let text = format!("an encrypted datagram has {} bytes, above the mtu of {mtu}", bytes.len());
             return Err(scene.violation(from, text));
         }
         let must_seal = node.keyring().is_some_and(|keyring: &Keyring| !keyring.reads_unsealed());
         let is_sealed = describe(bytes).is_ok_and(|datagram| datagram.key != KeyId::UNSEALED);
         if must_seal && !is_sealed {
-            return Err(scene.violation(from, "it sent an unencrypted datagram, and has only keys"));
+            return Err(scene
+                .violation(from, "sent an unencrypted datagram, although its key file requires encryption"));
         }
         Ok(())
     }

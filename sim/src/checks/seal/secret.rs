@@ -46,7 +46,7 @@ impl Check<Scene<'_>> for Secret {
         };
         scene.judges();
         if self.is_in(bytes) {
-            return Err(scene.violation(from, "a key stands in a datagram"));
+            return Err(scene.violation(from, "an encryption key appears in a datagram"));
         }
         Ok(())
     }
@@ -59,7 +59,7 @@ impl Check<Scene<'_>> for Secret {
             let Some(node) = scene.node(index) else { continue };
             scene.judges();
             if self.is_in(&node.to_bytes()) {
-                return Err(scene.violation(index, "a key stands in the serialised node"));
+                return Err(scene.violation(index, "an encryption key appears in the serialised node"));
             }
         }
         Ok(())

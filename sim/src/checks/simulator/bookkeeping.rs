@@ -47,7 +47,7 @@ impl Check<Scene<'_>> for Bookkeeping {
         }
         scene.judges();
         match Self::judge(node) {
-            Some(text) => Err(scene.violation(index, format!("its bookkeeping is wrong: {text}"))),
+            Some(text) => Err(scene.violation(index, format!("internal invariant violated: {text}"))),
             None => Ok(()),
         }
     }
@@ -56,7 +56,7 @@ impl Check<Scene<'_>> for Bookkeeping {
         for index in scene.world.indices() {
             let failed = scene.node(index).and_then(Self::judge);
             if let Some(text) = failed {
-                return Err(scene.violation(index, format!("its bookkeeping is wrong: {text}")));
+                return Err(scene.violation(index, format!("internal invariant violated: {text}")));
             }
         }
         Ok(())

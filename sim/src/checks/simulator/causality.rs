@@ -32,7 +32,7 @@ impl Check<Scene<'_>> for Causality {
                 let Some(owner) = scene.nodes.owner(to) else { return Ok(()) };
                 scene.judges();
                 if !scene.nodes.passes(from, owner) {
-                    let text = format!("a datagram of it to {owner} is carried across a cut");
+                    let text = format!("its datagram to {owner} crossed a partition");
                     return Err(scene.violation(from, text));
                 }
             }
@@ -42,7 +42,8 @@ impl Check<Scene<'_>> for Causality {
                 let least = scene.nodes.delay_min(from, to);
                 if comparable && scene.at.since(sent) < least {
                     let text = format!(
-                        "it got a datagram of {from} sent at {sent}, sooner than the {least:?} of the link"
+                        "received a datagram that {from} sent at {sent}, sooner than the {least:?} \
+                         minimum delay of the link"
                     );
                     return Err(scene.violation(to, text));
                 }
@@ -70,7 +71,7 @@ mod tests {
     fn a_datagram_that_is_carried_across_a_cut_is_found() {
         let mut history = Fixture::new(2, "CS3");
         history.sends(1, b"?").is_silent();
-        history.cut(0, 1).sends(1, b"?").fires("to n1 is carried across a cut");
+        history.cut(0, 1).sends(1, b"?").fires("to n1 crossed a partition");
     }
 
     #[test]

@@ -20,16 +20,16 @@ impl Codec {
         for message in datagram.messages {
             match message {
                 Ok(Message::Unknown { tag }) => {
-                    return Err(format!("it sent a message of unknown tag {tag}"));
+                    return Err(format!("sent a message with unknown tag {tag}"));
                 }
                 Ok(message) => message.encode(&mut self.messages),
-                Err(error) => return Err(format!("it sent a message that cannot be decoded: {error}")),
+                Err(error) => return Err(format!("sent a message that cannot be decoded: {error}")),
             }
         }
         if wire::compose(&header, &self.messages) == bytes {
             return Ok(());
         }
-        Err("encoding the decoded datagram gives other bytes".to_owned())
+        Err("encoding the decoded datagram gives different bytes".to_owned())
     }
 }
 
@@ -40,7 +40,7 @@ impl Check<Scene<'_>> for Codec {
         scene.judges();
         let mtu = usize::from(node.config().mtu);
         if bytes.len() > mtu {
-            let text = format!("it sent a datagram of {} bytes, above its mtu of {mtu}", bytes.len());
+            let text = format!("sent a datagram of {} bytes, above its mtu of {mtu}", bytes.len());
             return Err(scene.violation(*from, text));
         }
         self.round_trip(bytes).map_err(|text| scene.violation(*from, text))

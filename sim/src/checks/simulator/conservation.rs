@@ -33,7 +33,7 @@ impl Conservation {
             Happening::Delivered { from, .. } | Happening::Lost { from, .. } => {
                 let under_way = self.under_way.entry(from).or_insert(0);
                 let Some(rest) = under_way.checked_sub(1) else {
-                    let text = format!("a datagram of {from} arrives or is lost, and none is under way");
+                    let text = format!("a datagram from {from} arrived or was lost, but none is in flight");
                     return Err(scene.violation(from, text));
                 };
                 *under_way = rest;
@@ -60,7 +60,7 @@ impl Check<Scene<'_>> for Conservation {
         if came == went {
             return Ok(());
         }
-        let text = format!("{came} datagrams came into the network, and {went} are accounted for");
+        let text = format!("{came} datagrams entered the network, but {went} are accounted for");
         Err(scene.violation_of_cluster(text))
     }
 
@@ -73,7 +73,7 @@ impl Check<Scene<'_>> for Conservation {
             return Ok(());
         }
         let text =
-            format!("{of_all} datagrams should be under way, and the network has {}", traffic.under_way);
+            format!("{of_all} datagrams should be in flight, but the network has {}", traffic.under_way);
         Err(scene.violation_of_cluster(text))
     }
 }
@@ -95,7 +95,7 @@ mod tests {
         let mut history = Fixture::new(1, "CS2");
         history.carries(traffic(2, 1, 1)).becomes(0, node(1, 1, config())).is_silent();
         history.carries(traffic(2, 1, 0)).becomes(0, node(1, 1, config()));
-        history.fires("2 datagrams came into the network, and 1 are accounted for");
+        history.fires("2 datagrams entered the network, but 1 are accounted for");
     }
 
     #[test]
@@ -110,7 +110,7 @@ mod tests {
         history
             .sends(1, b"?")
             .delivers(2, 0, b"?")
-            .fires("a datagram of n3 arrives or is lost, and none is under way");
+            .fires("a datagram from n3 arrived or was lost, but none is in flight");
     }
 
     #[test]
@@ -120,6 +120,6 @@ mod tests {
         history
             .carries(traffic(1, 1, 0))
             .ends()
-            .fires("1 datagrams should be under way, and the network has 0");
+            .fires("1 datagrams should be in flight, but the network has 0");
     }
 }

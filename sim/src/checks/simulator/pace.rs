@@ -33,9 +33,8 @@ impl Check<Scene<'_>> for Pace {
         if *sent <= DATAGRAMS_MAX {
             return Ok(());
         }
-        let last = describe(bytes).map_or("what cannot be read".to_owned(), |datagram| datagram.to_string());
-        Err(scene
-            .violation(from, format!("it has sent {sent} datagrams in this second, the last one {last}")))
+        let last = describe(bytes).map_or("undecodable".to_owned(), |datagram| datagram.to_string());
+        Err(scene.violation(from, format!("sent {sent} datagrams in this second; the last was {last}")))
     }
 }
 

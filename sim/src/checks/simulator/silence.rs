@@ -45,8 +45,8 @@ impl Silence {
             return Ok(());
         }
         let text = match wanted {
-            Some(wanted) => format!("it gets a tick at {local} of its clock, and asked for one at {wanted}"),
-            None => format!("it gets a tick at {local} of its clock, and asked for none"),
+            Some(wanted) => format!("received a tick at local time {local}, but requested one at {wanted}"),
+            None => format!("received a tick at local time {local}, but requested none"),
         };
         Err(scene.violation(node, text))
     }
@@ -60,7 +60,7 @@ impl Silence {
             }
             None => {
                 let text = format!(
-                    "write {} of {:?} becomes durable, and this boot did not begin it",
+                    "write {} of {:?} became durable, but this boot did not begin it",
                     write.1, write.0
                 );
                 Err(scene.violation(node, text))
@@ -73,7 +73,7 @@ impl Check<Scene<'_>> for Silence {
     fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
         match Self::active(happening).map(|node| (node, scene.nodes.status(node))) {
             Some((node, status @ (Status::Crashed | Status::Paused))) => {
-                return Err(scene.violation(node, format!("it is {status:?} and does something")));
+                return Err(scene.violation(node, format!("is active while {status:?}")));
             }
             Some((_, Status::Running)) => scene.judges(),
             None => {}
@@ -123,28 +123,28 @@ mod tests {
     fn a_crashed_process_that_sends_is_found() {
         let mut history = Fixture::new(2, "CS5");
         history.sends(1, b"?").is_silent();
-        history.crashes(1).sends(1, b"?").fires("it is Crashed and does something");
+        history.crashes(1).sends(1, b"?").fires("is active while Crashed");
     }
 
     #[test]
     fn a_paused_process_that_receives_or_stores_is_found() {
         let mut history = Fixture::new(2, "CS5");
-        history.pauses(1).delivers(0, 1, b"?").fires("it is Paused and does something");
+        history.pauses(1).delivers(0, 1, b"?").fires("is active while Paused");
         let mut history = Fixture::new(2, "CS5");
         history.pauses(1).resumes(1).stores(1, 1).is_silent();
-        history.pauses(1).stores(1, 2).fires("it is Paused and does something");
+        history.pauses(1).stores(1, 2).fires("is active while Paused");
     }
 
     #[test]
     fn a_tick_that_nobody_asked_for_is_found() {
         let mut asleep = Fixture::new(2, "CS5");
-        asleep.ticks(1).fires("and asked for none");
+        asleep.ticks(1).fires("but requested none");
         // The timer of an earlier life: the present one wants its first tick later.
         let mut joined = node(2, 2, config());
         joined.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
         let wake = joined.next_wake().expect("a member probes").since(Time::ZERO);
         let mut history = Fixture::new(2, "CS5");
-        history.crashes(1).restarts(1, joined.clone()).ticks(1).fires("and asked for one at");
+        history.crashes(1).restarts(1, joined.clone()).ticks(1).fires("but requested one at");
         let mut history = Fixture::new(2, "CS5");
         history.crashes(1).restarts(1, joined).after(wake).ticks(1).is_silent();
     }

@@ -46,7 +46,7 @@ impl Check<Scene<'_>> for Copies {
             if known != fingerprint {
                 return Err(scene.violation(
                     node,
-                    format!("its copy of {owner}'s map at {version} differs from that of {first}"),
+                    format!("its replica of {owner}'s map at {version} differs from that of {first}"),
                 ));
             }
         }
@@ -69,7 +69,7 @@ impl Check<Scene<'_>> for Copies {
                         let differs = differs.or_else(|| copy.iter().find(|value| !own.contains(value)));
                         let (key, _, version) = differs.expect("the two differ");
                         let text = format!(
-                            "{id} has {} keys, and here are {}: {key}@{version} differs",
+                            "{id} has {} keys, but this replica has {}: {key}@{version} differs",
                             own.len(),
                             copy.len()
                         );
@@ -99,7 +99,7 @@ mod tests {
             if value == "v" {
                 history.is_silent();
             } else {
-                history.fires("its copy of n1's map at");
+                history.fires("its replica of n1's map at");
             }
         }
     }
@@ -117,6 +117,6 @@ mod tests {
             .ends()
             .is_silent();
         inside.handle(Event::Command(Command::Write(vec![Write::put("k", "v")])), Time::ZERO);
-        history.becomes(1, inside).ends().fires("n2 has 1 keys, and here are 0");
+        history.becomes(1, inside).ends().fires("n2 has 1 keys, but this replica has 0");
     }
 }

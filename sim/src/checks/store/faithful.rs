@@ -58,10 +58,10 @@ impl Faithful {
             };
             scene.judges();
             if !self.written.contains(&(owner, key.clone().into_owned(), of_bytes(&value.bytes))) {
-                return Err(scene.violation(node, format!("{owner} has never written what {key} has")));
+                return Err(scene.violation(node, format!("{owner} never wrote the value of {key}")));
             }
             if value.version < *seen {
-                let text = format!("{key} of {owner} returns in version {}, after {seen}", value.version);
+                let text = format!("{key} of {owner} went back to version {}, after {seen}", value.version);
                 return Err(scene.violation(node, text));
             }
             *seen = value.version;
@@ -116,7 +116,7 @@ mod tests {
             let (mut history, mut inside) = written(&["k"]);
             history.becomes(0, inside.clone()).notices(0, &Notice::StoreChanged).is_silent();
             inside.handle(Event::Command(Command::Write(vec![Write::put("l", value)])), Time::ZERO);
-            history.becomes(0, inside).notices(0, &Notice::StoreChanged).fires("never written what l has");
+            history.becomes(0, inside).notices(0, &Notice::StoreChanged).fires("never wrote the value of l");
         }
     }
 
@@ -127,6 +127,6 @@ mod tests {
         history.becomes(0, inside.clone()).notices(0, &Notice::StoreChanged);
         inside.handle(Event::Command(Command::Write(vec![Write::delete("k")])), Time::ZERO);
         history.becomes(0, inside).notices(0, &Notice::StoreChanged).is_silent();
-        history.becomes(0, before).notices(0, &Notice::StoreChanged).fires("k of n1 returns");
+        history.becomes(0, before).notices(0, &Notice::StoreChanged).fires("k of n1 went back");
     }
 }

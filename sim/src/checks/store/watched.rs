@@ -1,4 +1,5 @@
-//! CK3: whoever follows the changes of the store knows in the end what it shows, or is told to read anew (rule D8).
+//! CK3: a watcher of the member maps eventually matches the node, or is notified that it must read everything
+//! again (rule D8).
 
 use std::collections::BTreeMap;
 
@@ -75,7 +76,7 @@ impl Check<Scene<'_>> for Watched {
                 let missed =
                     differs.or_else(|| watcher.known.iter().find(|(place, _)| !shown.contains_key(place)));
                 let ((owner, key), _) = missed.expect("the two differ");
-                let text = format!("no change told of {key} of {owner}");
+                let text = format!("no change notice for {key} of {owner}");
                 return Err(scene.violation(*node, text));
             }
         }
@@ -101,7 +102,7 @@ mod tests {
             if is_told {
                 history.notices(0, &Notice::StoreChanged).ends().is_silent();
             } else {
-                history.ends().fires("no change told of l");
+                history.ends().fires("no change notice for l");
             }
         }
     }

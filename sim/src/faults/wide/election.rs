@@ -13,7 +13,8 @@ use crate::kernel::{LeaderFault, Op};
 const VOTERS: u32 = 7;
 
 impl Wide {
-    /// The members elect a leader, in most plans by leases. Each fault hits whoever leads then, and lasts up to three leases.
+    /// The members elect a leader, in most plans with leases. Each fault targets the current leader, and
+    /// lasts up to three leases.
     pub(super) fn elections(&mut self) {
         let is_leased = self.random().chance(700_000) || self.has_locks;
         let lease = Field::Lease.draw(self.random());

@@ -1,5 +1,5 @@
-//! The lives of a cluster: first rosters on two sides of a cut, forced ones, stops of all members, and disks that are old, lost or of another
-//! cluster (rule E17).
+//! Cluster generations: first rosters on both sides of a partition, forced rosters, full cluster stops, and
+//! stale, lost or foreign disks (rule E17).
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "only the kinds of lives are drawn here")]
 
@@ -11,7 +11,8 @@ use crate::faults::Kind;
 use crate::kernel::{Memory, Op};
 use crate::network::{Cut, InFlight};
 
-/// The member on which an operator forces rosters. Two that force one at the same time on two sides of a cut begin one life with two rosters.
+/// The member on which an operator forces rosters. Forcing concurrently on both sides of a partition would
+/// start one generation with two rosters.
 const OPERATOR: Index = Index(0);
 
 /// Draws the kinds of fault of a plan with several lives: one or two of them, in half of the plans with an election.
@@ -59,7 +60,7 @@ impl Wide {
         for _ in 0..self.number(1, 3) {
             let lasts = self.millis(1, 6_000);
             let Some((node, at)) = self.drawing.idle(lasts + Duration::from_millis(200)) else { continue };
-            // Whoever forces a roster on a member means the disk of that member.
+            // An operator who forces a roster on a member intends to use that member's disk.
             if node == OPERATOR && self.lives.contains(&Kind::ForcedRosters) {
                 continue;
             }
@@ -82,7 +83,7 @@ impl Wide {
         }
     }
 
-    /// Each side of a cut sets a first roster: of its own members, or both of all members.
+    /// Each side of a partition sets a first roster, either of its own members or of all members.
     fn first_rosters(&mut self) {
         let (nodes, lasts) = (self.plan.nodes, self.millis(4_000, 15_000));
         let (at, border) = (self.drawing.moment(lasts), self.number(1, nodes - 1));

@@ -17,7 +17,7 @@ pub(super) const KINDS: u64 = 3;
 pub(super) const ACTS: u64 = 4;
 const FIRST_BESIDE: u64 = 5;
 
-/// The member that has an address in every network of a plan. It never goes for good.
+/// The member that has an address in every network of a plan. It is never removed permanently.
 const CONNECTS: Index = Index(0);
 
 /// The kinds that part members.
@@ -153,8 +153,8 @@ impl Wide {
         }
     }
 
-    /// Somebody speaks for a member. In half of the plans that one has changed its address some time before:
-    /// whoever speaks first after that cannot be told from the member.
+    /// A spoofer impersonates a member. In half of the plans the member changed its address earlier: the
+    /// first sender after such a change is indistinguishable from the member.
     fn thieves(&mut self) {
         let (lasts, found) = (self.millis(5_000, 15_000), Duration::from_secs(12));
         let Some((node, at)) = self.drawing.idle(lasts + found) else { return };

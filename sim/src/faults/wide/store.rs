@@ -1,5 +1,5 @@
-//! The kinds of fault that have lost keys of the cluster in ordinary operation: late name servers, rolling replacements, and hosts that drop
-//! off (rules D12, D15 and D16).
+//! The operational faults that put KV data at risk: slow DNS, rolling replacements, and hosts that disappear
+//! (rules D12, D15 and D16).
 
 use core::time::Duration;
 
@@ -36,7 +36,7 @@ impl Wide {
         }
     }
 
-    /// Members write a key and crash for good, less than a second after others have dropped off.
+    /// Members write a key and crash permanently, less than a second after other hosts have disappeared.
     pub(super) fn last_writes(&mut self) {
         for _ in 0..self.number(1, 2) {
             let Some((writer, at)) = self.victim(Duration::from_secs(6)) else { continue };

@@ -1,13 +1,15 @@
-//! Bimodal multicast (Birman et al., TOCS 17(2), 1999), §5: of 50 processes, at 5 % loss and 0.1 % failures, almost all or
-//! almost none deliver a broadcast. The experiment compares 10⁵ broadcasts by the real core with the exact recurrence.
+//! Bimodal multicast (Birman et al., TOCS 17(2), 1999), §5: of 50 processes, at 5 % loss and 0.1 % failures,
+//! almost all or almost none deliver a broadcast. The experiment compares 10⁵ broadcasts by the real core
+//! with the exact recurrence.
 //!
-//! The settings make the core follow the model of [`recurrence`](super::recurrence): digests go to one member a round for a
-//! fixed number of rounds, marks are not compared (`quiet_after`), and no gap is given up. Rounds take 10 ms on links of 0.1
-//! to 0.5 ms; the result does not depend on these times.
+//! The settings make the core follow the model of [`recurrence`](super::recurrence): digests go to one member
+//! per round for a fixed number of rounds, high-water marks are not compared (`quiet_after`), and no gap is
+//! abandoned. Rounds take 10 ms on links of 0.1 to 0.5 ms; the result does not depend on these times.
 //!
-//! The broadcasts are independent. A group makes as many broadcasts as it has members, each from another origin, because
-//! digests combine the messages of one origin. Each broadcast begins when the rounds of the former have ended and no member
-//! misses a message. Choices and losses are drawn anew. Failed members restart without memory before the next broadcast.
+//! The broadcasts are independent. A cluster sends one broadcast from each member, because digests combine
+//! the messages of one origin. Each broadcast starts when the rounds of the previous one have ended and no
+//! member is missing a message. Each uses fresh random choices and losses. Failed members restart with an
+//! empty disk before the next broadcast.
 
 use core::fmt::Write as _;
 use core::time::Duration;
@@ -147,7 +149,8 @@ fn one(sim: &mut Sim<Recorder>, origin: Index, failed: &[Index], rounds: u8) -> 
 
 fn report(members: u32, broadcasts: u64, measured: &[Counts]) -> Report {
     let mut text = format!(
-        "Bimodal multicast: {broadcasts} broadcasts a row to {members} members, {} % loss, {}.{} % failures, fan-out 1\n",
+        "Bimodal multicast: {broadcasts} broadcasts per row to {members} members, {} % loss, {}.{} % \
+         failures, fan-out 1\n",
         LOSS_PPM / 10_000,
         FAILURE_PPM / 10_000,
         FAILURE_PPM % 10_000 / 1_000
@@ -170,10 +173,11 @@ fn report(members: u32, broadcasts: u64, measured: &[Counts]) -> Report {
     }
     let _ = writeln!(
         text,
-        "Shares of the broadcasts by the number of members that deliver; failed members do not. expected: the\n\
-         probability by the recurrence that all do; in middle: its probability of more than 10 % and less than 90 %.\n\
-         chi2, limit: one of a thousand lies above the limit; outside: bins whose probability is outside its\n\
-         Clopper-Pearson interval, one false alarm in a thousand rows."
+        "Shares of the broadcasts, by the number of members that deliver; failed members do not. \
+         expected: the\nprobability that all deliver, by the recurrence; in middle: the probability \
+         that between 10 % and 90 % do.\nchi2, limit: one run in a thousand exceeds the limit; \
+         outside: bins whose probability is outside their\nClopper-Pearson interval, with one false \
+         alarm in a thousand rows."
     );
     let numbers =
         serde_json::json!({ "paper": "bimodal", "members": members, "broadcasts": broadcasts, "rows": rows });

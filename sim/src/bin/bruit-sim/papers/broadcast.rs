@@ -252,10 +252,11 @@ fn report(rows: &[Row]) -> Report {
     }
     let _ = writeln!(
         text,
-        "99 %, all: time until that share of the members has a message, median of the messages; worst: the slowest one.\n\
-         hops: of the deepest delivery, mean of the messages, and the greatest. RMR: payloads received for each\n\
-         receiver, less one. B/node, dg: bytes and datagrams for each member and message beyond what the same group\n\
-         sends in silence. missed: deliveries that did not come within ten seconds of the last message."
+        "99 %, all: median time until that share of the members has a message; worst: the slowest \
+         message.\nhops: mean and maximum depth of a message's last delivery. RMR: payloads received \
+         per receiver, minus one.\nB/node, dg: bytes and datagrams per member and message, in \
+         addition to the traffic of an idle cluster.\nmissed: deliveries still missing ten seconds \
+         after the last message."
     );
     for row in rows {
         let Some(kinds) = row.numbers.get("kinds").and_then(serde_json::Value::as_array) else { continue };

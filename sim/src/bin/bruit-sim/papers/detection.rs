@@ -83,7 +83,7 @@ pub(super) fn run(options: &Options) -> String {
     let mut text = String::new();
     let _ = writeln!(
         text,
-        "One crash among {members}: {} crashes a row; {} s of watching in {} runs a row",
+        "One crash among {members}: {} crashes per row; {} s observed in {} runs per row",
         share(CRASHES),
         WATCH.as_secs(),
         share(WATCHES)
@@ -136,7 +136,7 @@ fn large_groups(options: &Options, text: &mut String) {
         let (least, most) = (seconds(least), seconds(most));
         let _ = writeln!(
             text,
-            "{members} members start and join through one, {runs} runs: all list all after {least} to {most}"
+            "{members} members join through one seed, {runs} runs: converged after {least} to {most}"
         );
     }
     let (members, lasts, loss_ppm) = LOSSY;
@@ -144,7 +144,7 @@ fn large_groups(options: &Options, text: &mut String) {
     let (downs, bytes) = false_alarms(sim, lasts);
     let _ = writeln!(
         text,
-        "{members} members at {} % loss, {} s: {} bytes a second from each, {downs} false Downs",
+        "{members} members at {} % loss, {} s: {} bytes per second per member, {downs} false Downs",
         loss_ppm / 10_000,
         lasts.as_secs(),
         bytes / (u64::from(members) * lasts.as_secs())
@@ -153,7 +153,8 @@ fn large_groups(options: &Options, text: &mut String) {
     let (merged, wrong) = halves(options.seed, members, lasts);
     let _ = writeln!(
         text,
-        "a cut of {} s into two halves of {members}: all list all after {}; {wrong} of the own side were called Down",
+        "a partition of {} s into two halves of {members}: converged after {}; {wrong} were marked \
+         down by their own side",
         lasts.as_secs(),
         seconds(Some(merged))
     );

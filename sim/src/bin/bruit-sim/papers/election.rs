@@ -111,14 +111,15 @@ pub(super) fn run(options: &Options) -> String {
     let mut text = String::new();
     let _ = writeln!(
         text,
-        "Leases of {:?}; links of 5 ms; median and longest time, most messages",
+        "Leases of {:?}; links of 5 ms; median and maximum time, maximum messages",
         config.election.lease
     );
     let _ = writeln!(
         text,
-        "first: from the first roster until a member leads; a voter votes for nobody after its start"
+        "first: time from the first roster to the first leader; a voter does not vote right after it \
+         starts"
     );
-    let _ = writeln!(text, "estimate: what `bruit estimate` says of a leader that crashes");
+    let _ = writeln!(text, "estimate: the failover time that `bruit estimate` predicts");
     let _ = writeln!(
         text,
         "{:>7} {:>6} | {:>8} {:>8} | {:>13} {:>8} {:>8} {:>8} {:>8} | {:>12} {:>8} {:>8}",

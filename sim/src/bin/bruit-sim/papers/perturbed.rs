@@ -141,7 +141,7 @@ pub(super) fn run(options: &Options) -> Report {
     let numbers: Vec<_> = cells.iter().map(numbers).collect();
     let panels = [
         panel("received by healthy members", &cells, OFFERED, |of| of.share),
-        panel("how much that varies over members and seconds", &cells, VARIATION, |of| of.variation),
+        panel("variation over members and seconds", &cells, VARIATION, |of| of.variation),
     ];
     Report {
         text: table(&sizes, seconds, &cells),

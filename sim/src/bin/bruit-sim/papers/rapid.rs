@@ -30,7 +30,7 @@ fn configs() -> [(&'static str, Config); 4] {
     neither.membership.flap_half_life = Duration::ZERO;
     [
         ("lan()", lan),
-        ("  without probation", no_probation),
+        ("  without flap damping", no_probation),
         ("  without both", neither),
         ("memberlist_lan()", Config::memberlist_lan("rapid")),
     ]
@@ -72,7 +72,7 @@ fn faults() -> [Fault; 4] {
         },
         Fault {
             name: "all ingress lost",
-            paper: "a control: gone once, and for good",
+            paper: "control: removed once, permanently",
             cut: ingress,
             flap: None,
             gray: None,
@@ -143,10 +143,11 @@ pub(super) fn run(options: &Options) -> String {
     }
     let _ = writeln!(
         text,
-        "chg/min: changes of faulty members that a healthy one reports a minute. last: time of the last change.\n\
-         wrong: Downs about healthy members at healthy ones; at bad: at faulty ones.\n\
-         lost: healthy members held Down by a healthy one at the end. sizes: least and greatest view then.\n\
-         healed: from the end of the fault until all members know each other."
+        "chg/min: state changes of faulty members that a healthy member reports per minute. last: \
+         time of the last change.\nwrong: healthy members marked down by healthy ones; at bad: by \
+         faulty ones.\nlost: healthy members that a healthy one considers down at the end. sizes: \
+         minimum and maximum view size then.\nhealed: time from the end of the fault until all \
+         members know each other."
     );
     text
 }

@@ -138,7 +138,7 @@ pub(super) fn group(seed: u64, members: u32, config: &Config, zone_len: u64) -> 
         sim.spawn(Spawn::new().zone(zone).join(Join::First(3))).expect(UNCHECKED);
     }
     let joined = sim.run_until(core::time::Duration::from_secs(120), Cluster::all_know_all).expect(UNCHECKED);
-    assert!(joined.is_some(), "seed {seed}: a group of {members} does not join");
+    assert!(joined.is_some(), "seed {seed}: a cluster of {members} does not form");
     sim
 }
 

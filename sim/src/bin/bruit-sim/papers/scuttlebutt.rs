@@ -267,8 +267,8 @@ pub(super) fn run(options: &Options) -> Report {
     Report {
         text: table(members, &rows),
         figure: Some(svg::figure(&[
-            panel("the age of the oldest outdated value", AGE, &rows, |(age, _)| age),
-            panel("outdated values at all members", COUNT, &rows, |(_, count)| count),
+            panel("maximum staleness", AGE, &rows, |(age, _)| age),
+            panel("stale values at all members", COUNT, &rows, |(_, count)| count),
         ])),
         numbers: Some(serde_json::json!({ "paper": "scuttlebutt", "members": members, "rows": numbers })),
     }
@@ -283,11 +283,12 @@ fn numbers(name: &str, course: &Course) -> serde_json::Value {
 
 fn table(members: usize, rows: &[(&str, &Course)]) -> String {
     let mut text = format!(
-        "{members} members with {KEYS} keys each. Every member changes one key a second, and two from {} to {} s.\n\
-         How old the oldest outdated value is that anybody reads. Goal: a peak of 15 s, and as usual 10 s after the double load.\n\
-         The paper: 5 s as usual, a peak of 23 s with scuttle-depth and of 60 s with scuttle-breadth.\n\
-         {:<16} | {:>8} | {:>8} | {:>6} | {:>20} | sent by each member then\n",
-        DOUBLE.start, DOUBLE.end, "", "as usual", "peak", "at", "as usual again after"
+        "{members} members with {KEYS} keys each. Every member changes one key per second, and two \
+         from {} to {} s.\nThe table shows the age of the stalest value at any member. Goal: a peak \
+         of 15 s, and recovery 10 s after the double load.\nThe paper: a baseline of 5 s, a peak of \
+         23 s with scuttle-depth and of 60 s with scuttle-breadth.\n{:<16} | {:>8} | {:>8} | {:>6} | \
+         {:>20} | sent per member\n",
+        DOUBLE.start, DOUBLE.end, "", "baseline", "peak", "at", "recovered after"
     );
     for (name, course) in rows {
         let (second, peak) = course.peak();

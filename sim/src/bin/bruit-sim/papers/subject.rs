@@ -187,7 +187,7 @@ pub(super) fn settled(
         cluster.indices().all(|index| cluster.node(index).is_some_and(lists_all))
     };
     let joined = sim.run_until(within, all_list_all).expect(UNCHECKED);
-    assert!(joined.is_some(), "seed {seed}: a group of {members} does not join");
+    assert!(joined.is_some(), "seed {seed}: a cluster of {members} does not form");
     sim.set_network(network).expect(UNCHECKED);
     // The time before each experiment, after which the phases of the members are random.
     sim.run_for(core::time::Duration::from_secs(15)).expect(UNCHECKED);

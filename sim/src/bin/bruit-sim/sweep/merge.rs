@@ -13,16 +13,17 @@ use crate::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The files with the output of `sweep --shard K/N --json`, in any order
+    /// The output files of `sweep --shard K/N --json`, in any order
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// Print all lines in the order of their seeds, and the totals as JSON
+    /// Print all lines in seed order, and the totals as JSON
     #[arg(long)]
     json: bool,
-    /// The plans of the sweep, for the commands that run a seed again: mixed, basic, wide, elections, generations, topology, store or locks
+    /// The sweep's plan generator, used in the printed replay commands: mixed, basic, wide, elections,
+    /// generations, topology, store or locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
     plans: Generator,
-    /// The scenario of the sweep, for the same
+    /// The sweep's scenario, used in the printed replay commands
     #[arg(long)]
     scenario: Option<PathBuf>,
 }
@@ -35,31 +36,34 @@ pub(crate) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::
         let mut is_complete = false;
         for (number, line) in (1..).zip(text.lines()) {
             let refuse = |what: &str| refuse(format!("line {number} {what}"));
-            let value: Value = serde_json::from_str(line).map_err(|_| refuse("is no JSON object"))?;
+            let value: Value = serde_json::from_str(line).map_err(|_| refuse("is not a JSON object"))?;
             if let Some(rows) = value.get("coverage") {
-                let rows: Vec<Row> =
-                    serde_json::from_value(rows.clone()).map_err(|_| refuse("has another coverage"))?;
+                let rows: Vec<Row> = serde_json::from_value(rows.clone())
+                    .map_err(|_| refuse("has an incompatible coverage table"))?;
                 let seeds = value.get("seeds").and_then(Value::as_u64).unwrap_or_default();
                 total.add_coverage(if rows.is_empty() { 0 } else { seeds }, &rows);
             } else if value.get("judged_nothing").is_some() {
                 is_complete = true;
             } else {
                 let result =
-                    Result::read(line, &value).ok_or_else(|| refuse("is not of a sweep with --json"))?;
+                    Result::read(line, &value).ok_or_else(|| refuse("is not output of `sweep --json`"))?;
                 results.push(result);
             }
         }
         if !is_complete {
-            return Err(refuse("it has no totals at its end, so the sweep was stopped".into()));
+            return Err(refuse("the totals at the end are missing, so the sweep was interrupted".into()));
         }
     }
     results.sort_by_key(|result| result.seed);
     if let Some(pair) = results.windows(2).find(|pair| pair[1].seed != pair[0].seed + 1) {
         let (last, next) = (pair[0].seed, pair[1].seed);
         let text = if last == next {
-            format!("seed {last} is there twice")
+            format!("seed {last} appears twice")
         } else {
-            format!("the seeds {}..{next} are missing; a part stops early without `--failures 0`", last + 1)
+            format!(
+                "the seeds {}..{next} are missing; without `--failures 0` a shard may stop early",
+                last + 1
+            )
         };
         return Err(Failure::Usage(text));
     }

@@ -151,15 +151,12 @@ impl Total {
         }
         for (seed, kinds) in &self.inconclusive {
             let command = rerun.command(*seed);
-            writeln!(out, "seed {seed}: inconclusive, no effect of: {kinds}\n    {command}")?;
+            writeln!(out, "seed {seed}: inconclusive, these faults had no effect: {kinds}\n    {command}")?;
         }
         let (seeds, failed, open) = (self.seeds, self.violations.len(), self.inconclusive.len());
         writeln!(out, "{seeds} seeds, {} datagrams: {failed} failed, {open} inconclusive", self.datagrams)?;
         if open > 0 {
-            writeln!(
-                out,
-                "In an inconclusive seed every check held, and a kind of fault found nothing to do."
-            )?;
+            writeln!(out, "Inconclusive means that all checks passed, but a kind of fault had no effect.")?;
         }
         self.totals.describe(out)?;
         self.reach.describe(rerun.scenario.is_none(), out)?;

@@ -17,7 +17,7 @@ impl FromStr for Shard {
         let parts = text.split_once('/').and_then(|(k, n)| Some((k.parse().ok()?, n.parse().ok()?)));
         match parts {
             Some((number, count)) if (1..=count).contains(&number) => Ok(Self { number, count }),
-            _ => Err(format!("`{text}` is not a part; write for example 1/8 for the first of eight")),
+            _ => Err(format!("`{text}` is not a shard; use for example 1/8 for the first of eight")),
         }
     }
 }

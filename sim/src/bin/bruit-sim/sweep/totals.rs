@@ -74,7 +74,10 @@ pub(super) struct TooSlow {
 impl fmt::Display for TooSlow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { late, runs, allowed, rate } = self;
-        write!(f, "CM7: {late} of {runs} runs agree later than {rate} must; {allowed} may")
+        write!(
+            f,
+            "CM7: {late} of {runs} runs converged later than the bound for {rate}; at most {allowed} may"
+        )
     }
 }
 
@@ -101,8 +104,8 @@ impl Totals {
             self.healed.iter().filter(|healed| healed.took > limit(healed)).count()
         };
         let rates = [
-            (late(|healed| healed.soon), runs / 2, "half of them"),
-            (late(|healed| healed.usual), runs / 20, "19 of 20"),
+            (late(|healed| healed.soon), runs / 2, "half of all runs"),
+            (late(|healed| healed.usual), runs / 20, "19 of 20 runs"),
         ];
         let over = rates.into_iter().filter(|(late, allowed, _)| late > allowed);
         over.map(|(late, allowed, rate)| TooSlow { late, runs, allowed, rate }).collect()
@@ -123,16 +126,16 @@ impl Totals {
 
     pub(super) fn describe(&self, out: &mut impl Write) -> io::Result<()> {
         if let Some([median, most, longest]) = self.quantiles() {
-            writeln!(out, "healed in {median:.1?} (median), {most:.1?} (99 %), {longest:.1?} (longest)")?;
+            writeln!(out, "converged in {median:.1?} (median), {most:.1?} (99 %), {longest:.1?} (maximum)")?;
         }
         for slow in self.too_slow() {
             writeln!(out, "{slow}")?;
         }
         let judged: Vec<String> = self.judged.iter().map(|(id, count)| format!("{id} {count}")).collect();
-        writeln!(out, "judged: {}", judged.join(", "))?;
+        writeln!(out, "cases checked: {}", judged.join(", "))?;
         let idle = self.idle();
         if !idle.is_empty() {
-            writeln!(out, "judged nothing: {}", idle.join(", "))?;
+            writeln!(out, "never applied: {}", idle.join(", "))?;
         }
         Ok(())
     }
@@ -173,7 +176,10 @@ mod tests {
         assert_eq!(totals((0..100).map(|run| if run < 5 { 60 } else { 1 })).too_slow(), []);
         let slow = totals((0..100).map(|run| if run < 6 { 60 } else { 1 })).too_slow();
         assert_eq!(slow.len(), 1);
-        assert_eq!(slow[0].to_string(), "CM7: 6 of 100 runs agree later than 19 of 20 must; 5 may");
+        assert_eq!(
+            slow[0].to_string(),
+            "CM7: 6 of 100 runs converged later than the bound for 19 of 20 runs; at most 5 may"
+        );
     }
 
     #[test]

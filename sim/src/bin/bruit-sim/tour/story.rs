@@ -148,7 +148,7 @@ impl Story {
         let left = (0..HALF).map(Index).collect();
         self.sim.cut(&Cut::Split { groups: vec![left] })?;
         let at = self.sim.now();
-        self.line(out, Kind::Event, &format!("the network is cut: n1-n{HALF} | n{}-n{NODES}", HALF + 1))?;
+        self.line(out, Kind::Event, &format!("network partition: n1-n{HALF} | n{}-n{NODES}", HALF + 1))?;
         self.sim.run_until(secs(30), sides_are_closed)?;
         self.first(out, at, MemberChange::Suspected)?;
         self.first(out, at, MemberChange::Down)?;
@@ -161,15 +161,15 @@ impl Story {
     fn heal(&mut self, out: &mut impl Write) -> Result<(), Stop> {
         let spoken = self.sim.now();
         let id = self.speak()?;
-        self.line(out, Kind::Event, &format!("{SPEAKS} broadcasts again, behind the cut"))?;
+        self.line(out, Kind::Event, &format!("{SPEAKS} broadcasts during the partition"))?;
         let half_has = self.have(id, HALF);
-        self.wait(out, (Kind::Detail, &format!("the {HALF} of its half have it")), spoken, half_has)?;
+        self.wait(out, (Kind::Detail, &format!("the {HALF} in its half have it")), spoken, half_has)?;
         self.until(50)?;
         self.sim.heal_all()?;
         let at = self.sim.now();
-        self.line(out, Kind::Event, "the network heals")?;
+        self.line(out, Kind::Event, "the partition heals")?;
         let (all_have, all_know) = (self.have(id, NODES), Cluster::all_know_all);
-        let reaches = format!("the message of {SPEAKS} reaches the other half");
+        let reaches = format!("{SPEAKS}'s message reaches the other half");
         let repaired = (Kind::Detail, reaches.as_str());
         let agreed = (Kind::Reached, "all know each other again");
         // Whichever comes first is told first.
@@ -192,7 +192,7 @@ impl Story {
         self.sim.run_until(secs(30), |cluster| nobody_sees(cluster, id))?;
         self.first(out, at, MemberChange::Suspected)?;
         self.first(out, at, MemberChange::Down)?;
-        self.wait(out, (Kind::Reached, "all others hold it Down"), at, |cluster| nobody_sees(cluster, id))?;
+        self.wait(out, (Kind::Reached, "all others mark it down"), at, |cluster| nobody_sees(cluster, id))?;
         self.until(84)?;
         Ok(())
     }
@@ -202,7 +202,7 @@ impl Story {
         self.sim.command(LEAVES, Command::Leave { within: secs(5) })?;
         let at = self.sim.now();
         self.line(out, Kind::Event, &format!("{LEAVES} leaves"))?;
-        self.wait(out, (Kind::Reached, "all others know"), at, |cluster| nobody_sees(cluster, id))?;
+        self.wait(out, (Kind::Reached, "all others see it leave"), at, |cluster| nobody_sees(cluster, id))?;
         self.until(98)?;
         Ok(())
     }
@@ -210,7 +210,7 @@ impl Story {
     fn restart(&mut self, out: &mut impl Write) -> Result<(), Stop> {
         self.sim.restart(CRASHES, Memory::Amnesia)?;
         let at = self.sim.now();
-        self.line(out, Kind::Event, &format!("{CRASHES} starts again, without any memory"))?;
+        self.line(out, Kind::Event, &format!("{CRASHES} restarts with an empty disk"))?;
         self.wait(out, (Kind::Reached, "all know each other"), at, Cluster::all_know_all)?;
         self.until(110)?;
         Ok(())
@@ -223,7 +223,7 @@ impl Story {
         let text = if change == MemberChange::Suspected {
             format!("{by} is the first to suspect {about}, after {took}")
         } else {
-            format!("{by} is the first to call {about} Down, after {took}")
+            format!("{by} is the first to mark {about} down, after {took}")
         };
         Ok(screen::line(out, verdict.at, Kind::Detail, text, self.sim.cluster())?)
     }

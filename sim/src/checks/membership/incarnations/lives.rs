@@ -137,14 +137,15 @@ impl Lives {
                 let repeats = now == *held && scene.world.is_copied(id) && agrees;
                 if now <= *held && !repeats {
                     let text = format!(
-                        "after a restart it is at {now}, and {observer} held a former life at {held}"
+                        "restarted at incarnation {now}, but {observer} knew an earlier boot at {held}"
                     );
                     return Err(scene.violation(index, text));
                 }
             }
             if ended.contains(&now) && !self.unaware.contains(&index) {
                 let text = format!(
-                    "after a restart it is at {now}, and a former life was held at the same incarnation"
+                    "restarted at incarnation {now}, but an earlier boot was known at the same \
+                     incarnation"
                 );
                 return Err(scene.violation(index, text));
             }
