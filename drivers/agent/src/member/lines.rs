@@ -386,12 +386,12 @@ mod tests {
         let held = || Notice::NameHeld { addr, boot: 1, incarnation };
         let made = text(&[], held());
         assert!(
-            made.contains("10.0.0.1:7946 has the name host-7946")
+            made.contains("10.0.0.1:7946 already uses the name host-7946")
                 && made.contains("; override it with --name"),
             "{made}"
         );
         let given = text(&["--name", "db"], held());
-        assert!(given.contains("the name db ") && given.contains("set by --name"), "{given}");
+        assert!(given.contains("the name db;") && given.contains("set by --name"), "{given}");
         let number = text(&["--id", "42"], Notice::IdentityConflict { other: 1, stopped: true });
         assert!(number.contains("the id 42") && number.contains("set by --id"), "{number}");
         assert!(text(&["--name", ""], held()).contains("the name host-7946"), "an empty variable is no name");
@@ -400,9 +400,12 @@ mod tests {
     #[test]
     fn another_preset_is_named_with_the_setting_and_both_values() {
         let text = text(&[], Notice::ConfigMismatch { id: NodeId(3), field: "lease" });
-        for part in
-            ["web-3 runs with another lease", "election.lease is 5s", "--preset is lan", "2s with local"]
-        {
+        for part in [
+            "web-3 has a different value for lease",
+            "election.lease is 5s",
+            "--preset is lan",
+            "2s with local",
+        ] {
             assert!(text.contains(part), "{part}: {text}");
         }
     }
@@ -413,16 +416,15 @@ mod tests {
         let unreached = |path, via| Notice::Unreached { id: NodeId(1), addr: addr(1), path, via };
         assert_eq!(
             told(unreached(Some(addr(3)), None)),
-            "web-1 does not answer at 10.0.0.1:7946, the address in its record; it is reached at 10.0.0.3:7946"
+            "web-1 does not respond at its advertised address 10.0.0.1:7946, but is reachable at 10.0.0.3:7946"
         );
         assert_eq!(
             told(unreached(None, Some(NodeId(2)))),
-            "web-1 does not answer at 10.0.0.1:7946; it is alive, and messages reach it through others (now web-2). Is UDP \
-             blocked between the two?"
+            "web-1 does not respond at 10.0.0.1:7946, but is reachable through other members (now web-2); check whether UDP is blocked between the two hosts"
         );
         assert_eq!(
             told(Notice::ReachedAgain { id: NodeId(1), addr: addr(1) }),
-            "web-1 answers at 10.0.0.1:7946 again"
+            "web-1 responds at 10.0.0.1:7946 again"
         );
         assert_eq!(
             told(Notice::NotReachedBy { id: NodeId(1) }),
@@ -431,7 +433,7 @@ mod tests {
         );
         assert_eq!(
             told(Notice::Elsewhere { seen: addr(8) }),
-            "the others do not see this member at 10.0.0.9:7946, the address that it was given, but at 10.0.0.8:7946; check \
+            "other members see this member at 10.0.0.8:7946, not at its configured address 10.0.0.9:7946; check \
              --advertise"
         );
     }
@@ -442,11 +444,11 @@ mod tests {
         let (sender, key) = (NodeId(7), KeyId(0x81aa_03ff));
         assert_eq!(
             told(Notice::NoSharedKey { id: sender, keys: KeyIds::new([key]) }),
-            "web-7 has none of the keys of /etc/bruit/keyring, only 81aa03ff; copy the key file to one of the two"
+            "web-7 has none of the keys in /etc/bruit/keyring, only 81aa03ff; use the same key file on both members"
         );
         assert_eq!(
             told(Notice::UnknownKey { from: addr(7), sender, key }),
-            "10.0.0.7:7946 sends as web-7 under key 81aa03ff, which is not in /etc/bruit/keyring"
+            "10.0.0.7:7946 sends as web-7 with key 81aa03ff, which is not in /etc/bruit/keyring"
         );
         assert_eq!(
             told(Notice::Unsealed { from: addr(7), sender }),
