@@ -47,7 +47,8 @@ fn a_bug_is_shrunk_to_the_fault_that_shows_it() {
     assert!(failure.shrunk.complete, "{text}");
     assert!(failure.shrunk.after.members <= 2, "{text}");
     assert!(failure.shrunk.after.operations <= 2, "a vote and a crash: {text}");
-    assert!(text.contains(" crashes") && text.contains("but restarted at"), "{text}");
+    let unwrapped = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(text.contains(" crashes") && unwrapped.contains("but restarted at"), "{text}");
     let command =
         format!("BRUIT_SEED={} cargo test testing::a_bug_is_shrunk_to_the_fault_that_shows_it", failure.seed);
     assert!(text.ends_with(&command), "{text}");

@@ -38,7 +38,7 @@ impl Messages {
                 match message.had.get(&node) {
                     Some(had) if *had >= started => {}
                     Some(had) => {
-                        all.push((node, format!("received {name}, at {had}, but restarted at {started}")))
+                        all.push((node, format!("received {name}, at {had}, but restarted at {started}")));
                     }
                     None if started > message.at => {
                         all.push((node, format!("never receives {name}: it started only at {started}")));

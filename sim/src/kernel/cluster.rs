@@ -207,7 +207,7 @@ impl<P: Process> Cluster<P> {
         self.network.connected(self.now, from, to)
     }
 
-    /// Returns whether the two processes have mutually reachable addresses, and no partition affects
+    /// Returns whether the processes have mutually reachable addresses, and no partition affects
     /// datagrams from `from` to `to`. Gray partitions count, and so do flapping partitions that are currently
     /// open.
     #[must_use]
