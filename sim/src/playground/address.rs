@@ -201,7 +201,7 @@ impl FromStr for Address {
                 "nodes" => address.nodes = value.parse().map_err(|_| wrong("expected a number"))?,
                 "seed" => address.seed = value.parse().map_err(|_| wrong("expected a number below 2^64"))?,
                 "until" => {
-                    address.until = Some(time(value).ok_or_else(|| wrong("expected a time up to 1h"))?)
+                    address.until = Some(time(value).ok_or_else(|| wrong("expected a time up to 1h"))?);
                 }
                 _ => {
                     let at = time(key)

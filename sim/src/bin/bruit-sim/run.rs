@@ -272,7 +272,7 @@ pub(super) fn describe_outcome(outcome: &Outcome, out: &mut impl Write) -> Resul
         Verdict::Passed => writeln!(out, "all checks passed")?,
         Verdict::Violated(violation) => writeln!(out, "VIOLATION {violation}")?,
         Verdict::Inconclusive(kinds) => {
-            writeln!(out, "INCONCLUSIVE: these faults had no effect: {}", trial::names(kinds))?
+            writeln!(out, "INCONCLUSIVE: these faults had no effect: {}", trial::names(kinds))?;
         }
     }
     writeln!(out, "trace {}", trial::hash_text(outcome.trace.value()))?;
