@@ -1,9 +1,9 @@
-# A member in a container. Build it from the top of the repository:
+# Container image for the bruit agent. Build it from the repository root:
 #
 #   docker build -f drivers/agent/packaging/Dockerfile -t bruit .
 #   docker run --rm -e BRUIT_CLUSTER=shop -p 7946:7946/udp -v bruit:/var/lib/bruit bruit
 #
-# Every option of `bruit agent` can be given as a variable, such as BRUIT_JOIN or BRUIT_ADVERTISE.
+# Every option of `bruit agent` can be set with an environment variable, such as BRUIT_JOIN or BRUIT_ADVERTISE.
 
 FROM rust:1-slim-trixie AS build
 WORKDIR /src

@@ -1,10 +1,10 @@
-# A cluster of three members. The pods find each other by the name of the headless service.
+# A three-member cluster. The pods discover each other through the DNS name of the headless service.
 #
 #   bruit keygen --add keyring && kubectl create secret generic bruit-keyring --from-file=keyring
 #   kubectl apply -f bruit.yaml
 #   kubectl exec bruit-0 -- bruit members
 #
-# To change the key, see "A new key" in docs/encryption.md.
+# To rotate the encryption key, see "Key rotation" in docs/encryption.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -12,7 +12,7 @@ metadata:
   labels: { app: bruit }
 spec:
   clusterIP: None
-  # A pod is healthy once it has joined, and needs the addresses of the others before that.
+  # A pod is ready only after it has joined, so DNS must also list pods that are not ready yet.
   publishNotReadyAddresses: true
   selector: { app: bruit }
   ports:
@@ -25,7 +25,7 @@ metadata:
 spec:
   serviceName: bruit-members
   replicas: 3
-  # All pods start at once and look for each other.
+  # Start all pods concurrently, so that they can discover each other.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: bruit }
@@ -33,7 +33,7 @@ spec:
     metadata:
       labels: { app: bruit }
     spec:
-      # Variables for each service of the namespace would look like options of the agent.
+      # The agent would mistake the injected service variables for its own options.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 20
       securityContext:
@@ -44,7 +44,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: bruit
-          # A tag other than `latest` is not pulled where the node has the image, as with kind and minikube.
+          # With a tag other than `latest`, Kubernetes uses a locally loaded image, as in kind and minikube.
           image: bruit:0.1.2
           command: ["bruit", "agent"]
           env:
@@ -56,7 +56,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: BRUIT_ZONE
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
-            # The agent reads the file again when the secret changes.
+            # The agent reloads the key file when the secret changes.
             - { name: BRUIT_KEYRING, value: /etc/bruit/keyring }
           ports:
             - { name: gossip, containerPort: 7946, protocol: UDP }
@@ -64,7 +64,7 @@ spec:
             exec: { command: ["bruit", "health"] }
             periodSeconds: 10
             timeoutSeconds: 5
-          # Only an agent that does not answer at all is started again: a restart does not mend a network.
+          # Restart the agent only if it is unresponsive. A restart does not fix the network.
           livenessProbe:
             exec: { command: ["bruit", "info"] }
             periodSeconds: 20
