@@ -203,7 +203,7 @@ fn a_record_at_the_same_incarnation_from_elsewhere_moves_no_member() {
     assert!(got.1 <= bytes.len(), "{got:?} for {} bytes", bytes.len());
 }
 
-// F6, SECURITY.md: "A datagram from any other address gets at most one answer, which is not larger than the datagram."
+// F6, SECURITY.md: an unvalidated address gets at most one response, no larger than its datagram.
 #[test]
 #[ignore = "long"]
 fn a_join_answer_that_nobody_has_asked_for_validates_no_seed() {
