@@ -43,3 +43,19 @@ fn hidden_items_of_the_simulator_still_exist() {
     let _: fn(Axis) -> Vec<(f64, String)> = Axis::ticks;
     let _ = [Scale::Linear, Scale::Logarithmic].map(|scale| Axis { label: "", from: 1.0, to: 2.0, scale });
 }
+
+/// Items that only the UDP drivers and the agent need.
+mod driver_internals {
+    use bruit_driver::log::{Known, REMOVED, Words, left, reached_all, timed_out};
+    use bruit_driver::text::{harmless, span};
+    use bruit_driver::udp::{
+        GOODBYE_WITHIN, LEAVE_SLACK, LockUse, Opened, PING_TIMEOUT, Received, Setup, Shared, Sockets, Turn,
+        WakeUp, accept_runs, addresses, has_given_up_vote, receive,
+    };
+    use bruit_driver::{builder_methods, handle_methods, reader_methods, split_list, voters_method};
+}
+
+/// Hidden re-exports. All drivers take them from `bruit_driver::udp::exports`.
+mod driver_exports {
+    use bruit::{Field, Follower, Hearsay, KvFollower, Ratio, Rounds, bruit_core};
+}

@@ -1,4 +1,27 @@
 #![doc = include_str!("../README.md")]
+//!
+//! # Common tasks
+//!
+//! | Task | Start with |
+//! |---|---|
+//! | Create a node | [`Bruit::bind`], [`Bruit::builder`], [`Config`] |
+//! | Find other members by address, DNS or multicast | [`Bruit::join`], [`Builder::multicast`] |
+//! | List members and detect failures | [`Bruit::live_members`], [`Bruit::views`], [`Notice::Member`] |
+//! | Send a message to all members | [`Bruit::broadcast`], [`Bruit::messages`] |
+//! | Send a request and collect responses | [`Bruit::query`], [`Bruit::respond`] |
+//! | Share data that outlives its writer (the **KV store**) | [`Bruit::kv`], [`Kv::put`], [`Kv::watch`] |
+//! | Describe this member (its **member map**) | [`Bruit::put`], [`Bruit::get`], [`Bruit::follow`] |
+//! | Expire a value after a TTL | [`Write::ttl`] |
+//! | Detect the minority side of a partition | [`Bruit::standing`] |
+//! | Elect a leader, with failover and fencing tokens | [`Builder::voters`], [`Bruit::token`] |
+//! | Run a job on one member at a time | [`Bruit::lock`] |
+//! | Encrypt traffic and rotate keys | [`Builder::keyring`], [`Bruit::rotate_keys`] |
+//! | Keep state across restarts | [`Builder::state_dir`] |
+//! | Serve a readiness probe or metrics | [`Bruit::read`], [`Node::readiness`], [`Bruit::stats`] |
+//! | Shut down gracefully | [`Bruit::leave`], [`Bruit::leave_for_good`] |
+//!
+//! **`bruit.put` and `bruit.kv().put` write to different stores.** `bruit.put` writes to this member's map,
+//! which is removed with the member. `bruit.kv().put` writes to the KV store, which all members share.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "udp")]

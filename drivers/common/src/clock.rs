@@ -1,18 +1,18 @@
-//! Two clocks: the node's clock, which only runs forward and goes on while the machine is suspended, and the calendar,
-//! which is read once, for the epoch.
+//! The node's monotonic clock, which keeps running while the host is suspended, and the wall clock, which is
+//! read once to choose the epoch.
 //!
-//! `std::time::Instant` stands still while a Linux machine is suspended, so that a laptop that wakes up would find
-//! every deadline still in the future (rule E8). `CLOCK_BOOTTIME` goes on; so do `CLOCK_MONOTONIC_RAW` on Apple systems
-//! and, on Windows, the performance counter that `Instant` reads. `CLOCK_MONOTONIC` of Apple systems would not do: it
-//! steps with the calendar, also backwards.
+//! On Linux, `std::time::Instant` stops during suspend, so a laptop that resumes would find all deadlines
+//! still in the future (rule E8). This module uses `CLOCK_BOOTTIME` on Linux, `CLOCK_MONOTONIC_RAW` on Apple
+//! systems, and the performance counter behind `Instant` on Windows. Apple's `CLOCK_MONOTONIC` is unsuitable
+//! because it follows wall-clock steps, even backwards.
 //!
-//! No clock counts the time for which a host has paused a virtual machine.
+//! No clock counts the time during which a hypervisor pauses a virtual machine.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bruit_core::Time;
 
-/// The node's clock. It counts from the moment of its creation.
+/// The node's monotonic clock. It measures the time since its creation.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     origin: u64,
@@ -21,19 +21,19 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Creates a clock that reads zero now.
+    /// Creates a clock that starts at zero.
     #[must_use]
     pub fn start() -> Self {
         Self::start_on(|| Duration::from_nanos(raw_nanos()))
     }
 
-    /// Creates a clock that reads zero now and follows another one, which must never go back.
+    /// Creates a clock that starts at zero and advances with `read`, which must be monotonic.
     #[must_use]
     pub fn start_on(read: fn() -> Duration) -> Self {
         Self { origin: nanos_of(read()), read }
     }
 
-    /// The present time on this clock.
+    /// Returns the current time.
     #[must_use]
     pub fn now(&self) -> Time {
         Time::from_nanos(nanos_of((self.read)()).saturating_sub(self.origin))
@@ -75,8 +75,9 @@ fn raw_nanos() -> u64 {
     u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Nanoseconds since 1970 by the calendar; 0 before 1970. Use it for epochs only, because the calendar may jump
-/// forward and back.
+/// Returns the wall-clock time in nanoseconds since 1970, or 0 for earlier times. Use it only for epochs,
+/// because the wall clock can jump in either direction.
+#[doc(alias = "wall clock")]
 #[must_use]
 pub fn calendar_nanos() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -41,21 +41,22 @@ const SENDS_ANEW_MAX: usize = 64;
 /// The maximum number of addresses that wait for [`Driver::take_batch_receivers`]. Others get no batches.
 const BATCH_RECEIVERS_MAX: usize = 256;
 
-/// A datagram that must leave from another port than all others: see [`Node::sends_anew`].
+/// A datagram that must be sent from a fresh source port. See [`Node::sends_anew`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SendAnew {
-    /// The address that it goes to.
+    /// The destination.
     pub to: SocketAddr,
     /// The datagram.
     pub bytes: Vec<u8>,
-    /// Whether it leaves from the port that was opened last for such a datagram.
+    /// Whether to reuse the port that was most recently opened for such a datagram.
     pub again: bool,
 }
 
 /// The end of a ping: its round trip, or `None` if no try was answered.
 type PingEnd = Option<Duration>;
 
-/// A node together with everything that surrounds its events, except sending.
+/// Wraps a node and handles the journal, notices and persistence for each event. The caller sends the
+/// datagrams.
 #[derive(Debug)]
 pub struct Driver {
     node: Node,
@@ -144,30 +145,29 @@ impl Driver {
         self.unwritten.slots()
     }
 
-    /// The node, for reading.
+    /// Returns the node.
     #[must_use]
     pub const fn node(&self) -> &Node {
         &self.node
     }
 
-    /// The node's clock.
+    /// Returns the node's clock.
     #[must_use]
     pub const fn clock(&self) -> Clock {
         self.clock
     }
 
-    /// The runtime that the node was started in; `None` for the operating system.
+    /// Returns the node's custom runtime, or `None` if it runs on the operating system.
     #[must_use]
     pub fn runtime(&self) -> Option<&Arc<dyn Runtime>> {
         self.surroundings.0.as_ref()
     }
 
-    /// Gives the node one event, and does everything that follows except sending: the datagrams are appended
-    /// to `out`. Returns the answer if the event was a command.
+    /// Passes one event to the node and performs the resulting actions, except that datagrams are appended to
+    /// `out`. Returns the result if the event was a command.
     ///
-    /// While peers are [looked for](Self::look_for_peers), a join is held, with the commands that follow it.
-    ///
-    /// After [`stop`](Self::stop) nothing happens, and a command is refused.
+    /// While peers are [being resolved](Self::look_for_peers), a join and the commands after it are deferred.
+    /// After [`stop`](Self::stop), events are ignored and commands are rejected.
     pub fn step(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
         if self.is_stopped() {
             return matches!(event, Event::Command(_)).then_some(Err(Rejected::Stopped));
@@ -271,8 +271,8 @@ impl Driver {
         }
     }
 
-    /// The datagrams since the last call of this method that must leave from a new port. A UDP driver asks
-    /// for them after each change of the node; if nobody does, they count as lost.
+    /// Takes the datagrams that must be sent from a fresh port. A UDP driver should call this after each
+    /// event. Datagrams that are not taken count as lost.
     pub fn take_sends_anew(&mut self) -> Vec<SendAnew> {
         std::mem::take(&mut self.sends_anew)
     }
@@ -282,7 +282,7 @@ impl Driver {
         std::mem::take(&mut self.batch_receivers)
     }
 
-    /// Tells the application that something around the node does not work.
+    /// Notifies the application of a non-fatal driver error.
     pub fn report_trouble(&mut self, trouble: Trouble) {
         self.push(DriverNotice::Trouble(trouble));
     }
@@ -293,24 +293,24 @@ impl Driver {
         self.notices_missed += self.readers.push(notice);
     }
 
-    /// The events for `tracing` since the last call of this method. They are told while the driver is free, because a subscriber may ask
-    /// it.
+    /// Takes the pending `tracing` events. Emit them after unlocking the driver, because a subscriber may
+    /// call into it.
     pub fn take_log(&mut self) -> LogEvents {
         self.log.take()
     }
 
-    /// A further reader of all notices from now on, with a queue of its own.
+    /// Subscribes to all future notices, with a separate queue.
     pub fn notices(&mut self) -> Notices {
         self.readers.add(self.notices_max, |_| true)
     }
 
-    /// A reader of the broadcasts of one topic that are delivered from now on, with a queue of its own.
+    /// Subscribes to future broadcasts on a topic, with a separate queue.
     pub fn messages(&mut self, topic: String) -> Messages {
         let is_of_topic = move |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Delivered { topic: of, .. }) if *of == topic);
         Messages::new(self.readers.add(self.notices_max, is_of_topic))
     }
 
-    /// A reader of the responses to queries of this node from now on, and of their ends, with a queue of its own.
+    /// Subscribes to future responses and completions of this node's queries, with a separate queue.
     pub fn responses(&mut self) -> Notices {
         let is_response = |notice: &DriverNotice| {
             matches!(notice.node(), Some(Notice::Response { .. } | Notice::QueryEnded { .. }))
@@ -318,13 +318,13 @@ impl Driver {
         self.readers.add(self.notices_max, is_response)
     }
 
-    /// The version of the present view: the number of changes of members so far.
+    /// Returns the version of the current view: the number of member changes so far.
     #[must_use]
     pub const fn view_version(&self) -> u64 {
         self.view_version
     }
 
-    /// The present view. It is built once for each version, when somebody asks for it.
+    /// Returns the current view. It is built on demand, once per version.
     pub fn view(&mut self) -> Arc<View> {
         let present = self.view.as_ref().filter(|view| view.version() == self.view_version);
         let view = present.map_or_else(|| Arc::new(View::of(&self.node, self.view_version)), Arc::clone);
@@ -332,24 +332,25 @@ impl Driver {
         view
     }
 
-    /// The present view, unless its version is the one that was `seen`.
+    /// Returns the current view, unless its version is `seen`.
     pub fn view_after(&mut self, seen: Option<u64>) -> Option<Arc<View>> {
         (seen != Some(self.view_version)).then(|| self.view())
     }
 
-    /// The number of notices sent so far. It has risen whenever a caller has something new to wait for.
+    /// Returns the number of notices emitted so far. It increases whenever a waiting caller may be able to
+    /// proceed.
     #[must_use]
     pub const fn notices_sent(&self) -> u64 {
         self.notices_sent
     }
 
-    /// The number of notices that were dropped because they were not read in time, for all readers together.
+    /// Returns the number of notices dropped because of slow readers, summed over all readers.
     #[must_use]
     pub const fn notices_missed(&self) -> u64 {
         self.notices_missed
     }
 
-    /// The time of the next tick; `None` while nothing is due, and after the stop.
+    /// Returns the time of the next tick, or `None` if no tick is scheduled or the node has stopped.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
         let dues = [self.node.next_wake(), self.start.due(), self.voters_due(), self.locks_due()]
@@ -358,50 +359,53 @@ impl Driver {
         dues.min().filter(|_| !self.is_stopped())
     }
 
-    /// Returns [`next_wake`](Self::next_wake) and remembers that the driver's loop sleeps until then.
+    /// Returns [`next_wake`](Self::next_wake), and records that the event loop sleeps until then.
     pub fn fall_asleep(&mut self) -> Option<Time> {
         let wake = self.next_wake();
         self.asleep_until = wake.unwrap_or(Time::MAX);
         wake
     }
 
-    /// True if the loop sleeps beyond the node's next tick, so that it must be woken.
+    /// Returns whether the event loop must be woken because it would sleep past the next tick.
     #[must_use]
     pub fn must_wake_loop(&self) -> bool {
         self.next_wake().is_some_and(|wake| wake < self.asleep_until)
     }
 
-    /// The result of the last leave once it has ended: true if enough members acknowledged it.
+    /// Returns the result of the last leave once it has completed: whether enough members acknowledged it.
     #[must_use]
     pub const fn departed(&self) -> Option<bool> {
         self.departed
     }
 
-    /// Remembers the end of this ping once it is known, until [`take_ping`](Self::take_ping) forgets it.
+    /// Retains the result of this ping until [`take_ping`](Self::take_ping) is called.
     pub fn await_ping(&mut self, ping: PingId) {
         self.pings.insert(ping, None);
     }
 
-    /// The end of the ping: `None` while it runs, `Some(None)` if no try was answered, else the round trip.
+    /// Returns `None` while the ping is in flight, `Some(None)` if it got no response, and otherwise the
+    /// round-trip time.
     #[must_use]
     pub fn ping_end(&self, ping: PingId) -> Option<PingEnd> {
         self.pings.get(&ping).copied().flatten()
     }
 
-    /// Forgets the ping, and returns its end as [`ping_end`](Self::ping_end) does.
+    /// Forgets the ping, and returns its result like [`ping_end`](Self::ping_end).
     pub fn take_ping(&mut self, ping: PingId) -> Option<PingEnd> {
         self.pings.remove(&ping).flatten()
     }
 
-    /// True if the node takes no more events: it was stopped, it has [ended](Phase::Ended), or a panic left it half-way.
+    /// Returns whether the node no longer accepts events: it was stopped, reached [`Phase::Ended`], or
+    /// panicked.
     #[must_use]
     pub const fn is_stopped(&self) -> bool {
         self.readers.have_ended() || self.stepping
     }
 
-    /// Makes the node take no more events; the reader of the notices sees their end. **Drop the returned
-    /// value without the mutex held**: dropping it waits for the last writes to the disk, and their
-    /// confirmation needs the mutex.
+    /// Stops the node and ends all notice subscriptions.
+    ///
+    /// **Release the driver's mutex before you drop the returned value.** Dropping it waits for the last disk
+    /// writes, and confirming them needs the mutex.
     pub fn stop(&mut self) -> LastWrites {
         self.readers.end();
         self.recorder = Recorder::Off;
@@ -409,7 +413,7 @@ impl Driver {
     }
 }
 
-/// The durable slots that a stopped node still has to write. Dropping it waits for the disk.
+/// The pending disk writes of a stopped node. Dropping this value waits for them.
 #[must_use = "drop it once the mutex is free"]
 pub struct LastWrites {
     _store: Option<Store>,

@@ -12,10 +12,11 @@ pub(crate) fn seed() -> Result<[u8; 32], StartError> {
     Ok(seed)
 }
 
-/// Makes a key from the operating system's randomness.
+/// Generates an encryption key from the operating system's random source.
 ///
 /// # Errors
-/// The system has no randomness to give, or the program was built without encryption.
+///
+/// Fails if the random source fails, or if the application was built without encryption.
 pub fn new_key() -> Result<Key, StartError> {
     // One key in four billion has the id 0, and cannot be used.
     Key::new(seed()?).or_else(|_| Ok(Key::new(seed()?)?))

@@ -29,19 +29,19 @@ macro_rules! debug_with_text {
     };
 }
 
-/// The reason why a value was not written or read as a type of the application.
+/// An error while writing or reading a JSON value.
 #[non_exhaustive]
 pub enum ValueError {
-    /// The value cannot be written as JSON, or what a member has written is no JSON of this type.
+    /// The value cannot be serialised, or the stored bytes are not valid JSON for this type.
     Json(serde_json::Error),
-    /// The node refuses the write.
+    /// The node rejected the write.
     Rejected(Rejected),
 }
 
 impl fmt::Display for ValueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Json(error) => write!(f, "the value does not fit its type: {error}"),
+            Self::Json(error) => write!(f, "cannot convert the value to or from JSON: {error}"),
             Self::Rejected(rejected) => write!(f, "{rejected}"),
         }
     }
@@ -63,14 +63,14 @@ impl From<Rejected> for ValueError {
     }
 }
 
-/// The reason why no new key was made.
+/// An error while rotating encryption keys.
 #[non_exhaustive]
 pub enum RotateError {
-    /// The node has no key file: it is not encrypted, or the program has given it its keys.
+    /// The node has no key file: it is unencrypted, or the application supplied its keys.
     NoKeyFile,
-    /// The key file cannot be read or written, or has four lines already.
+    /// The key file cannot be read or written, or already has four lines.
     File(KeyFileError),
-    /// There is no new key.
+    /// A new key could not be generated.
     Key(StartError),
 }
 
@@ -78,7 +78,7 @@ impl fmt::Display for RotateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoKeyFile => {
-                write!(f, "this member has no key file, so it cannot make a key that replaces another one")
+                write!(f, "cannot rotate keys: this member has no key file")
             }
             Self::File(error) => write!(f, "{error}"),
             Self::Key(error) => write!(f, "{error}"),
@@ -90,54 +90,54 @@ debug_with_text!(RotateError: NoKeyFile File Key);
 
 impl Error for RotateError {}
 
-/// The reason why a node did not start. Nothing runs.
+/// An error that prevented a node from starting. Nothing is left running.
 #[non_exhaustive]
 pub enum StartError {
-    /// The address could not be bound: in use, not of this machine, or not permitted.
+    /// The address could not be bound: it is in use, not local, or not permitted.
     Bind {
         /// The address.
         addr: SocketAddr,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The multicast group cannot be used: no such interface, another address family, or refused.
+    /// The multicast group is unusable: the interface does not exist, the address family differs, or the
+    /// operating system refused.
     Multicast {
         /// The group.
         group: SocketAddr,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The text to bind to is neither an address nor a name that can be looked up.
+    /// The bind address is neither a socket address nor a resolvable name.
     Address {
-        /// The text that was given.
+        /// The address as it was given.
         addr: String,
-        /// The error of the look-up.
+        /// The resolver's error.
         source: io::Error,
     },
-    /// The settings contradict each other or lie outside their range.
+    /// The settings are contradictory or out of range.
     Config(ConfigError),
-    /// The key file cannot be used. A member never runs without encryption because its keys are missing.
+    /// The key file is unusable. A member never falls back to unencrypted traffic.
     KeyFile(KeyFileError),
-    /// A key cannot be used.
+    /// An encryption key is unusable.
     Key(KeyringError),
     /// The state directory cannot be used.
     State(StateError),
-    /// `broadcast.persist_seen` or `election.durable` says to write something down, but no state directory
-    /// was given.
+    /// `broadcast.persist_seen` or `election.durable` is set, but there is no state directory.
     NoStateDir,
     /// The journal cannot be written.
     Journal(JournalError),
-    /// The operating system has no randomness to give.
+    /// The operating system could not supply random bytes.
     Randomness(String),
-    /// The operating system refused something else that a driver needs, such as a thread or a poller.
+    /// The operating system refused another resource, such as a thread or a poller.
     System {
-        /// The operation that failed, as words that follow "cannot".
+        /// The failed operation, as a phrase that follows "cannot".
         what: &'static str,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The calendar or the stored epoch is at the end of the range of epochs. It carries the calendar, in
-    /// nanoseconds since 1970.
+    /// No greater epoch exists, because the wall clock or the stored epoch is at its maximum. Contains the
+    /// wall-clock time in nanoseconds since 1970.
     EpochEnd(u64),
 }
 
@@ -160,7 +160,7 @@ impl fmt::Display for StartError {
                 write!(f, "cannot use the multicast group {group}")
             }
             Self::Address { addr, .. } => {
-                write!(f, "cannot find an address to bind for {addr}")
+                write!(f, "cannot resolve the bind address {addr}")
             }
             Self::Config(error) => write!(f, "{error}"),
             Self::KeyFile(error) => write!(f, "{error}"),
@@ -170,10 +170,12 @@ impl fmt::Display for StartError {
                 write!(f, "broadcast.persist_seen and election.durable need a state directory")
             }
             Self::Journal(error) => write!(f, "{error}"),
-            Self::Randomness(error) => write!(f, "the operating system gave no randomness: {error}"),
+            Self::Randomness(error) => {
+                write!(f, "cannot get random bytes from the operating system: {error}")
+            }
             Self::System { what, .. } => write!(f, "cannot {what}"),
             Self::EpochEnd(epoch) => {
-                write!(f, "no epoch is left after {epoch}; check the calendar of this machine")
+                write!(f, "no epoch is left after {epoch}; check this host's wall clock")
             }
         }
     }
@@ -185,7 +187,7 @@ debug_with_text! {
 }
 
 impl Error for StartError {
-    /// The error of the operating system, if there is one. The text of this error does not repeat it.
+    /// Returns the underlying I/O error, if any. The `Display` text does not repeat it.
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         match self {
             Self::Bind { source, .. } if source.kind() == io::ErrorKind::AddrInUse => None,
@@ -233,16 +235,16 @@ impl From<JournalError> for StartError {
     }
 }
 
-/// The reason why a join was refused. Nothing has changed.
+/// An error that prevented a join. The join had no effect.
 ///
-/// A seed that does not answer is no error: seeds are retried forever.
+/// An unresponsive seed is not an error: the node retries seeds indefinitely.
 #[non_exhaustive]
 pub enum JoinError {
     /// A seed is neither an address nor `host:port`.
     BadSeed(BadSeed),
-    /// The node refused the command.
+    /// The node rejected the command.
     Rejected(Rejected),
-    /// The thread that looks names up could not be started.
+    /// The DNS resolver thread could not be started.
     Names(io::Error),
 }
 
@@ -251,7 +253,7 @@ impl fmt::Display for JoinError {
         match self {
             Self::BadSeed(error) => write!(f, "{error}"),
             Self::Rejected(rejected) => write!(f, "{rejected}"),
-            Self::Names(_) => write!(f, "cannot look names up"),
+            Self::Names(_) => write!(f, "cannot start the DNS resolver thread"),
         }
     }
 }
@@ -259,7 +261,7 @@ impl fmt::Display for JoinError {
 debug_with_text!(JoinError: BadSeed Rejected Names);
 
 impl Error for JoinError {
-    /// The error of the operating system, if there is one. The text of this error does not repeat it.
+    /// Returns the underlying I/O error, if any. The `Display` text does not repeat it.
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         match self {
             Self::Names(error) => Some(error),

@@ -1,25 +1,25 @@
-//! Following the store, or the keys of the cluster: the present values, and then each change.
+//! Watches on the member maps and the KV store: the current values, then each change.
 
 use std::collections::VecDeque;
 
 use bruit_core::store::{Change, Cursor, Maps, Value};
 use bruit_core::{Node, kv};
 
-/// An update for a follower of the store.
+/// An update from a watch on the member maps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreUpdate {
-    /// All present values, by member and key. It comes first, and again if the reader was so slow that not all changes are known
-    /// any more. Then it replaces all that was read before.
+    /// A snapshot of all current values, ordered by member and key, that replaces all earlier updates. It is
+    /// the first update, and is sent again if the reader falls too far behind.
     All(Vec<Value<'static>>),
     /// A key has changed.
     Changed(Change<'static>),
 }
 
-/// An update for a follower of the cluster's keys.
+/// An update from a watch on the KV store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KvUpdate {
-    /// All present values, by key. It comes first, and again if the reader was so slow that not all changes are known any more. Then it
-    /// replaces all that was read before.
+    /// A snapshot of all current values, ordered by key, that replaces all earlier updates. It is the first
+    /// update, and is sent again if the reader falls too far behind.
     All(Vec<kv::Entry<'static>>),
     /// A key has changed.
     Changed(kv::Change<'static>),
@@ -54,7 +54,7 @@ impl<C> Place<C> {
         Self { prefix, since: None, ready: VecDeque::new() }
     }
 
-    /// The next change. `Err` if the reader must read all values anew.
+    /// Returns the next change, or `Err` if the reader needs a new snapshot.
     fn next(
         &mut self,
         end: Cursor,
@@ -71,18 +71,18 @@ impl<C> Place<C> {
     }
 }
 
-/// The place of a reader in the changes of the store's keys that begin with one prefix.
+/// A cursor over the changes to a key prefix in the member maps.
 #[derive(Clone, Debug)]
 pub struct Follower(Place<Change<'static>>);
 
 impl Follower {
-    /// Begins with the present values of the keys that begin with `prefix`.
+    /// Creates a cursor that starts with the current values of the keys under `prefix`.
     #[must_use]
     pub const fn new(prefix: String) -> Self {
         Self(Place::new(prefix))
     }
 
-    /// The next update; `None` if nothing has changed since the last one.
+    /// Returns the next update, or `None` if nothing has changed.
     pub fn next(&mut self, store: Maps<'_>) -> Option<StoreUpdate> {
         let changes = |prefix: &str, since| {
             let changes = store.changes(prefix, since).ok()?;
@@ -111,18 +111,18 @@ impl Follows for Follower {
     }
 }
 
-/// The place of a reader in the changes of the cluster's keys that begin with one prefix.
+/// A cursor over the changes to a key prefix in the KV store.
 #[derive(Clone, Debug)]
 pub struct KvFollower(Place<kv::Change<'static>>);
 
 impl KvFollower {
-    /// Begins with the present values of the keys that begin with `prefix`.
+    /// Creates a cursor that starts with the current values of the keys under `prefix`.
     #[must_use]
     pub const fn new(prefix: String) -> Self {
         Self(Place::new(prefix))
     }
 
-    /// The next update; `None` if nothing has changed since the last one.
+    /// Returns the next update, or `None` if nothing has changed.
     pub fn next(&mut self, keys: kv::Keys<'_>) -> Option<KvUpdate> {
         let changes = |prefix: &str, since| {
             let changes = keys.changes(prefix, since).ok()?;

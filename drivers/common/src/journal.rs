@@ -1,20 +1,21 @@
-//! The journal: every event that a node has taken, so that its run can be repeated elsewhere, step by
-//! step (rule G1).
+//! The journal records every event that a node handles, so that the run can be replayed step by step on
+//! another host (rule G1).
 //!
-//! A journal is a directory of segments, `journal-000001.bruit` and on. Each segment begins with a head (version, boot,
-//! settings) and a serialised node, so that a replay can begin at any segment. Every `(event, now)` follows, with the
-//! running hash of all actions so far. Segments are bounded in size and number; the oldest are removed.
+//! A journal is a directory of segments, starting with `journal-000001.bruit`. Each segment starts with a
+//! header (version, boot, settings) and a serialised node, so a replay can start at any segment. Each record
+//! then contains an `(event, now)` pair and the running hash of all actions. Segments are bounded in size and
+//! number, and the oldest are deleted.
 //!
 //! ```text
 //! segment = "bruitjnl" format u16, then frames      frame  = length u32, crc-32c u32, payload      (little-endian)
 //! frames  = head, node, record …                    record = (now, event) by postcard, running hash u64
 //! ```
 //!
-//! Only the version that wrote a segment can replay it, because another one may decide differently. Of the
-//! segments of other versions the events can be listed.
+//! Only the version that wrote a segment can replay it, because other versions may behave differently. They
+//! can still list its events.
 //!
-//! **A journal is as confidential as the node**: it holds the seed, the metadata and every datagram. Only the owner of
-//! its files can read them. A replay opens no socket (rule F1).
+//! **Treat a journal as confidential**: it contains the random seed, the metadata and every datagram. Its
+//! files are readable only by their owner. A replay opens no sockets (rule F1).
 
 mod error;
 mod frames;

@@ -14,20 +14,21 @@ pub use file::{KeyFile, KeyFileError};
 #[cfg(feature = "udp")]
 pub(crate) use watch::{KeyNews, KeyWatch};
 
-/// Where the keys of a member come from.
+/// The source of a member's encryption keys.
 #[derive(Clone, Debug)]
 pub enum Keys {
     /// A key file.
     File(PathBuf),
-    /// The program.
+    /// Keys supplied by the application.
     Given(Keyring),
 }
 
 impl Keys {
-    /// The keys at the start of the member.
+    /// Returns the keys that the member starts with.
     ///
     /// # Errors
-    /// The key file cannot be used.
+    ///
+    /// Fails if the key file is unusable.
     pub fn read(&self) -> Result<Keyring, KeyFileError> {
         match self {
             Self::File(path) => KeyFile::new(path).read(),
@@ -36,11 +37,13 @@ impl Keys {
     }
 }
 
-/// When the keys end that a new one replaces.
+/// When the old encryption keys expire after a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retire {
-    /// After `membership.forget_after`, a day by default, so that members that are away now come back by themselves.
+    /// After `membership.forget_after` (one day by default), so that members that are offline now can still
+    /// rejoin.
     Later,
-    /// As soon as all live members have the new key. Who is away needs the key file of another member then.
+    /// As soon as all live members have the new key. Offline members then need a copy of another member's key
+    /// file.
     Soon,
 }

@@ -46,6 +46,7 @@ mod runtime;
 mod sources;
 pub mod state;
 mod store;
+#[doc(hidden)]
 pub mod text;
 mod trouble;
 #[cfg(feature = "udp")]
@@ -62,7 +63,9 @@ pub use follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
 pub use journal::{Journal, JournalError, JournalSettings};
 pub use keyring::{KeyFile, KeyFileError, Keys, Retire};
 pub use messages::{Message, Messages};
-pub use names::{BadSeed, RESOLVE_INTERVAL, Seed, split_list};
+#[doc(hidden)]
+pub use names::split_list;
+pub use names::{BadSeed, RESOLVE_INTERVAL, Seed};
 pub use notices::{DriverNotice, NOTICES_BYTES_MAX, NOTICES_MAX, NoticeSender, Notices, RecvError, notices};
 pub use readers::Readers;
 pub use responses::{QueryEnd, Response, Responses};

@@ -51,8 +51,8 @@ pub(crate) fn is_locked_by(dir: &Path, lock: &File) -> bool {
     is_held(&dir.join(LOCK_FILE)) || is_held(dir)
 }
 
-/// Gives up a lock whose file has gone. On a file system that numbers its files anew it may still be there, and
-/// would be in the way of the next lock.
+/// Releases a lock whose file seems to be gone. If the file system has only renumbered its inodes, the
+/// file still exists, and this lock would block the next one.
 #[cfg(unix)]
 pub(crate) fn unlock(lock: &File) {
     let _ = rustix::fs::flock(lock, rustix::fs::FlockOperation::Unlock);
@@ -89,7 +89,7 @@ pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder.create(dir).map_err(|error| {
         if error.kind() == io::ErrorKind::AlreadyExists {
-            return io::Error::new(error.kind(), "it is a file, and a directory is needed");
+            return io::Error::new(error.kind(), "it is a file, not a directory");
         }
         error
     })

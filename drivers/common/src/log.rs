@@ -1,21 +1,24 @@
-//! What the drivers tell [`tracing`]: every notice, as an event that subscribers of the application can filter.
+//! Logs every notice as a [`tracing`] event, which the application's subscriber can filter by target.
 //!
-//! | target | events |
+//! | Target | Events |
 //! |---|---|
-//! | `bruit::membership` | members that come, fail and go; joining; who reaches whom; the own name and address |
-//! | `bruit::broadcast` | delivered and lost messages, and reports on own ones |
+//! | `bruit::membership` | joins, failures and leaves; reachability; this member's name and address |
+//! | `bruit::broadcast` | delivered and lost messages, and delivery reports |
 //! | `bruit::store` | changed keys |
-//! | `bruit::quorum` | the standing of this node, and the roster |
-//! | `bruit::election` | who leads |
-//! | `bruit::encryption` | members and strangers with other keys |
-//! | `bruit::driver` | the start and the end of a node, and trouble with the disk, names and files |
+//! | `bruit::quorum` | the quorum state and the roster |
+//! | `bruit::election` | leader changes |
+//! | `bruit::encryption` | members and unknown senders with different keys |
+//! | `bruit::driver` | node start and stop; disk, DNS and file errors |
 //! | `bruit::network` | datagrams that could not be sent |
 //!
-//! An event has the fields `node`, the name of this node, and `event`, what has happened, such as `up`. One about a member has its `member`
-//! (the name), `id` and `addr`, as far as they are known. What an operator must look at is a `WARN`, what ends or cripples the node an `ERROR`; changes of the cluster are
-//! `INFO`, and what happens all the time is `DEBUG`.
+//! Each event has the fields `node` (this node's name) and `event` (such as `up`). An event about a member
+//! also has `member` (its name), `id` and `addr`, where known.
 //!
-//! Events leave while no lock is held, so a subscriber may ask the node. Without a subscriber, frequent events cost one comparison.
+//! `ERROR` means that the node has stopped or is impaired, and `WARN` needs an operator's attention. Cluster
+//! changes are `INFO`, and routine events are `DEBUG`.
+//!
+//! Events are emitted with no lock held, so a subscriber may call into the node. Without a subscriber, a
+//! frequent event costs one comparison.
 
 use std::net::SocketAddr;
 
@@ -31,6 +34,7 @@ mod kind;
 mod words;
 
 pub use kind::{Area, Kind, change_name};
+#[doc(hidden)]
 pub use words::{Known, REMOVED, Words, left, reached_all, timed_out};
 
 /// The most events that wait until no lock is held. A driver that never asks for them loses the later ones.
@@ -74,7 +78,7 @@ fn is_heard(level: Level) -> bool {
     LevelFilter::current() >= level || level <= Level::INFO && has_none()
 }
 
-/// How urgent a notice is.
+/// Returns the log level of a notice.
 #[must_use]
 pub fn level(notice: &DriverNotice) -> Level {
     Kind::of(notice).level
@@ -113,11 +117,11 @@ macro_rules! tell {
 
 /// Events that were taken from a driver.
 #[derive(Debug, Default)]
-#[must_use = "tell them once no lock is held"]
+#[must_use = "call `tell` once no lock is held"]
 pub struct LogEvents(Vec<LogEvent>);
 
 impl LogEvents {
-    /// Gives the events to the subscriber. Call it while no lock is held.
+    /// Emits the events. No lock may be held during this call.
     pub fn tell(&self) {
         for event in &self.0 {
             match event.kind.area {

@@ -7,25 +7,26 @@ use bruit_core::{MessageId, NodeId, Notice};
 
 use crate::notices::{DriverNotice, Notices};
 
-/// A broadcast that was delivered here.
+/// A broadcast that was delivered to this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message {
-    /// The member that has sent it.
+    /// The member that sent the message.
     pub origin: NodeId,
-    /// Its id, which no other message has.
+    /// The unique id of the message.
     pub id: MessageId,
-    /// The bytes that were sent.
+    /// The payload.
     pub payload: Vec<u8>,
-    /// The number of messages just before this one that were dropped, because they were not read in time.
+    /// The number of messages directly before this one that were dropped because the reader fell behind.
     pub missed: u64,
 }
 
-/// The broadcasts of one topic, in the order of their delivery. They can be read blocking, with a timeout, as
-/// an iterator, or by a task that polls them.
+/// The broadcasts of one topic, in delivery order.
 ///
-/// If they are read too slowly, the oldest are dropped, and [`Message::missed`] of the next one says how
-/// many. They end when the node has stopped. Keeping them does not keep the node running.
+/// Read them as a blocking iterator, with a timeout, or by polling.
+///
+/// If the reader falls behind, the oldest messages are dropped, and [`Message::missed`] counts them. The
+/// subscription ends when the node stops, and does not keep the node running.
 #[derive(Debug)]
 pub struct Messages {
     notices: Notices,
@@ -33,14 +34,13 @@ pub struct Messages {
 }
 
 impl Messages {
-    /// Reads the deliveries among these notices.
+    /// Creates a reader of the deliveries in `notices`.
     #[must_use]
     pub const fn new(notices: Notices) -> Self {
         Self { notices, missed: 0 }
     }
 
-    /// Waits for the next message, for at most `within`. Returns `None` if there was none in time, or if the
-    /// node has stopped.
+    /// Waits up to `within` for the next message. Returns `None` on timeout, or if the node has stopped.
     pub fn next_within(&mut self, within: Duration) -> Option<Message> {
         let started = Instant::now();
         loop {
@@ -52,8 +52,8 @@ impl Messages {
         }
     }
 
-    /// Polls for the next message. The task is woken when there is one. `Ready(None)` means that the node has
-    /// stopped and every message was read.
+    /// Polls for the next message, and registers the task for wakeup. Returns `Ready(None)` once the node has
+    /// stopped and all messages are read.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Message>> {
         loop {
             let Some(notice) = ready!(self.notices.poll_recv(cx)) else { return Poll::Ready(None) };

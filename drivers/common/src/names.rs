@@ -11,7 +11,7 @@ use std::{fmt, io};
 
 use bruit_core::Time;
 
-/// The time after which a name with an answer is looked up again.
+/// The interval at which a successfully resolved DNS name is resolved again.
 pub const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The most addresses taken from one name. A node is given some of them at a time.
@@ -26,10 +26,10 @@ pub enum Seed {
     Name(String),
 }
 
-/// The error for a text that is neither an address nor `host:port`.
+/// The error for a string that is neither a socket address nor `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadSeed {
-    /// The text.
+    /// The invalid string.
     pub text: String,
     /// The reason.
     pub reason: &'static str,
@@ -65,7 +65,7 @@ impl FromStr for Seed {
             return match addr {
                 _ if addr.port() == 0 => Err(bad(NO_PORT)),
                 SocketAddr::V4(v4) if v4.ip().is_broadcast() => {
-                    Err(bad("this is no host but all of a network; see multicast"))
+                    Err(bad("this is a broadcast address, not a host; use multicast instead"))
                 }
                 SocketAddr::V6(v6) if v6.ip().is_unicast_link_local() && v6.scope_id() == 0 => {
                     Err(bad("the network interface is missing, as in [fe80::1%eth0]:7946"))
@@ -74,13 +74,13 @@ impl FromStr for Seed {
             };
         }
         if text.contains(is_quote) {
-            return Err(bad("leave out the quotes"));
+            return Err(bad("remove the quotes"));
         }
         if text.contains("//") {
-            return Err(bad("leave out / and whatever stands before //"));
+            return Err(bad("remove the URL scheme and any /"));
         }
         if text.contains('/') {
-            return Err(bad("leave out / and whatever stands behind it"));
+            return Err(bad("remove the / and everything after it"));
         }
         let missing = || bad("the port is missing, such as :7946");
         let (host, port) = text.rsplit_once(':').filter(|_| !text.ends_with(']')).ok_or_else(missing)?;
@@ -99,7 +99,7 @@ impl FromStr for Seed {
             let ip: Ipv6Addr = ip.parse().map_err(|_| bad("the brackets must hold an IPv6 address"))?;
             return match (has_zone(ip), zone) {
                 (false, _) => Ok(Self::Addr((ip, port).into())),
-                (true, "") => Err(bad("the network interface is missing behind %")),
+                (true, "") => Err(bad("the network interface is missing after %")),
                 // The interface may come later, and its index may change.
                 (true, _) => Ok(Self::Name(text.to_owned())),
             };
@@ -116,7 +116,7 @@ impl FromStr for Seed {
             return Err(bad("a character is not UTF-8; save the file as UTF-8"));
         }
         if host.contains(|c: char| c.escape_debug().len() > 1) {
-            return Err(bad("the host has a character that no name has; it may be an invisible one"));
+            return Err(bad("the host name contains an invalid character, which may be invisible"));
         }
         Ok(Self::Name(text.to_owned()))
     }
@@ -129,7 +129,7 @@ const fn is_quote(c: char) -> bool {
     matches!(c, '"' | '\'' | '`' | '«' | '»' | '\u{2018}'..='\u{201f}')
 }
 
-/// Splits a list of members at commas, semicolons and spaces. Empty parts, as behind the comma of `a:1,`, are left out.
+/// Splits a list of seeds at commas, semicolons and spaces, and skips empty items.
 pub fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| c.is_whitespace() || matches!(c, ',' | ';')).filter(|part| !part.is_empty())
 }
@@ -158,9 +158,7 @@ pub(crate) fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
     }
     // The resolver knows zones, and takes no brackets.
     let found = format!("{ip}%{zone}:{port}").to_socket_addrs().map(Iterator::collect);
-    found.map_err(|error| {
-        io::Error::new(error.kind(), format!("this machine has no network interface {zone}"))
-    })
+    found.map_err(|error| io::Error::new(error.kind(), format!("this host has no network interface {zone}")))
 }
 
 impl fmt::Display for Seed {
@@ -298,11 +296,11 @@ mod tests {
         refused("::1:7000", "brackets");
         refused("[::1]", "port is missing");
         refused("[nonsense]:7000", "must hold an IPv6 address");
-        refused("http://web:7000", "leave out /");
+        refused("http://web:7000", "remove the URL scheme");
         for text in ["10.0.0.256:7000", "010.0.0.2:7000", "10.0.2:7000"] {
             refused(text, "four numbers from 0 to 255");
         }
-        refused("255.255.255.255:7000", "all of a network");
+        refused("255.255.255.255:7000", "a broadcast address");
         refused("[fe80::1]:7000", "interface is missing");
         assert_eq!("web.example.:7000".parse(), Ok(Seed::Name("web.example.:7000".to_owned())));
         assert_eq!(" web:7000\r".parse(), Ok(Seed::Name("web:7000".to_owned())));
@@ -317,11 +315,11 @@ mod tests {
             ["\"web:7000\"", "'web:7000'", "“web:7000”", "„web:7000“", "‘10.0.0.1:7000’", "web:7000\""]
         {
             let error = text.parse::<Seed>().expect_err(text).to_string();
-            assert!(error.ends_with("leave out the quotes"), "{error}");
+            assert!(error.ends_with("remove the quotes"), "{error}");
         }
-        refused("web:7000/", "leave out / and whatever stands behind it");
-        refused("10.0.0.1:7000/path", "leave out / and whatever stands behind it");
-        refused("http://web:7000/", "leave out / and whatever stands before //");
+        refused("web:7000/", "remove the / and everything after it");
+        refused("10.0.0.1:7000/path", "remove the / and everything after it");
+        refused("http://web:7000/", "remove the URL scheme and any /");
         refused("web:http", "a number from 1 to 65535");
     }
 
@@ -371,7 +369,7 @@ mod tests {
         let zoned = "[fe80::1%nosuch0]:7000";
         assert_eq!(zoned.parse(), Ok(Seed::Name(zoned.to_owned())));
         let error = look_up(zoned).expect_err("there is no such interface").to_string();
-        assert_eq!(error, "this machine has no network interface nosuch0");
+        assert_eq!(error, "this host has no network interface nosuch0");
         refused("[fe80::1%]:7000", "interface is missing");
         assert_eq!(look_up("[::1%lo]:0").expect("an address"), ["[::1]:0".parse().expect("an address")]);
     }

@@ -15,17 +15,17 @@ use bruit_core::Notice;
 
 use crate::trouble::Trouble;
 
-/// The default of the largest number of notices that wait for the reader.
+/// The default capacity of a notice queue.
 pub const NOTICES_MAX: usize = 4_096;
-/// The most bytes of delivered broadcasts that wait for the reader, unless a single broadcast is longer.
+/// The maximum number of broadcast bytes in a notice queue. A single larger broadcast is still queued.
 pub const NOTICES_BYTES_MAX: usize = 16 << 20;
 
-/// One notice of a driver to the application: the node sent it, or something happened around the node.
+/// A notification for the application, from the node or from its driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DriverNotice {
-    /// The node sent this notice.
+    /// A notice from the node.
     Node(Notice<'static>),
-    /// A part of the driver around the node, such as the disk or a look-up, does not work at the moment.
+    /// A non-fatal driver error, such as a failed disk write or DNS lookup.
     Trouble(Trouble),
     /// Earlier notices were dropped because they were not read in time.
     Lagged {
@@ -35,7 +35,7 @@ pub enum DriverNotice {
 }
 
 impl DriverNotice {
-    /// The notice of the node, if it is one: `if let Some(Notice::Joined { .. }) = notice.node()`.
+    /// Returns the node's notice, if this is one: `if let Some(Notice::Joined { .. }) = notice.node()`.
     #[must_use]
     pub const fn node(&self) -> Option<&Notice<'static>> {
         match self {
@@ -101,17 +101,18 @@ impl Shared {
     }
 }
 
-/// The sending end of the queue. After it is dropped, the reader reads what still waits and then sees the
+/// The sending half of a notice queue. After it is dropped, the reader drains the queue and then reaches the
 /// end.
 #[derive(Debug)]
 pub struct NoticeSender {
     shared: Arc<Shared>,
 }
 
-/// The application's end of the queue. It can be read blocking, with a timeout, without waiting, as an
-/// iterator, or by a task that polls it.
+/// A subscription to a node's notices.
 ///
-/// It ends when the node has stopped. Keeping it does not keep the node running.
+/// Read it as a blocking iterator, with a timeout, without waiting, or by polling. The queue is bounded: if
+/// the reader falls behind, the oldest notices are dropped and [`DriverNotice::Lagged`] counts them. The
+/// subscription ends when the node stops, and does not keep the node running.
 #[derive(Debug)]
 pub struct Notices {
     shared: Arc<Shared>,
@@ -137,8 +138,8 @@ impl fmt::Display for RecvError {
 
 impl std::error::Error for RecvError {}
 
-/// Creates a queue of at most `max` notices; `max` counts as 1 if it is 0. [`Readers`](crate::Readers)
-/// creates one for each reader of a node.
+/// Creates a notice queue with a capacity of `max`, or 1 if `max` is 0. [`Readers`](crate::Readers) creates
+/// one per subscriber.
 #[must_use]
 pub fn notices(max: usize) -> (NoticeSender, Notices) {
     let shared = Arc::new(Shared { queue: Mutex::default(), arrived: Condvar::new(), max: max.max(1) });
@@ -146,7 +147,7 @@ pub fn notices(max: usize) -> (NoticeSender, Notices) {
 }
 
 impl NoticeSender {
-    /// Adds a notice, and returns how many older ones were dropped for it.
+    /// Queues a notice, and returns how many older notices were dropped to make room.
     pub fn push(&self, notice: DriverNotice) -> u64 {
         let mut queue = self.shared.lock();
         if queue.abandoned {
@@ -169,7 +170,7 @@ impl NoticeSender {
         dropped
     }
 
-    /// True if the reader was dropped, so that nothing more will be read.
+    /// Returns whether the reader has been dropped.
     #[must_use]
     pub fn is_abandoned(&self) -> bool {
         self.shared.lock().abandoned
@@ -188,7 +189,7 @@ impl Drop for NoticeSender {
 }
 
 impl Notices {
-    /// Waits for the next notice; `None` once the node has stopped and every notice was read.
+    /// Waits for the next notice. Returns `None` once the node has stopped and all notices are read.
     pub fn recv(&mut self) -> Option<DriverNotice> {
         let mut queue = self.shared.lock();
         loop {
@@ -203,10 +204,11 @@ impl Notices {
         }
     }
 
-    /// Waits for the next notice for at most `timeout`.
+    /// Waits up to `timeout` for the next notice.
     ///
     /// # Errors
-    /// No notice arrived in time, or the node has stopped and every notice was read.
+    ///
+    /// Fails on timeout, or once the node has stopped and all notices are read.
     pub fn recv_timeout(&mut self, timeout: Duration) -> Result<DriverNotice, RecvError> {
         let started = Instant::now();
         let mut queue = self.shared.lock();
@@ -224,8 +226,8 @@ impl Notices {
         }
     }
 
-    /// Polls for the next notice. The task is woken when there is one. `Ready(None)` means that the node has
-    /// stopped and every notice was read.
+    /// Polls for the next notice, and registers the task for wakeup. Returns `Ready(None)` once the node has
+    /// stopped and all notices are read.
     pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Option<DriverNotice>> {
         let mut queue = self.shared.lock();
         if let Some(notice) = queue.pop() {
@@ -238,7 +240,7 @@ impl Notices {
         Poll::Pending
     }
 
-    /// Returns the next notice if one waits already.
+    /// Returns the next notice if one is queued, without waiting.
     pub fn try_recv(&mut self) -> Option<DriverNotice> {
         self.shared.lock().pop()
     }

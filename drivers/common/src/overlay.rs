@@ -1,9 +1,8 @@
-//! Single settings as people write them, in place of those of a preset. The settings of the preset are the base, so that
-//! an unknown or wrong one can be named in the error.
+//! Overrides individual settings of a preset from text. Errors name the unknown or invalid setting.
 //!
-//! A duration is a text such as `"500ms"`. A choice without settings of its own is given by its name, any other choice
-//! by its name or by a table `{ name = { settings } }`. Settings that the table leaves out keep their value; if the base
-//! had made another choice, they get the value of the broadcast preset with that choice.
+//! A duration is a string such as `"500ms"`. An enum variant is given by name or, if it has settings, as a
+//! table `{ name = { settings } }`. Omitted settings keep their values. If the override selects a different
+//! variant, omitted settings come from the broadcast preset that uses that variant.
 
 use bruit_core::{BroadcastConfig, Config};
 use toml::{Table, Value};
@@ -13,10 +12,11 @@ use crate::text::duration;
 /// The settings that are absent unless they are given.
 const OPTIONAL: [&str; 1] = ["broadcast.first.multicast.group"];
 
-/// Returns `config` with the settings of `over` in place of its own. It is not validated.
+/// Returns `config` with the overrides in `over` applied. The result is not validated.
 ///
 /// # Errors
-/// A setting does not exist, or cannot have the given value. The error names it.
+///
+/// Fails if a setting does not exist or cannot have the given value. The error names the setting.
 pub fn apply(config: &Config, over: Table) -> Result<Config, String> {
     let mut table = Table::try_from(config).map_err(|error| error.to_string())?;
     merge(&mut table, over, "")?;

@@ -74,7 +74,7 @@ impl PeersFile {
             Ok(text) => {
                 let mut troubles = self.parse(&text);
                 if self.peers.is_empty() && troubles.is_empty() {
-                    troubles.push(self.trouble("it names no member".to_owned()));
+                    troubles.push(self.trouble("it lists no peers".to_owned()));
                 }
                 if is_long {
                     let max = FILE_BYTES_MAX / 1024;
@@ -160,7 +160,7 @@ mod tests {
             "\u{feff}10.0.0.1:7000\r\nweb-2:7000\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(read(&utf16), (both.to_vec(), String::new()));
         let (peers, trouble) = read(b"# nobody yet\n");
-        assert!(peers.is_empty() && trouble.ends_with("it names no member"), "{trouble}");
+        assert!(peers.is_empty() && trouble.ends_with("it lists no peers"), "{trouble}");
         let (peers, trouble) = read(b"a\0:\x001\0");
         assert!(peers.is_empty() && trouble.contains("save it as UTF-8"), "{trouble}");
         let (peers, trouble) = read(b"# B\xfcro\nb\xfcro:7000\nweb-2:7000\n");

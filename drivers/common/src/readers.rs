@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::notices::{DriverNotice, NoticeSender, Notices, notices};
 
-/// Copies notices to any number of readers, which come and go.
+/// Fans notices out to any number of readers, each with a separate queue.
 #[derive(Debug, Default)]
 pub struct Readers {
     open: Vec<Reader>,
@@ -25,8 +25,10 @@ impl fmt::Debug for Reader {
 }
 
 impl Readers {
-    /// Adds a reader of the notices that `wants` accepts from now on. At most `max` of them wait for it. It
-    /// gets [`DriverNotice::Lagged`] in any case. A reader that comes after the end sees the end.
+    /// Adds a reader of the future notices that `wants` accepts, with a queue capacity of `max`.
+    ///
+    /// The reader always receives [`DriverNotice::Lagged`]. A reader that is added after [`end`](Self::end)
+    /// receives nothing.
     pub fn add(
         &mut self,
         max: usize,
@@ -39,13 +41,14 @@ impl Readers {
         notices
     }
 
-    /// The number of readers that were not dropped.
+    /// Returns the number of readers that have not been dropped.
     pub fn count(&mut self) -> usize {
         self.open.retain(|reader| !reader.sender.is_abandoned());
         self.open.len()
     }
 
-    /// Gives a notice to each reader that wants it, and returns how many older ones were dropped for it.
+    /// Queues a notice for each interested reader, and returns how many older notices were dropped to make
+    /// room.
     pub fn push(&mut self, notice: DriverNotice) -> u64 {
         self.open.retain(|reader| !reader.sender.is_abandoned());
         let is_for_all = matches!(notice, DriverNotice::Lagged { .. });
@@ -55,13 +58,13 @@ impl Readers {
         dropped + last.sender.push(notice)
     }
 
-    /// Ends all readers after the notices that they have not read yet.
+    /// Closes all queues. Readers can still drain the queued notices.
     pub fn end(&mut self) {
         self.ended = true;
         self.open.clear();
     }
 
-    /// True once [`end`](Self::end) was called.
+    /// Returns whether [`end`](Self::end) has been called.
     #[must_use]
     pub const fn have_ended(&self) -> bool {
         self.ended

@@ -11,35 +11,36 @@ use crate::notices::{DriverNotice, Notices};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Response {
-    /// The member that has responded.
+    /// The member that responded.
     pub from: NodeId,
-    /// What it has replied.
+    /// The member's reply.
     pub reply: Reply,
 }
 
 impl Response {
-    /// The bytes of the response; `None` if nobody responds to this query there, or the response has failed.
+    /// Returns the payload, or `None` if the member has no response to this query or reported a failure.
     #[must_use]
     pub fn payload(&self) -> Option<&[u8]> {
         self.reply.payload()
     }
 }
 
-/// Who has not responded to a query when it ended.
+/// The members that did not respond to a query.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueryEnd {
-    /// The members that were asked and have not responded in time, by id.
+    /// The queried members that did not respond in time, ordered by id.
     pub silent: Vec<NodeId>,
-    /// The members that cannot respond, because they are of a version that knows no queries, by id.
+    /// The members whose version does not support queries, ordered by id.
     pub unable: Vec<NodeId>,
 }
 
-/// The responses to one query, as they come. They can be read blocking, with a timeout, as an iterator, or by a task that polls
-/// them.
+/// The responses to one query, in arrival order.
 ///
-/// They end when all members that were asked have responded, when the time of the query has passed, or when the node has
-/// stopped. [`end`](Self::end) tells then who has not responded.
+/// Read them as a blocking iterator, with a timeout, or by polling.
+///
+/// The sequence ends when all queried members have responded, the query times out, or the node stops.
+/// [`end`](Self::end) then lists the members that did not respond.
 #[derive(Debug)]
 pub struct Responses {
     notices: Notices,
@@ -48,25 +49,27 @@ pub struct Responses {
 }
 
 impl Responses {
-    /// Reads the responses to this query among these notices, which must have begun before it was asked.
+    /// Creates a reader of the responses to `query`. `notices` must have been created before the query was
+    /// sent.
     #[must_use]
     pub const fn new(notices: Notices, query: MessageId) -> Self {
         Self { notices, query, end: None }
     }
 
-    /// The id of the query.
+    /// Returns the id of the query.
     #[must_use]
     pub const fn query(&self) -> MessageId {
         self.query
     }
 
-    /// Who has not responded; `None` until the query has ended and all responses were read, and if the node has stopped.
+    /// Returns the members that did not respond. Returns `None` until the query has completed and all
+    /// responses are read, or if the node has stopped.
     #[must_use]
     pub const fn end(&self) -> Option<&QueryEnd> {
         self.end.as_ref()
     }
 
-    /// Waits for the next response, for at most `within`. Returns `None` if there was none in time, or if the query has ended.
+    /// Waits up to `within` for the next response. Returns `None` on timeout, or if the query has completed.
     pub fn next_within(&mut self, within: Duration) -> Option<Response> {
         let started = Instant::now();
         while self.end.is_none() {
@@ -79,7 +82,8 @@ impl Responses {
         None
     }
 
-    /// Polls for the next response. The task is woken when there is one. `Ready(None)` means that the query has ended.
+    /// Polls for the next response, and registers the task for wakeup. Returns `Ready(None)` once the query
+    /// has completed.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Response>> {
         while self.end.is_none() {
             let Some(notice) = ready!(self.notices.poll_recv(cx)) else { return Poll::Ready(None) };

@@ -13,55 +13,63 @@ use crate::clock::{Clock, calendar_nanos};
 use crate::entropy;
 use crate::error::StartError;
 
-/// A future of a [`Runtime`] or a [`Socket`].
+/// The future type of [`Runtime`] and [`Socket`] methods.
 pub type Waiting<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
-/// Everything that a node takes from its surroundings. Without one, that is the operating system.
+/// A replacement for the operating system's clocks, randomness, DNS and sockets, such as a simulator.
 ///
-/// No method may block. A runtime that always answers the same gives the same run.
+/// Its methods must not block. If the runtime is deterministic, the node's run is deterministic too.
 pub trait Runtime: fmt::Debug + Send + Sync + 'static {
-    /// The function that tells the time since any fixed moment. It must never go back.
+    /// Returns a function that reads a monotonic clock, as the time since any fixed instant.
     fn clock(&self) -> fn() -> Duration;
 
-    /// The calendar, from which a member takes the number of its start. That number must rise with each
-    /// start, so the calendar must go on while a member is down.
+    /// Returns the wall-clock time, from which a member derives its boot epoch.
+    ///
+    /// The epoch must increase with each restart, so the wall clock must keep running while a member is down.
+    #[doc(alias = "wall clock")]
     fn calendar(&self) -> SystemTime;
 
-    /// Random bytes, other ones each time: members that start with equal bytes do the same things at the same
-    /// times.
+    /// Returns fresh random bytes. They must differ on each call, because members with equal bytes act in
+    /// lockstep.
     ///
     /// # Errors
-    /// There are none.
+    ///
+    /// Fails if no random bytes are available.
     fn random(&self) -> io::Result<[u8; 32]>;
 
-    /// The addresses of a host.
+    /// Resolves a host name.
     ///
     /// # Errors
-    /// There is no such host.
+    ///
+    /// Fails if the host does not exist.
+    #[doc(alias = "DNS", alias = "resolve")]
     fn look_up(&self, host: &str) -> io::Result<Vec<IpAddr>>;
 
-    /// Binds a socket to an address; port 0 is any free port.
+    /// Binds a socket to an address. Port 0 picks a free port.
     fn bind(&self, addr: SocketAddr) -> Waiting<'_, Arc<dyn Socket>>;
 }
 
-/// A datagram socket of a [`Runtime`]. The node sends and receives on one.
+/// A datagram socket of a [`Runtime`]. A node uses one socket to send and receive.
 pub trait Socket: fmt::Debug + Send + Sync + 'static {
-    /// The address that it is bound to.
+    /// Returns the bound address.
     ///
     /// # Errors
-    /// It has none.
+    ///
+    /// Fails if the socket has no address.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 
-    /// Sends a datagram at once.
+    /// Sends a datagram without blocking.
     ///
     /// # Errors
-    /// It cannot be sent. That counts as a loss.
+    ///
+    /// Fails if the datagram cannot be sent. The node treats this as packet loss.
     fn try_send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize>;
 
-    /// Receives a datagram that has arrived.
+    /// Receives a datagram without blocking.
     ///
     /// # Errors
-    /// [`WouldBlock`](io::ErrorKind::WouldBlock): there is none.
+    ///
+    /// Returns [`WouldBlock`](io::ErrorKind::WouldBlock) if no datagram is available.
     fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
     /// Waits until a datagram may have arrived.
@@ -77,7 +85,7 @@ impl Surroundings {
         self.0.as_ref().map_or_else(Clock::start, |runtime| Clock::start_on(runtime.clock()))
     }
 
-    /// Nanoseconds since 1970 by the calendar.
+    /// The wall-clock time in nanoseconds since 1970.
     pub(crate) fn calendar_nanos(&self) -> u64 {
         let Some(runtime) = &self.0 else { return calendar_nanos() };
         let since = runtime.calendar().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -29,23 +29,24 @@ const LOOK_UPS_MAX: usize = 16;
 /// The answer of one look-up.
 type Answer = io::Result<Vec<SocketAddr>>;
 
-/// A message of the look-up thread.
+/// A message from the resolver thread.
 #[derive(Debug)]
 pub enum Feed {
-    /// The complete set of peers from now on, which may be the same as before, to be given to [`Driver::set_peers`](crate::Driver::set_peers).
+    /// The complete current set of peers, possibly unchanged. Pass it to
+    /// [`Driver::set_peers`](crate::Driver::set_peers).
     Peers(Vec<SocketAddr>),
-    /// The first look-up of every name, and of the peers file, has ended.
+    /// The first attempt to resolve each name and to read the peers file has completed.
     LookedUp,
-    /// A look-up failed, or the peers file is wrong.
+    /// A DNS lookup failed, or the peers file is invalid.
     Trouble(Trouble),
 }
 
-/// One source of peers, for display.
+/// A DNS name or a peers file entry, with its resolved addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
     /// The name or the address, as it was given.
     pub text: String,
-    /// The addresses found for it.
+    /// The resolved addresses.
     pub addrs: Vec<SocketAddr>,
 }
 
@@ -75,7 +76,8 @@ impl Shared {
     }
 }
 
-/// The handle of the look-up thread. After it is dropped, the thread ends as soon as its present look-up returns.
+/// A handle to the resolver thread. After the handle is dropped, the thread exits when its current lookup
+/// returns.
 #[derive(Debug)]
 pub struct Sources {
     shared: Arc<Shared>,
@@ -110,7 +112,7 @@ impl Sources {
         Ok(Self { shared })
     }
 
-    /// Adds names to look up. Names that are already in use change nothing.
+    /// Adds DNS names to resolve. Duplicates are ignored.
     pub fn add_names(&self, names: impl IntoIterator<Item = String>) {
         let mut wanted = self.shared.lock();
         for name in names {
@@ -122,25 +124,27 @@ impl Sources {
         self.shared.changed.notify_one();
     }
 
-    /// Passes on all peers once more: which of their addresses can be used may have changed.
+    /// Sends the set of peers again. Call it when the set of usable addresses may have changed.
     pub fn tell_again(&self) {
         self.shared.lock().again = true;
         self.shared.changed.notify_one();
     }
 
-    /// True if the first look-up of every name, and of the peers file, has ended. [`Feed::LookedUp`] tells it, too.
+    /// Returns whether the first attempt to resolve each name and to read the peers file has completed.
+    /// [`Feed::LookedUp`] reports the same.
     #[must_use]
     pub fn are_looked_up(&self) -> bool {
         self.shared.lock().looked_up
     }
 
-    /// True if every name server, and the peers file, has said whom it knows, be it nobody. [`Feed::Peers`] comes again when that changes.
+    /// Returns whether every DNS name and the peers file have produced a definite result, even an empty one.
+    /// [`Feed::Peers`] is sent again when this changes.
     #[must_use]
     pub fn have_answered(&self) -> bool {
         self.shared.lock().answered
     }
 
-    /// The sources in use, with their addresses.
+    /// Returns the sources in use, with their addresses.
     #[must_use]
     pub fn shown(&self) -> Vec<Source> {
         self.shared.lock().shown.clone()

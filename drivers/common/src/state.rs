@@ -1,9 +1,9 @@
-//! The state directory: the data that a member must still have after a restart, one file for each [`Slot`].
+//! The state directory persists a member's state across restarts, in one file per [`Slot`].
 //!
-//! A slot is replaced as a whole: the new content is written to a second file, flushed and renamed, and the
-//! directory is flushed, so that a crash leaves either the old content or the new. Each file names its owner
-//! and carries a checksum. A damaged file is never overwritten: [`StateDir::restore`] names it in an error, and a
-//! member that starts keeps it under another name.
+//! A slot is replaced atomically: the content is written to a temporary file, fsynced and renamed, and then
+//! the directory is fsynced. A crash therefore leaves either the old or the new content. Each file records
+//! its owner and a checksum. A damaged file is never overwritten: [`StateDir::restore`] returns an error, and
+//! a starting member renames the file.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -30,24 +30,23 @@ pub(crate) use owner::Restored;
 /// The maximum size of a slot in bytes. It does not apply to the member map and the KV store, which
 /// `store.quota_bytes` limits.
 pub const SLOT_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The nanoseconds by which the calendar must be ahead of a stored epoch that cannot be replaced. An epoch
-/// begins up to a millisecond ahead of the calendar.
+/// How far the wall clock must be ahead of a stored epoch that cannot be replaced, in nanoseconds. An epoch
+/// starts up to a millisecond ahead of the wall clock.
 const EPOCH_DISTANCE: u64 = 10_000_000;
 
 pub(crate) const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);
 
-/// The reason why a state directory cannot be used, or a slot cannot be written.
+/// An error while opening, reading or writing a state directory.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum StateError {
-    /// Another process uses the directory.
+    /// Another process is using the directory.
     Locked(PathBuf),
-    /// The content of a file was changed since it was written. The file is not touched: move it away to start
-    /// without it.
+    /// A file is damaged. It was left untouched; move it away to start without it.
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// The part that does not fit.
+        /// A description of the damage.
         reason: &'static str,
     },
     /// The file belongs to another member.
@@ -68,39 +67,38 @@ pub enum StateError {
         /// The length of the content in bytes.
         len: usize,
     },
-    /// The operating system refused an operation.
+    /// An I/O operation failed.
     Io {
-        /// The operation that failed, as words that follow "cannot".
+        /// The failed operation, as a phrase that follows "cannot".
         what: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A member starts with the directory of another one.
+    /// The directory belongs to a member with a different name.
     OtherMember {
         /// The directory.
         dir: PathBuf,
-        /// The name of the member that it belongs to, if the directory has it.
+        /// The owner's name, if the directory records it.
         owner: Option<String>,
-        /// The name of the member that starts.
+        /// The name of the starting member.
         name: String,
     },
-    /// Files were removed from the directory while its member ran. They were written again.
+    /// Files were deleted from the directory while the member was running. They have been rewritten.
     Removed {
         /// The directory.
         dir: PathBuf,
         /// The names of the files.
         files: Vec<&'static str>,
     },
-    /// The directory holds a journal.
+    /// The directory contains a journal.
     HoldsJournal(PathBuf),
-    /// The directory comes from another cluster, and the operating system refused to leave aside what is of
-    /// that one.
+    /// The directory belongs to another cluster, and that cluster's state could not be archived.
     NotLeftAside {
-        /// The cluster that the directory comes from.
+        /// The cluster that the directory belongs to.
         former: String,
-        /// The refused operation.
+        /// The failed operation.
         source: Box<Self>,
     },
 }
@@ -111,7 +109,7 @@ impl fmt::Display for StateError {
             Self::Locked(path) => {
                 write!(
                     f,
-                    "the state directory {} is in use by another process; each member needs one of its own",
+                    "the state directory {} is in use by another process; each member needs a separate one",
                     path.display()
                 )
             }
@@ -124,7 +122,8 @@ impl fmt::Display for StateError {
             }
             Self::ForeignOwner { path, .. } => write!(
                 f,
-                "the state file {} was written under another id. Start with the former --id, or without --id if none \
+                "the state file {} was written with a different id. Start with the previous --id, or \
+                 without --id if none \
                  was given",
                 path.display()
             ),
@@ -135,31 +134,32 @@ impl fmt::Display for StateError {
             Self::Io { what, path, source } => write!(f, "cannot {what} {}: {source}", path.display()),
             Self::OtherMember { dir, owner: Some(owner), name } => write!(
                 f,
-                "the directory {} belongs to the member {owner}, not to {name}. Start with --name {owner}, or \
-                 give {name} a directory of its own",
+                "the directory {} belongs to the member {owner}, not to {name}. Start with --name {owner}, \
+                 or \
+                 use a separate directory for {name}",
                 dir.display()
             ),
             Self::OtherMember { dir, owner: None, name } => write!(
                 f,
-                "the directory {} belongs to another name than {name}. If the host name has changed, start \
-                 once with --name and the former name",
+                "the directory {} belongs to a member other than {name}. If the host name has changed, \
+                 start once with --name and the previous name",
                 dir.display()
             ),
             Self::Removed { dir, files } => write!(
                 f,
-                "{} lost {} while this member ran, and has them again; to start without them, stop the member \
-                 first",
+                "{} lost {} while this member was running, so they were rewritten; stop the member before \
+                 you delete state files",
                 dir.display(),
                 files.join(", ")
             ),
             Self::HoldsJournal(dir) => write!(
                 f,
-                "{} holds a journal, and the state needs a directory of its own: give another one, or move the \
-                 files journal-*.bruit away",
+                "{} contains a journal: use a separate state directory, or move the journal-*.bruit files \
+                 away",
                 dir.display()
             ),
             Self::NotLeftAside { former, source } => {
-                let advice = if source.is_full_disk() { "make room on the disk" } else { "make it writable" };
+                let advice = if source.is_full_disk() { "free some disk space" } else { "make it writable" };
                 write!(
                     f,
                     "{source}. The directory comes from cluster {former}: {advice}, or start with --cluster \
@@ -192,12 +192,13 @@ pub struct StateDir {
 }
 
 impl StateDir {
-    /// Opens the directory, creates it if it is missing, and locks it. What an interrupted write has left
-    /// there is removed.
+    /// Opens and locks the directory, and creates it if it is missing. Removes temporary files from
+    /// interrupted writes.
     ///
     /// # Errors
-    /// [`StateError::Locked`] while another process uses it; [`StateError::Io`] if the operating system
-    /// refuses.
+    ///
+    /// Returns [`StateError::Locked`] if another process is using the directory, and [`StateError::Io`] if
+    /// I/O fails.
     pub fn open(path: impl Into<PathBuf>, owner: NodeId) -> Result<Self, StateError> {
         let path = path.into();
         create_private_dir(&path).map_err(|source| failed("create the state directory", &path, source))?;
@@ -207,10 +208,11 @@ impl StateDir {
         Ok(Self { path, owner, unwritten: Vec::new(), ignored: Vec::new(), lock })
     }
 
-    /// Reads the content of every slot that was written.
+    /// Reads all stored slots.
     ///
     /// # Errors
-    /// A file is damaged, belongs to another member, or cannot be read.
+    ///
+    /// Fails if a file is damaged, belongs to another member, or cannot be read.
     pub fn restore(&self) -> Result<Vec<(Slot, Vec<u8>)>, StateError> {
         let mut restored = Vec::new();
         for slot in Slot::ALL.iter().copied().filter(|slot| !self.ignored.contains(slot)) {
@@ -224,10 +226,11 @@ impl StateDir {
         Ok(restored)
     }
 
-    /// Writes `content` to `slot`. Once it has returned, a crash does not lose the content.
+    /// Writes `content` to `slot` durably: after this returns, the content survives a crash.
     ///
     /// # Errors
-    /// The operating system refused. The old content is then still there.
+    ///
+    /// Fails on an I/O error. The old content is preserved.
     pub fn write(&self, slot: Slot, content: &[u8]) -> Result<(), StateError> {
         let number = known(slot).ok_or(StateError::UnknownSlot(slot))?;
         let is_store = matches!(slot, Slot::Map | Slot::Kv | Slot::KvRecent | Slot::KvLatest);
@@ -273,8 +276,10 @@ impl StateDir {
     }
 }
 
-/// Chooses the epoch of a boot: greater than the stored epoch, and not less than the calendar. The calendar
-/// is in nanoseconds, because two boots could happen within one second. Returns `None` if no epoch is left.
+/// Chooses the epoch of a boot: greater than the stored epoch, and at least the wall-clock time.
+///
+/// The time is in nanoseconds, because a member can boot twice within a second. Returns `None` if no epoch is
+/// left.
 #[must_use]
 pub fn next_epoch(restored: &[(Slot, Vec<u8>)], calendar: u64) -> Option<u64> {
     let epoch = calendar.max(stored_epoch(restored).map_or(0, |stored| stored.saturating_add(1)));
@@ -286,9 +291,9 @@ fn stored_epoch(restored: &[(Slot, Vec<u8>)]) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.as_slice().try_into().ok()?))
 }
 
-/// Whether a boot may begin although its epoch cannot be written. The calendar gives it a new epoch, and one
-/// to the next boot, as long as it is ahead of the stored epoch. A member that has never written one is
-/// refused: its directory has never worked.
+/// Returns whether a boot may start although its epoch cannot be written. While the wall clock is ahead of
+/// the stored epoch, it gives this boot and the next one a new epoch. A member that has never written an
+/// epoch may not start, because its directory has never worked.
 pub(crate) fn may_start_unwritten(restored: &[(Slot, Vec<u8>)], calendar: u64) -> bool {
     stored_epoch(restored).is_some_and(|stored| stored.saturating_add(EPOCH_DISTANCE) < calendar)
 }

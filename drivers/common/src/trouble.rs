@@ -8,88 +8,93 @@ use bruit_core::{KeyId, Rejected};
 
 use crate::names::BadSeed;
 
-/// A failure around the node that may pass. The node itself goes on.
+/// A non-fatal driver error, such as a failed DNS lookup or disk write. The node keeps running.
+#[doc(alias = "DriverError", alias = "non-fatal error")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Trouble {
-    /// The look-up of a host name failed. It is tried again, at the latest after a minute.
+    /// A DNS name could not be resolved. The driver retries within a minute.
+    #[doc(alias = "DNS")]
     Unresolved {
         /// The name, with its port.
         name: String,
-        /// The error of the look-up.
+        /// The resolver's error.
         error: String,
     },
-    /// All addresses of a peer are of the other address family than the one that this node is bound to, so that nothing
-    /// can be sent there. It is told once.
+    /// A peer is unreachable because it has no address in the family (IPv4 or IPv6) that this node is bound
+    /// to. Reported once.
     OtherFamily {
         /// The peer, as it was given.
         peer: String,
         /// The address that this node is bound to.
         bound: SocketAddr,
     },
-    /// This machine does not have the address any more that this node is bound to, so that nothing can be sent. It is
-    /// told once.
+    /// The host no longer has the address that this node is bound to, so the node cannot send. Reported once.
     AddressGone {
         /// The address.
         bound: SocketAddr,
     },
-    /// Another process was started with the id of this node, and asks for it. It waits, and ends if this node goes on. It
-    /// is told once for each address.
+    /// Another process was started with this node's id. That process waits, and stops if this node keeps
+    /// running. Reported once per address.
     IdWanted {
         /// The address of that process.
         by: SocketAddr,
     },
     /// A line of the peers file is not `host:port`; it is skipped.
     PeersLine(BadLine),
-    /// The peers file cannot be read. The peers that were read before stay in use.
+    /// The peers file cannot be read. The previous peers stay in use.
     PeersFile {
         /// The file.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         error: String,
     },
-    /// More peers were found than a node takes at a time. While nobody answers, it is given others every few seconds.
+    /// More peers were found than the node can try at a time. The driver rotates through them every few
+    /// seconds until one responds.
     PeersLeftOut {
         /// The number of peers found.
         found: usize,
         /// The number of peers in use.
         kept: usize,
     },
-    /// The node refused the peers.
+    /// The node rejected the peers.
     PeersRefused(Rejected),
-    /// The key file has changed and cannot be used. The former keys stay in use.
+    /// The key file changed and is now unusable. The previous keys stay in use.
     KeyFile {
         /// The reason, with the path of the file.
         error: String,
     },
-    /// The key file cannot be changed as the group needs it. It is tried again, and told once for each key.
+    /// The key file could not be updated during a key rotation. The driver retries, and reports this once per
+    /// key.
     KeyKept {
         /// The reason, with the path of the file.
         error: String,
         /// The key.
         key: KeyId,
-        /// Whether it is a new key of the group that is not taken, or one that has ended and stays.
+        /// `true` if a new key could not be added; `false` if an expired key could not be removed.
         is_new: bool,
     },
-    /// A durable slot could not be written. The write is tried again, that of the map after a pause that
-    /// grows to a minute; deliveries that depend on it wait.
+    /// A slot could not be written to the state directory.
+    ///
+    /// The driver retries, for the member map with a backoff of up to a minute. Deliveries that depend on the
+    /// write are delayed.
     Store {
         /// The error, with the path of the file.
         error: String,
     },
-    /// A file of the state directory is damaged. The member has started without it, and keeps it under another name.
+    /// A state file is damaged. The member renamed the file and started without it.
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Its name from now on; the same one if the disk does not let it be renamed.
+        /// The file's new path, or its original path if it could not be renamed.
         kept: PathBuf,
-        /// The part that does not fit.
+        /// A description of the damage.
         reason: &'static str,
     },
-    /// The node needs new randomness, because a copy of it runs, and the operating system gave none. The node
-    /// sends nothing any more; restart it.
+    /// The node detected a running copy of itself and needs new random bytes, but the operating system
+    /// supplied none. The node has stopped sending and must be restarted.
     Seed {
-        /// The error of the operating system.
+        /// The operating system's error.
         error: String,
     },
     /// The journal could not be written. No further event is recorded until [`JournalAgain`](Self::JournalAgain).
@@ -97,27 +102,29 @@ pub enum Trouble {
         /// The error, with the path of the file.
         error: String,
     },
-    /// The journal can be written again, and goes on. The events since it stopped are missing.
+    /// The journal is being written again. The events since it stopped are missing.
     JournalAgain {
-        /// The file that begins.
+        /// The new segment file.
         path: PathBuf,
     },
-    /// The state directory comes from another cluster. Its roster and its map are left aside there, and come
-    /// back when that cluster is named again; see [`Aside`](crate::state::Aside).
+    /// The state directory belongs to another cluster, so its roster and member map were archived.
+    ///
+    /// They are restored when the member starts in that cluster again. See [`Aside`](crate::state::Aside).
+    #[doc(alias = "archived")]
     LeftAside {
-        /// The cluster that they belong to.
+        /// The cluster that the archived state belongs to.
         former: String,
-        /// The cluster of this member.
+        /// This member's cluster.
         cluster: String,
-        /// Whether there is a roster.
+        /// Whether a roster was archived.
         roster: bool,
-        /// The number of keys in the map.
+        /// The number of archived keys.
         keys: usize,
     },
 }
 
 /// The end of the message for a failed write.
-const RETRIED: &str = "; it is tried again";
+const RETRIED: &str = "; retrying";
 
 impl Trouble {
     pub(crate) fn write_failure(error: &impl fmt::Display) -> Self {
@@ -135,52 +142,50 @@ impl Trouble {
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unresolved { name, error } => write!(f, "cannot look up {name}: {error}"),
+            Self::Unresolved { name, error } => write!(f, "cannot resolve {name}: {error}"),
             Self::OtherFamily { peer, bound } => {
                 let (theirs, ours) = if bound.is_ipv4() { ("IPv6", "IPv4") } else { ("IPv4", "IPv6") };
                 let port = bound.port();
                 write!(
                     f,
-                    "{peer} has only {theirs} addresses, and this member is bound to {bound}, which reaches only {ours}; \
-                     bind [::]:{port} to reach both"
+                    "{peer} has only {theirs} addresses, and this member is bound to {bound}, which \
+                     reaches only {ours}; bind [::]:{port} to reach both"
                 )
             }
             Self::AddressGone { bound } => {
                 let ip = bound.ip();
                 write!(
                     f,
-                    "this machine does not have the address {ip} any more, so this member can send nothing; give the \
-                     address back, or bind another one"
+                    "this host no longer has the address {ip}, so this member cannot send; restore the \
+                     address, or bind a different one"
                 )
             }
             Self::IdWanted { by } => {
                 write!(
                     f,
-                    "another process, at {by}, was started with the name of this member; give it another one"
+                    "another process, at {by}, was started with this member's name; give it a different name"
                 )
             }
             Self::PeersLine(line) => write!(f, "{line}"),
             Self::PeersFile { path, error } => write!(f, "the peers file {}: {error}", path.display()),
             Self::PeersLeftOut { found, kept } => {
-                write!(
-                    f,
-                    "{found} peers were found, and {kept} of them are asked at a time; while nobody answers, the others have their turn"
-                )
+                write!(f, "found {found} peers; trying {kept} at a time, in rotation, until one responds")
             }
-            Self::PeersRefused(rejected) => write!(f, "the node refused the peers: {rejected}"),
+            Self::PeersRefused(rejected) => write!(f, "the node rejected the peers: {rejected}"),
             Self::Seed { error } => {
                 write!(
                     f,
-                    "the system gave no randomness, and this member is silent from now on; restart it: {error}"
+                    "cannot get random bytes from the operating system, so this member has stopped \
+                     sending; restart it: {error}"
                 )
             }
             Self::KeyKept { error, key, is_new: true } => {
-                write!(f, "{error}. Key {key} of the group is not taken: add it there")
+                write!(f, "{error}. The new encryption key {key} was not installed: add it manually")
             }
             Self::KeyKept { error, key, is_new: false } => {
-                write!(f, "{error}. Nobody needs key {key} any more: delete its line there")
+                write!(f, "{error}. Key {key} is no longer needed: delete its line manually")
             }
-            Self::KeyFile { error } => write!(f, "{error}; the former keys stay in use"),
+            Self::KeyFile { error } => write!(f, "{error}; the previous keys stay in use"),
             Self::Store { error } | Self::Journal { error } => f.write_str(error),
             Self::Damaged { path, kept, reason } => {
                 write!(
@@ -193,7 +198,7 @@ impl fmt::Display for Trouble {
             Self::JournalAgain { path } => {
                 write!(
                     f,
-                    "the journal goes on in {}; the events since it stopped are missing",
+                    "the journal resumed in {}; the events since it stopped are missing",
                     path.display()
                 )
             }
@@ -204,13 +209,12 @@ impl fmt::Display for Trouble {
                     (true, _) => format!("the roster and {map}"),
                     (false, _) => map,
                 };
-                let (are, them) =
-                    if usize::from(*roster) + keys == 1 { ("is", "it") } else { ("are", "them") };
+                let them = if usize::from(*roster) + keys == 1 { "it" } else { "them" };
                 write!(
                     f,
-                    "left aside: {what} on this disk {are} of cluster {former}, and this is {cluster}; "
+                    "archived {what} of cluster {former}, because this member is in cluster {cluster}; "
                 )?;
-                write!(f, "--cluster {former} brings {them} back")
+                write!(f, "--cluster {former} restores {them}")
             }
         }
     }
@@ -221,9 +225,9 @@ impl fmt::Display for Trouble {
 pub struct BadLine {
     /// The file.
     pub path: PathBuf,
-    /// The number of the line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// The error in it.
+    /// The parse error.
     pub error: BadSeed,
 }
 
@@ -243,12 +247,9 @@ mod tests {
             let (former, cluster) = ("staging".to_owned(), "prod".to_owned());
             Trouble::LeftAside { former, cluster, roster, keys }.to_string()
         };
-        let advice = "of cluster staging, and this is prod; --cluster staging brings";
-        assert_eq!(
-            told(true, 12),
-            format!("left aside: the roster and 12 keys on this disk are {advice} them back")
-        );
-        assert_eq!(told(false, 1), format!("left aside: 1 key on this disk is {advice} it back"));
-        assert_eq!(told(true, 0), format!("left aside: the roster on this disk is {advice} it back"));
+        let advice = "of cluster staging, because this member is in cluster prod; --cluster staging restores";
+        assert_eq!(told(true, 12), format!("archived the roster and 12 keys {advice} them"));
+        assert_eq!(told(false, 1), format!("archived 1 key {advice} it"));
+        assert_eq!(told(true, 0), format!("archived the roster {advice} it"));
     }
 }

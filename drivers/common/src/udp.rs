@@ -1,8 +1,9 @@
-//! The parts of a UDP driver that do not depend on how it waits: sockets, multicast, tracing and the methods of the
-//! handle.
+//! The runtime-independent parts of a UDP driver: sockets, multicast, tracing and the handle's methods.
 //!
-//! A driver has three floors above the node. The application holds the **handle** (`Bruit`), whose methods call the
-//! **shared** state ([`Shared`]), which guards the **driver** ([`Driver`](crate::Driver)) by a mutex:
+//! Most of this module is internal to `bruit-udp` and `bruit-tokio`, and is hidden from the documentation.
+//!
+//! A driver has three layers above the node. The application holds the **handle** (`Bruit`). Its methods call
+//! the **shared** state (`Shared`), which guards the **driver** ([`Driver`](crate::Driver)) with a mutex:
 //!
 //! ```text
 //!  Builder ── Setup::open ──► Opened ── run(wake-up) ──► handle   the methods for the application, by handle_methods!
@@ -14,8 +15,8 @@
 //!                                                        Node     the pure state machine
 //! ```
 //!
-//! An implementation adds a [`WakeUp`], a loop that sleeps until a datagram arrives, [`Turn::sleep`] is over or
-//! [`WakeUp::wake_loop`] is called, and the few methods of the handle that wait.
+//! An implementation adds a `WakeUp`, an event loop and the handle's waiting methods. The loop sleeps until a
+//! datagram arrives, `Turn::sleep` elapses or `WakeUp::wake_loop` is called.
 
 mod handle;
 mod lock;
@@ -29,23 +30,29 @@ mod stats;
 mod trace;
 mod turn;
 
-pub use handle::{GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, has_given_up_vote};
+pub use handle::LeftForGood;
+#[doc(hidden)]
+pub use handle::{GOODBYE_WITHIN, LEAVE_SLACK, PING_TIMEOUT, has_given_up_vote};
+#[doc(hidden)]
 pub use lock::LockUse;
 pub use multicast::{Interface, Multicast};
+#[doc(hidden)]
 pub use runs::{Received, accept as accept_runs, receive};
+#[doc(hidden)]
 pub use setup::{Opened, Setup, addresses};
+#[doc(hidden)]
 pub use shared::{Shared, WakeUp};
 pub use stats::{DriverStats, Status};
 pub use trace::{Direction, Traced};
+#[doc(hidden)]
 pub use turn::{Sockets, Turn};
 
-/// The names that every UDP driver re-exports at its root, so that an application needs no other dependency.
+/// The names that every UDP driver re-exports at its root, so that applications need no other dependency.
 pub mod exports {
+    #[doc(hidden)]
     pub use bruit_core;
     pub use bruit_core as core;
-    pub use bruit_core::broadcast::{
-        FirstPhase, History, Order, Pending, PersistSeen, Ratio, Reached, Repair, Rounds,
-    };
+    pub use bruit_core::broadcast::{FirstPhase, History, Order, Pending, PersistSeen, Reached, Repair};
     pub use bruit_core::election::Leadership;
     pub use bruit_core::kv::{Change as KvChange, Entry as KvEntry};
     pub use bruit_core::locks::{LockLine, LockState};
@@ -55,16 +62,15 @@ pub mod exports {
     pub use bruit_core::store::{Change, Holding, Snapshot, Value};
     pub use bruit_core::{
         Admission, AdmissionPolicy, Answer, Broadcast, BroadcastConfig, Command, Config, ConfigError,
-        ElectionConfig, ElectionMode, Expect, Field, Hearsay, Incarnation, Key, KeyId, Keyring, Member,
-        MemberChange, MemberState, MembershipConfig, MessageId, Node, NodeId, Notice, Obituary, Phase,
-        PingId, Query, QuorumConfig, Rejected, Reply, Route, Slot, Stats, StoreConfig, Tags, Time, Version,
-        Write,
+        ElectionConfig, ElectionMode, Expect, Incarnation, Key, KeyId, Keyring, Member, MemberChange,
+        MemberState, MembershipConfig, MessageId, Node, NodeId, Notice, Obituary, Phase, PingId, Query,
+        QuorumConfig, Rejected, Reply, Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
     };
 
     pub use crate::clock::Clock;
     pub use crate::entropy::new_key;
     pub use crate::error::{JoinError, RotateError, StartError, ValueError};
-    pub use crate::follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
+    pub use crate::follow::{KvUpdate, StoreUpdate};
     pub use crate::journal::JournalSettings;
     pub use crate::keyring::{KeyFile, Retire};
     pub use crate::messages::Message;
@@ -74,4 +80,12 @@ pub mod exports {
     pub use crate::trouble::Trouble;
     pub use crate::udp::{Direction, DriverStats, Interface, LeftForGood, Status, Traced};
     pub use crate::view::View;
+
+    // Applications rarely name these types. They are documented in the crates that define them.
+    #[doc(hidden)]
+    pub use crate::follow::{Follower, KvFollower};
+    #[doc(hidden)]
+    pub use bruit_core::broadcast::{Ratio, Rounds};
+    #[doc(hidden)]
+    pub use bruit_core::{Field, Hearsay};
 }

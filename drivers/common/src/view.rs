@@ -2,10 +2,11 @@
 
 use bruit_core::{Member, Node, NodeId};
 
-/// The members of the local view at one moment. It never changes; a later view is another value.
+/// An immutable snapshot of the local membership view.
 ///
-/// It holds what [`Notice::Member`](bruit_core::Notice::Member) has reported: the members with their states, addresses, names,
-/// zones, metadata, tags and boots. The incarnation of a member is that of its last reported change.
+/// It contains what [`Notice::Member`](bruit_core::Notice::Member) has reported: each member's state,
+/// address, name, zone, metadata, tags and boot. A member's incarnation is the one from its last reported
+/// change.
 #[derive(Debug)]
 pub struct View {
     version: u64,
@@ -18,37 +19,38 @@ impl View {
         Self { version, me: node.id(), members: node.members().map(Member::into_owned).collect() }
     }
 
-    /// The number of changes of members, of any kind, that came before this view.
+    /// Returns the number of member changes, of any kind, before this snapshot.
     #[must_use]
     pub const fn version(&self) -> u64 {
         self.version
     }
 
-    /// All members, ordered by id: also those that are Down or Left, until they are forgotten.
+    /// Returns all members, ordered by id. Members that are Down or Left are included until they are
+    /// forgotten.
     #[must_use]
     pub fn members(&self) -> &[Member<'static>] {
         &self.members
     }
 
-    /// The members that can be used, this one included, ordered by id: those that are Alive or Suspect.
+    /// Returns the members that are Alive or Suspect, including this one, ordered by id.
     pub fn live_members(&self) -> impl Iterator<Item = &Member<'static>> {
         self.members.iter().filter(|member| member.state.is_live())
     }
 
-    /// This member as the others see it, once it has its name; `None` before.
+    /// Returns this member's record, or `None` until it has claimed its name.
     #[must_use]
     pub fn me(&self) -> Option<&Member<'static>> {
         self.member(self.me)
     }
 
-    /// The member with this id, in whatever state.
+    /// Returns the member with this id, in any state.
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<&Member<'static>> {
         let place = self.members.binary_search_by_key(&id, |member| member.id);
         place.ok().map(|place| &self.members[place])
     }
 
-    /// The member with this name, in whatever state; a live one is preferred.
+    /// Returns the member with this name, in any state. If several have the name, a live one is preferred.
     #[must_use]
     pub fn member_by_name(&self, name: &str) -> Option<&Member<'static>> {
         let of_name = self.members.iter().filter(|member| member.name == name);

@@ -1,17 +1,16 @@
-//! Maelstrom's test in one process and in virtual time, without a JVM and without waiting. Equal options and seeds give
-//! equal reports on any machine.
+//! A deterministic version of Maelstrom's test that runs in one process and in virtual time, without a JVM.
 //!
-//! These parts are compatible with Maelstrom: the requests and their pace, the latency, the cuts and the time at which
-//! they drop a message, the checker `set-full`, and the counts of messages. The bench adds a seed, and rules that
-//! Maelstrom's checker does not check ([`Rule`]). It has no other workloads than [`Workload`](crate::Workload) lists, no other
-//! faults, and no nodes in other languages.
+//! The same options and seed produce the same report on any host. The requests and their rate, the latency,
+//! the partitions and when they drop a message, the `set-full` checker and the message counts all match
+//! Maelstrom. The bench adds a seed and further checks ([`Rule`]). It supports only the workloads in
+//! [`Workload`](crate::Workload), only partition faults, and only bruit nodes.
 //!
 //! ```text
 //! options.rs               the options of a run
 //! run.rs                   clients and nemesis, on one clock
 //! world.rs                 the nodes and the network between them
-//! nemesis.rs               the cuts of the network
-//! history.rs               the operations of the clients and their results
+//! nemesis.rs               network partitions
+//! history.rs               client operations and their results
 //! set_full.rs rules.rs     the checkers
 //! report.rs table.rs       the output
 //! ```

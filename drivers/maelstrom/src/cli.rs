@@ -15,10 +15,11 @@ const USAGE: u8 = 3;
 
 /// A node for Maelstrom that runs bruit, and a compatible bench in virtual time.
 ///
-/// Without a command it runs a node: `maelstrom test -w broadcast --bin bruit-maelstrom`. It serves the workloads echo,
-/// unique-ids and broadcast, and with `-- --workload` also g-set, g-counter and pn-counter.
+/// Without a command, runs a node: `maelstrom test -w broadcast --bin bruit-maelstrom`. The node serves the
+/// echo, unique-ids and broadcast workloads. Select g-set, g-counter or pn-counter with `-- --workload`.
 ///
-/// Exit codes of the bench: 0 valid, 1 invalid, 2 unknown (no value was read late enough to decide), 3 wrong usage.
+/// Exit codes of the bench: 0 valid, 1 invalid, 2 unknown (no value was read late enough to decide),
+/// 3 usage error.
 #[derive(Debug, Parser)]
 #[command(name = "bruit-maelstrom", version, args_conflicts_with_subcommands = true)]
 #[command(disable_help_subcommand = true, max_term_width = 100)]
@@ -31,30 +32,30 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Does {
-    /// Run a node: lines of JSON on stdin and stdout, until stdin ends. It logs on stderr.
+    /// Run a node that exchanges JSON lines on stdin and stdout until end of input. Logs go to stderr.
     Node(NodeArgs),
     /// Run Maelstrom's test with nodes in this process, in virtual time, from a seed.
     ///
-    /// Without options it prints a table of every preset, without partitions, with them, and with early and
-    /// frequent ones under a latency that varies, on 25 nodes with a latency of 100 ms and 100 operations a
-    /// second for 20 s.
+    /// Without options, prints a table of every preset under three conditions: no partitions, partitions,
+    /// and early, frequent partitions with variable latency. Each run has 25 nodes, 100 ms of latency, and
+    /// 100 operations per second for 20 s.
     Bench(BenchArgs),
 }
 
 #[derive(Debug, Args)]
 struct NodeArgs {
-    /// The workload, as Maelstrom names it: sets and counters must be named, because their reads look like those of others.
+    /// The Maelstrom workload. Required for sets and counters, because all read requests look the same.
     #[arg(short, long, value_enum, default_value_t = Workload::Broadcast)]
     workload: Workload,
-    /// The preset of the settings. All nodes of a test need the same preset.
+    /// The settings preset. All nodes of a test need the same preset.
     #[arg(long, value_enum, default_value_t = Preset::Latency)]
     preset: Preset,
-    /// A setting that differs from the preset, such as broadcast.batch=120ms; may be repeated.
+    /// Override a setting of the preset, such as broadcast.batch=120ms; may be repeated.
     #[arg(long, value_name = "PATH=VALUE")]
     set: Vec<Override>,
 }
 
-/// The options of the bench. Those with a name of Maelstrom's have Maelstrom's meaning.
+/// The options of the bench. Options that Maelstrom also has mean the same here.
 #[derive(Debug, Default, PartialEq, Args)]
 struct BenchArgs {
     /// The requests that clients send [default: broadcast].
@@ -66,20 +67,20 @@ struct BenchArgs {
     /// The mean latency between two nodes in milliseconds. Clients have no latency [default: 100].
     #[arg(long, value_name = "MILLIS", value_parser = clap::value_parser!(u32).range(..=60_000))]
     latency: Option<u32>,
-    /// The distribution of the latency [default: constant]. With another one the nodes join at different
-    /// moments.
+    /// The latency distribution [default: constant]. Unless it is constant, the nodes join at different
+    /// times.
     #[arg(long, value_enum)]
     latency_dist: Option<LatencyDist>,
-    /// The number of operations a second, of all clients together [default: 100].
+    /// The total number of client operations per second [default: 100].
     #[arg(long, value_name = "HZ", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// The time for which clients send operations, in seconds [default: 20].
+    /// How long clients send operations, in seconds [default: 20].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     time_limit: Option<u32>,
-    /// Accepted as an option of Maelstrom; bruit chooses its own neighbours [default: grid].
+    /// Ignored, because bruit chooses its own peers; accepted for compatibility [default: grid].
     #[arg(long, value_enum)]
     topology: Option<Topology>,
-    /// The faults during the run [default: none; in the table with and without].
+    /// The faults during the run [default: none; the table shows both].
     #[arg(long, value_enum)]
     nemesis: Option<Nemesis>,
     /// The mean time between two faults or repairs, in seconds [default: 10].
@@ -88,28 +89,28 @@ struct BenchArgs {
     /// The share of operations that must succeed: `total`, or a fraction such as 0.99 [default: any].
     #[arg(long, value_name = "FRACTION")]
     availability: Option<Availability>,
-    /// The preset of the nodes' settings [default: latency; in the table all].
+    /// The settings preset [default: latency; the table shows all].
     #[arg(long, value_enum)]
     preset: Option<Preset>,
-    /// A setting that differs from the preset, such as broadcast.batch=120ms; may be repeated.
+    /// Override a setting of the preset, such as broadcast.batch=120ms; may be repeated.
     #[arg(long, value_name = "PATH=VALUE")]
     set: Vec<Override>,
-    /// Count the datagrams by the kinds of message that they carry.
+    /// Count datagrams by message kind.
     #[arg(long)]
     kinds: bool,
     /// Print the logs of the nodes on stderr.
     #[arg(long)]
     log_stderr: bool,
-    /// The seed of the run. Equal seeds give equal runs [default: 1].
+    /// The seed of the run. The same seed gives the same run [default: 1].
     #[arg(long)]
     seed: Option<u64>,
     /// Print a table of every preset, with and without partitions.
     #[arg(long, conflicts_with_all = ["preset", "nemesis"])]
     table: bool,
-    /// The number of seeds of which the table shows the medians, beginning with --seed [default: 1].
+    /// Show the medians over this many seeds, starting at --seed [default: 1].
     #[arg(long, value_name = "N", requires = "table", value_parser = clap::value_parser!(u16).range(1..))]
     seeds: Option<u16>,
-    /// Print the reports as JSON, one a line.
+    /// Print the reports as JSON, one per line.
     #[arg(long)]
     json: bool,
 }

@@ -39,14 +39,16 @@ impl Host {
     /// Creates a node that waits for `init`.
     ///
     /// # Errors
-    /// A setting is out of its range or contradicts another one.
+    ///
+    /// Fails if the settings are contradictory or out of range.
     pub fn new(settings: Settings) -> Result<Self, ConfigError> {
         settings.config.validate()?;
         Ok(Self { settings, member: None })
     }
 
-    /// Takes a line, with or without its end. It accepts any bytes: a line that is not a message is logged, and a
-    /// request that this node does not know is answered with an error.
+    /// Handles one input line, with or without its line terminator.
+    ///
+    /// Any bytes are accepted: a malformed line is logged, and an unknown request gets an error response.
     pub fn on_line(&mut self, line: &[u8], now: Time, out: &mut Output) {
         if line.trim_ascii().is_empty() {
             return;
@@ -60,7 +62,8 @@ impl Host {
         }
     }
 
-    /// Lets the node do what is due by now. Call it at [`next_wake`](Self::next_wake); late and extra calls are harmless.
+    /// Runs the timers that are due. Call it at [`next_wake`](Self::next_wake). Late and extra calls are
+    /// harmless.
     pub fn on_tick(&mut self, now: Time, out: &mut Output) {
         if let Some(member) = &mut self.member {
             member.on_tick(now, out);
@@ -68,13 +71,13 @@ impl Host {
         }
     }
 
-    /// The time at which a tick is due; `None` while nothing is due.
+    /// Returns the time of the next tick, or `None` if none is scheduled.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
         self.member.as_ref().and_then(|member| member.next_wake())
     }
 
-    /// The core, for reading; `None` before `init`.
+    /// Returns the bruit node, or `None` before `init`.
     #[must_use]
     pub fn node(&self) -> Option<&Node> {
         self.member.as_ref().map(|member| member.node())

@@ -1,12 +1,11 @@
 //! The lines that a node wants written.
 
-/// The lines that calls to a [`Host`](crate::Host) want written. Each call appends to them; the caller writes them and
-/// then clears them.
+/// The output of a [`Host`](crate::Host). Each call appends lines, and the caller writes and clears them.
 #[derive(Clone, Debug, Default)]
 pub struct Output {
-    /// The lines for stdout: one JSON object each, without the end of the line.
+    /// The lines for stdout: one JSON object each, without a line terminator.
     pub lines: Vec<String>,
-    /// The lines for stderr, for people.
+    /// The log lines for stderr.
     pub log: Vec<String>,
 }
 

@@ -8,7 +8,8 @@ use serde::{Serialize, Serializer};
 use serde_json::Value;
 use toml::Table;
 
-/// The path of a setting and its new value, which is JSON, or else a text. A duration is a text such as `1500ms` or `2s`.
+/// The path of a setting and its new value, as JSON or a plain string. Durations are written like `1500ms` or
+/// `2s`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Override {
     path: String,
@@ -31,10 +32,11 @@ impl Serialize for Override {
     }
 }
 
-/// Returns `config` with these settings in place of its own.
+/// Returns `config` with the overrides applied.
 ///
 /// # Errors
-/// A setting does not exist, or cannot have the given value.
+///
+/// Fails if a setting does not exist or cannot have the given value.
 pub fn apply(config: &Config, overrides: &[Override]) -> Result<Config, String> {
     let mut config = config.clone();
     for Override { path, value } in overrides {

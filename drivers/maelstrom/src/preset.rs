@@ -13,19 +13,20 @@ use crate::workload::Workload;
 /// partition. Maelstrom counts messages, not bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Preset {
-    /// Sends each value directly to every node, for the least delay.
+    /// Sends each value directly to every node, for the lowest latency.
     Latency,
-    /// Gathers values for a second and sends them directly to every node.
+    /// Batches values for one second and sends them directly to every node.
     Bandwidth,
-    /// One node gathers the values of all for 160 ms and sends them on together, for few messages and little delay.
+    /// One node batches all values for 160 ms and forwards them, for few messages and low latency.
     Collected,
     /// The core's `bimodal`: sends directly to every node, and repairs in rounds of anti-entropy.
     Bimodal,
-    /// The core's `push_ack`: each node passes a value on to three others, which acknowledge it.
+    /// The core's `push_ack`: each node forwards a value to three others, which acknowledge it.
     PushAck,
-    /// The core's `pull`: sends a value only to nodes that ask for it.
+    /// The core's `pull`: sends a value only to nodes that request it.
     Pull,
-    /// The core's `relay`: each node brings a value to the nodes on an arc of a ring, and answers when they have it.
+    /// The core's `relay`: each node forwards a value to an arc of the ring, and responds once those nodes
+    /// have it.
     Relay,
 }
 
@@ -41,7 +42,7 @@ impl Preset {
         Self::Pull,
     ];
 
-    /// The preset's name on the command line.
+    /// Returns the preset's name on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -55,8 +56,8 @@ impl Preset {
         }
     }
 
-    /// The preset's settings for a workload. What a node has missed of a set or a counter is found by comparing tables, so they
-    /// are compared more often.
+    /// Returns the preset's settings for a workload. Sets and counters rely on anti-entropy to repair missed
+    /// updates, so it runs more often for them.
     #[must_use]
     pub fn config_for(self, workload: Workload) -> Config {
         let mut config = self.config();
@@ -67,7 +68,7 @@ impl Preset {
         config
     }
 
-    /// The preset's settings.
+    /// Returns the preset's settings.
     #[must_use]
     pub fn config(self) -> Config {
         let broadcast = match self {

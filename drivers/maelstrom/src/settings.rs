@@ -9,7 +9,8 @@ use crate::workload::Workload;
 pub struct Settings {
     /// The core's settings. All nodes of a cluster share them.
     pub config: Config,
-    /// The requests that the node will get. A `read` looks alike in all workloads, and each wants another answer.
+    /// The workload. The node must know it, because `read` requests look the same in all workloads but need
+    /// different responses.
     pub workload: Workload,
     /// The epoch of this start: see [`Boot::epoch`](bruit_core::Boot).
     pub epoch: u64,

@@ -9,7 +9,7 @@ pub enum Workload {
     /// Broadcasts of values and reads, in equal numbers; then one read at each node.
     #[default]
     Broadcast,
-    /// Texts that the node must send back.
+    /// Strings that the node must echo.
     Echo,
     /// Ids that must be unique.
     UniqueIds,
@@ -17,7 +17,7 @@ pub enum Workload {
     GSet,
     /// A counter that only grows.
     GCounter,
-    /// A counter that rises and falls.
+    /// A counter that can be incremented and decremented.
     PnCounter,
 }
 

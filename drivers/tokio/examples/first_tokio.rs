@@ -21,7 +21,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     });
-    bruit.join(args)?; // the first member has nobody to join
+    bruit.join(args)?; // with no seed addresses, this starts a new cluster
     let (typed, mut lines) = mpsc::channel(1);
     thread::spawn(move || io::stdin().lines().try_for_each(|line| typed.blocking_send(line.ok()?).ok()));
     while let Some(line) = select! { line = lines.recv() => line, _ = ctrl_c() => None } {

@@ -16,7 +16,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (name, addr) = (args.next().ok_or("a name is missing")?, args.next().ok_or("an address is missing")?);
     let (bruit, _notices) = Bruit::bind(addr, name, Config::local("flags")).await?;
-    bruit.join(args)?; // the first member has nobody to join
+    bruit.join(args)?; // with no seed addresses, this starts a new cluster
     let kv = bruit.kv();
     let mut changes = kv.watch("flags/");
     let reader = bruit.clone();

@@ -1,5 +1,5 @@
-//! Members that ask each other how long they run: `cargo run -p bruit-tokio --example query_tokio -- NAME ADDR [SEED]...`. Each asks all
-//! others every five seconds, until Ctrl-C.
+//! Queries the uptime of all members every five seconds, until Ctrl-C:
+//! `cargo run -p bruit-tokio --example query_tokio -- NAME ADDR [SEED]...`.
 
 use core::error::Error;
 use core::time::Duration;
@@ -14,14 +14,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (name, addr) = (args.next().ok_or("a name is missing")?, args.next().ok_or("an address is missing")?);
     let (bruit, mut notices) = Bruit::bind(addr, name, Config::local("query")).await?;
-    bruit.join(args)?; // the first member has nobody to join
+    bruit.join(args)?; // with no seed addresses, this starts a new cluster
 
     let (started, responder) = (Instant::now(), bruit.clone());
     tokio::spawn(async move {
         while let Some(notice) = notices.recv().await {
             if let Some(Notice::Query { id, name, .. }) = notice.node() {
                 let uptime = (name == "uptime").then(|| format!("{:.0?}", started.elapsed()).into_bytes());
-                // It is refused if the asker does not wait any more.
+                // This fails if the query has expired.
                 let _ = responder.respond(*id, uptime);
             }
         }

@@ -14,7 +14,7 @@ use crate::notices::Notices;
 use crate::runtime::{self, Place};
 use crate::wake::TaskWakeUp;
 
-/// The settings of one node, which [`start`](Self::start) creates.
+/// Configures and starts a node. Create one with [`Bruit::builder`], and finish with [`start`](Self::start).
 #[derive(Clone, Debug)]
 #[must_use = "it does nothing until it is started"]
 pub struct Builder {
@@ -25,15 +25,30 @@ pub struct Builder {
     runtime: Option<Arc<dyn Runtime>>,
 }
 
+/// # Creating a node
+///
+/// ```no_run
+/// # use bruit_tokio::{Bruit, Config};
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let (bruit, notices) = Bruit::builder("web-1", Config::lan("shop"))
+///     .state_dir("/var/lib/shop/bruit")
+///     .tag("role", "web")
+///     .start("0.0.0.0:7000")
+///     .await?;
+/// # Ok(())
+/// # }
+/// ```
 impl Bruit {
-    /// Starts a node on this address (`host:port`; port 0 for any). It is silent until it
-    /// [joins](Self::join).
+    /// Creates a node bound to `addr` (`host:port`; port 0 picks a free port). The node sends nothing until
+    /// you call [`join`](Self::join) or [`start`](Self::start).
     ///
     /// # Errors
-    /// The address cannot be bound, or a setting is out of its range.
+    ///
+    /// Fails if the address cannot be bound or a setting is out of range.
     ///
     /// # Panics
-    /// Outside a tokio runtime, or in one without I/O or time.
+    ///
+    /// Panics outside a Tokio runtime, or if the runtime has I/O or time disabled.
     pub async fn bind(
         addr: impl ToString,
         name: impl Into<String>,
@@ -42,7 +57,7 @@ impl Bruit {
         Builder::new(name, config).start(addr).await
     }
 
-    /// Returns a builder, which takes more settings than a name and an address.
+    /// Returns a builder for further options, such as a state directory, encryption or voters.
     pub fn builder(name: impl Into<String>, config: Config) -> Builder {
         Builder::new(name, config)
     }
@@ -53,49 +68,56 @@ impl Builder {
     bruit_driver::voters_method!();
     bruit_driver::gso_method!();
 
-    /// Runs the node in this runtime, such as a simulation, instead of on this machine.
-    /// [`use_runtime`](crate::use_runtime) does so for all nodes of a thread.
+    /// Runs the node in a custom [`Runtime`], such as a simulation, instead of on the operating system.
     ///
-    /// A state directory, a journal, a key file and a peers file are still those of this machine. Threads of
-    /// their own read and write them, so that runs with them differ.
+    /// [`use_runtime`](crate::use_runtime) does the same for all nodes of a thread. The state directory,
+    /// journal, key file and peers file still use the real file system and separate threads, so runs that use
+    /// them are not deterministic.
     pub fn runtime(mut self, runtime: Arc<dyn Runtime>) -> Self {
         self.runtime = Some(runtime);
         self
     }
 
-    /// Binds `addr` (`host:port`; port 0 for any) and starts the task. The node is silent until it
-    /// [joins](Bruit::join).
+    /// Binds `addr` (`host:port`; port 0 picks a free port) and spawns the node's task. The node sends
+    /// nothing until you call [`Bruit::join`] or [`Bruit::start`].
     ///
     /// # Errors
-    /// The address cannot be bound, a setting is out of its range, or a directory cannot be used. No task
-    /// runs then.
+    ///
+    /// Fails if the address cannot be bound, a setting is out of range, or a directory is unusable. No task
+    /// is left running.
     ///
     /// # Panics
-    /// Outside a tokio runtime, or in one without I/O or time.
+    ///
+    /// Panics outside a Tokio runtime, or if the runtime has I/O or time disabled.
     pub async fn start(self, addr: impl ToString) -> Result<(Bruit, Notices), StartError> {
         self.start_at(Place::Addr(addr.to_string())).await
     }
 
-    /// Binds any free port on every address of this machine, and starts the task.
+    /// Binds a free port on all interfaces and spawns the node's task.
     ///
     /// # Errors
+    ///
     /// See [`start`](Self::start).
     ///
     /// # Panics
-    /// Outside a tokio runtime, or in one without I/O or time.
+    ///
+    /// Panics outside a Tokio runtime, or if the runtime has I/O or time disabled.
     pub async fn start_anywhere(self) -> Result<(Bruit, Notices), StartError> {
         self.start_on_port(0).await
     }
 
-    /// Binds this port on every address of this machine, over IPv6 and IPv4 where there are both, and starts
-    /// the task. A host name that has addresses of both is reached over IPv4, so that members that are bound
-    /// to `0.0.0.0` reach this one, too.
+    /// Binds this port on all interfaces, dual-stack where available, and spawns the node's task.
+    ///
+    /// For a DNS name with both IPv4 and IPv6 addresses, the node uses IPv4, so that members bound to
+    /// `0.0.0.0` can reach it.
     ///
     /// # Errors
+    ///
     /// See [`start`](Self::start).
     ///
     /// # Panics
-    /// Outside a tokio runtime, or in one without I/O or time.
+    ///
+    /// Panics outside a Tokio runtime, or if the runtime has I/O or time disabled.
     pub async fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
         self.start_at(Place::Port(port)).await
     }

@@ -8,8 +8,9 @@ use tokio::sync::watch::Receiver;
 
 use crate::wake::TaskWakeUp;
 
-/// The values under a prefix: all present ones, and then each change. Keeping it does not keep the node
-/// running.
+/// A watch on a key prefix in the member maps: yields the current values, then each change.
+///
+/// A watch does not keep the node running.
 #[derive(Debug)]
 pub struct Follow<F = Follower> {
     shared: Arc<Shared<TaskWakeUp>>,
@@ -17,7 +18,7 @@ pub struct Follow<F = Follower> {
     follower: F,
 }
 
-/// The keys of the cluster under a prefix: all present values, and then each change.
+/// A watch on a key prefix in the KV store: yields the current values, then each change.
 pub type KvWatch = Follow<KvFollower>;
 
 impl<F: Follows> Follow<F> {
@@ -26,8 +27,7 @@ impl<F: Follows> Follow<F> {
         Self { shared, status, follower: F::from_prefix(prefix) }
     }
 
-    /// Waits for the next update. Returns `None` if the node has stopped. A cancelled wait has missed
-    /// nothing.
+    /// Waits for the next update. Returns `None` if the node has stopped. This method is cancel safe.
     pub async fn next(&mut self) -> Option<F::Update> {
         loop {
             // The status changes with every change of the store, and with the stop.

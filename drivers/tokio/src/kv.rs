@@ -1,4 +1,4 @@
-//! The keys of the cluster.
+//! The handle to the KV store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +8,14 @@ use bruit_driver::udp::Shared;
 use crate::follow::KvWatch;
 use crate::wake::TaskWakeUp;
 
-/// The keys of the cluster: anybody writes, deletes and watches them, and they stay when their writer goes. Keeping it does not keep the
-/// node running.
+/// A handle to the cluster-wide key-value store, returned by [`Bruit::kv`](crate::Bruit::kv).
+///
+/// Any member can write, delete and watch any key, and a value outlives the member that wrote it. The store
+/// is eventually consistent: reads come from the local replica, the last write wins, and anti-entropy
+/// reconciles the replicas after a partition.
+///
+/// [`Bruit::put`](crate::Bruit::put) and [`Bruit::get`](crate::Bruit::get) use a different store, the member
+/// maps. This handle does not keep the node running.
 ///
 /// ```no_run
 /// # use std::time::Duration;
@@ -19,9 +25,9 @@ use crate::wake::TaskWakeUp;
 /// # let (bruit, _notices) = Bruit::bind("0.0.0.0:7000", "web-1", Config::lan("shop")).await?;
 /// let kv = bruit.kv();
 /// kv.put("flags/dark-mode", "on")?;
-/// kv.complete(Duration::from_secs(10)).await; // a member that has just started may lack keys
+/// kv.complete(Duration::from_secs(10)).await; // wait for the initial sync
 /// let seen = kv.entry("config");
-/// kv.write([Write::put("config", "new").expect(seen.into())])?; // only if nobody has changed it since
+/// kv.write([Write::put("config", "new").expect(seen.into())])?; // fails if the key has changed locally
 /// let mut watch = kv.watch("flags/");
 /// while let Some(update) = watch.next().await {
 ///     if let KvUpdate::Changed(change) = update {
@@ -31,6 +37,7 @@ use crate::wake::TaskWakeUp;
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "eventually consistent", alias = "last write wins", alias = "anti-entropy")]
 #[derive(Clone, Debug)]
 pub struct Kv {
     shared: Arc<Shared<TaskWakeUp>>,
@@ -41,8 +48,11 @@ impl Kv {
         Self { shared }
     }
 
-    /// Waits until this member knows all keys of the cluster, which takes some seconds after its start. Returns false if that did not happen
-    /// in time. Before that a key may seem to have no value, and writes with a condition are refused.
+    /// Waits up to `within` for the initial sync, which takes a few seconds after startup. Returns `false` on
+    /// timeout.
+    ///
+    /// Until the sync completes, existing keys may appear to be missing, and conditional writes are rejected.
+    #[doc(alias = "initial sync")]
     pub async fn complete(&self, within: Duration) -> bool {
         let mut status = self.shared.wake_up().subscribe();
         let is_complete = || self.shared.read(|node| node.kv().is_complete());

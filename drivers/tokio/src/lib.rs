@@ -1,4 +1,4 @@
-//! The [tokio] UDP driver for [bruit](core), a gossip library for cluster membership and coordination.
+//! The Tokio UDP driver for [bruit](core), a gossip library for cluster membership and coordination.
 //!
 //! It runs a member on one task, and its API mirrors the blocking `bruit-udp`.
 //!

@@ -12,7 +12,14 @@ use crate::wake::TaskWakeUp;
 /// The longest time between two looks at the clock, by which a lock ends also if the node does nothing.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// A named lock, or the wait for it: one member at a time holds a name. Dropping it gives the lock up. Keeping it does not keep the node running.
+/// A distributed lock that this member holds or is waiting for, returned by
+/// [`Bruit::lock`](crate::Bruit::lock).
+///
+/// At most one member holds a lock at a time. Dropping this value releases the lock or cancels the request.
+/// It does not keep the node running.
+///
+/// A lock does not synchronise the KV store: a new holder may not yet see the previous holder's writes.
+#[doc(alias = "distributed lock", alias = "mutex")]
 #[derive(Debug)]
 pub struct Lock {
     inner: LockUse<TaskWakeUp>,
@@ -23,37 +30,43 @@ impl Lock {
         Ok(Self { inner: LockUse::begin(shared, name)? })
     }
 
-    /// The name of the lock.
+    /// Returns the name of the lock.
     #[must_use]
     pub fn name(&self) -> &str {
         self.inner.name()
     }
 
-    /// The fencing token, if the lock is held now. Ask before each step of the work, and pass the token on.
+    /// Returns the fencing token if the lock is currently held.
+    ///
+    /// Call this before each unit of work, and pass the token to the protected resource.
+    #[doc(alias = "fencing token")]
     #[must_use]
     pub fn token(&self) -> Option<u64> {
         self.inner.token()
     }
 
-    /// What the leader has said of the lock; `None` if another user of this member is before this one, or the lock is lost.
+    /// Returns the state that the leader last reported. Returns `None` if the lock is lost, or if another
+    /// handle on this member is ahead in the queue.
     #[must_use]
     pub fn state(&self) -> Option<LockState> {
         self.inner.state()
     }
 
-    /// Waits at most `within` until the lock is held, and returns its fencing token. Returns `None` after the
-    /// timeout, or if the node has stopped.
+    /// Waits up to `within` to acquire the lock, and returns its fencing token. Returns `None` on timeout, or
+    /// if the node has stopped.
     ///
-    /// If the lock was lost, this requests it again, and thereby **declares that the former work has stopped**.
+    /// If the lock was lost, this requests it again, which **declares that the previous work has stopped**.
+    #[doc(alias = "acquire")]
     pub async fn wait(&self, within: Duration) -> Option<u64> {
         let held = self.until(|| self.inner.request_again().then(|| self.inner.token()).flatten());
         tokio::time::timeout(within, held).await.ok().flatten()
     }
 
-    /// Waits until the lock is not held. Stop the work within one lease (`election.lease`) from then.
+    /// Waits until the lock is no longer held. You must then stop the work within one lease
+    /// (`election.lease`).
     ///
-    /// Other members and other handles of this name get the lock only after that time, or once this handle
-    /// is dropped or [waited for](Self::wait) again. The same holds when this member leaves.
+    /// Other members and other local handles acquire the lock only after that time, or once you drop this
+    /// handle or call [`wait`](Self::wait) again. This also applies when this member leaves.
     pub async fn lost(&self) {
         self.until(|| self.inner.token().is_none().then_some(())).await;
     }

@@ -7,11 +7,12 @@ use std::task::{Context, Poll};
 use bruit_driver::Message;
 use futures_core::Stream;
 
-/// The broadcasts of one topic, in the order of their delivery. They are awaited one by one, or read as a
-/// [`Stream`].
+/// The broadcasts of one topic, in delivery order.
 ///
-/// If they are read too slowly, the oldest are dropped, and [`Message::missed`] of the next one says how
-/// many. They end when the node has stopped. Keeping them does not keep the node running.
+/// Await them one at a time, or use this type as a [`Stream`].
+///
+/// If the reader falls behind, the oldest messages are dropped, and [`Message::missed`] counts them. The
+/// subscription ends when the node stops, and does not keep the node running.
 #[derive(Debug)]
 pub struct Messages {
     inner: bruit_driver::Messages,
@@ -24,8 +25,8 @@ impl From<bruit_driver::Messages> for Messages {
 }
 
 impl Messages {
-    /// Waits for the next message; `None` once the node has stopped and every message was read. A cancelled
-    /// wait has taken no message.
+    /// Waits for the next message. Returns `None` once the node has stopped and all messages are read. This
+    /// method is cancel safe.
     pub async fn next(&mut self) -> Option<Message> {
         poll_fn(|cx| self.inner.poll_next(cx)).await
     }

@@ -7,11 +7,11 @@ use std::task::{Context, Poll};
 use bruit_driver::DriverNotice;
 use futures_core::Stream;
 
-/// The application's end of the notices. They are awaited one by one, or read as a [`Stream`].
+/// A subscription to a node's notices. Await them one at a time, or use this type as a [`Stream`].
 ///
-/// A reader that is slow, or reads nothing, costs the node a bounded queue and never a wait: the oldest
-/// notices are dropped first, and [`DriverNotice::Lagged`] says how many. It ends when the node has stopped.
-/// Keeping it does not keep the node running.
+/// The queue is bounded, so a slow reader never blocks the node. The oldest notices are dropped first, and
+/// [`DriverNotice::Lagged`] counts them. The subscription ends when the node stops, and does not keep the
+/// node running.
 #[derive(Debug)]
 pub struct Notices {
     inner: bruit_driver::Notices,
@@ -24,13 +24,13 @@ impl From<bruit_driver::Notices> for Notices {
 }
 
 impl Notices {
-    /// Waits for the next notice; `None` once the node has stopped and every notice was read. A cancelled
-    /// wait has taken no notice.
+    /// Waits for the next notice. Returns `None` once the node has stopped and all notices are read. This
+    /// method is cancel safe.
     pub async fn recv(&mut self) -> Option<DriverNotice> {
         poll_fn(|cx| self.inner.poll_recv(cx)).await
     }
 
-    /// Returns the next notice if one waits already.
+    /// Returns the next notice if one is queued, without waiting.
     pub fn try_recv(&mut self) -> Option<DriverNotice> {
         self.inner.try_recv()
     }

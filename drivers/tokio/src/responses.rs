@@ -8,10 +8,12 @@ use bruit_core::MessageId;
 use bruit_driver::{QueryEnd, Response};
 use futures_core::Stream;
 
-/// The responses to one query, as they come. They are awaited one by one, or read as a [`Stream`].
+/// The responses to one query, in arrival order.
 ///
-/// They end when all members that were asked have responded, when the time of the query has passed, or when the node has
-/// stopped. [`end`](Self::end) tells then who has not responded.
+/// Await them one at a time, or use this type as a [`Stream`].
+///
+/// The sequence ends when all queried members have responded, the query times out, or the node stops.
+/// [`end`](Self::end) then lists the members that did not respond.
 #[derive(Debug)]
 pub struct Responses {
     inner: bruit_driver::Responses,
@@ -24,19 +26,20 @@ impl From<bruit_driver::Responses> for Responses {
 }
 
 impl Responses {
-    /// The id of the query.
+    /// Returns the id of the query.
     #[must_use]
     pub const fn query(&self) -> MessageId {
         self.inner.query()
     }
 
-    /// Who has not responded; `None` until the query has ended and all responses were read, and if the node has stopped.
+    /// Returns the members that did not respond. Returns `None` until the query has completed and all
+    /// responses are read, or if the node has stopped.
     #[must_use]
     pub const fn end(&self) -> Option<&QueryEnd> {
         self.inner.end()
     }
 
-    /// Waits for the next response; `None` once the query has ended. A cancelled wait has taken none.
+    /// Waits for the next response. Returns `None` once the query has completed. This method is cancel safe.
     pub async fn next(&mut self) -> Option<Response> {
         poll_fn(|cx| self.inner.poll_next(cx)).await
     }

@@ -14,14 +14,15 @@ thread_local! {
     static OF_THREAD: RefCell<Option<Arc<dyn Runtime>>> = const { RefCell::new(None) };
 }
 
-/// Lets all nodes that this thread starts run in a [`Runtime`], until the guard is dropped. An application
-/// that is simulated on one thread need not be changed.
+/// Runs all nodes that this thread starts in a custom [`Runtime`], until the guard is dropped.
+///
+/// This lets a single-threaded simulator run an application unchanged.
 #[must_use = "the runtime is used until this is dropped"]
 pub fn use_runtime(runtime: Arc<dyn Runtime>) -> RuntimeGuard {
     RuntimeGuard { before: OF_THREAD.replace(Some(runtime)), stays: PhantomData }
 }
 
-/// Ends [`use_runtime`] when it is dropped.
+/// Undoes [`use_runtime`] when dropped.
 pub struct RuntimeGuard {
     before: Option<Arc<dyn Runtime>>,
     /// It belongs to its thread.

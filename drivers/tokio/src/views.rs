@@ -8,10 +8,10 @@ use tokio::sync::watch::Receiver;
 
 use crate::wake::TaskWakeUp;
 
-/// The local views of a node: the present one, and then each time the newest one that was not read yet.
+/// A subscription to the membership view: yields the current view, then the latest view after each change.
 ///
-/// Changes that come while the reader is busy are merged into one view, so a slow reader misses no state that
-/// lasts. Keeping it does not keep the node running.
+/// Changes are coalesced while the reader is busy, so a slow reader skips intermediate views but always sees
+/// the latest one. A subscription does not keep the node running.
 #[derive(Debug)]
 pub struct Views {
     shared: Arc<Shared<TaskWakeUp>>,
@@ -26,8 +26,8 @@ impl Views {
         Self { shared, status, seen: None }
     }
 
-    /// Waits for a view that was not read yet. Returns `None` if the node has stopped and its last view was
-    /// read. A cancelled wait has missed nothing.
+    /// Waits for a new view. Returns `None` once the node has stopped and the last view is read. This method
+    /// is cancel safe.
     pub async fn next(&mut self) -> Option<Arc<View>> {
         loop {
             // The status changes with every change of a member, and with the stop.

@@ -3,11 +3,11 @@
 use bruit_driver::udp::Status;
 use tokio::sync::watch::Receiver;
 
-/// The latest [`Status`] of a node. A reader that looks seldom costs the node nothing, and does not see the
-/// states in between.
+/// A subscription to a node's latest [`Status`]. A slow reader skips intermediate states and never blocks the
+/// node.
 ///
-/// It is a [`tokio::sync::watch`] that returns copies, because a borrow into the channel would keep the node
-/// waiting.
+/// It wraps a [`tokio::sync::watch`] channel and returns copies, because a borrow of the channel would block
+/// the node.
 #[derive(Clone, Debug)]
 pub struct Watch {
     receiver: Receiver<Status>,
@@ -21,14 +21,15 @@ impl Watch {
         Self { receiver, ended }
     }
 
-    /// The present status.
+    /// Returns the current status.
     #[must_use]
     pub fn latest(&self) -> Status {
         *self.receiver.borrow()
     }
 
-    /// Waits until the status has changed since it was last read, and returns it. The final status has
-    /// `stopped` set, and after it comes `None`. A cancelled wait has missed nothing.
+    /// Waits until the status has changed since it was last read, and returns it.
+    ///
+    /// The final status has `stopped` set, and later calls return `None`. This method is cancel safe.
     pub async fn changed(&mut self) -> Option<Status> {
         if self.ended || self.receiver.changed().await.is_err() {
             return None;
@@ -36,8 +37,8 @@ impl Watch {
         Some(self.see())
     }
 
-    /// Waits until `wanted` accepts the status, beginning with the present one. Returns `None` if the node
-    /// stops before that.
+    /// Waits until the status satisfies `wanted`, starting with the current status. Returns `None` if the
+    /// node stops first.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&Status) -> bool) -> Option<Status> {
         let mut status = self.see();
         while !wanted(&status) {

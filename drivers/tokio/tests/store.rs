@@ -1,5 +1,4 @@
-//! The store and the keys of the cluster through the handles of both drivers: values of the application's own types, and following a
-//! prefix.
+//! The member maps and the KV store through the handles of both drivers: JSON values and prefix watches.
 #![expect(clippy::std_instead_of_core, reason = "a test is built on std")]
 
 use std::time::Duration;
@@ -59,7 +58,7 @@ async fn what_a_member_writes_is_followed_by_a_task_and_by_a_thread() {
     assert_eq!(told(here.next().await), "the end");
 }
 
-/// The same for the keys of the cluster.
+/// The same for the KV store.
 fn kv_told(update: Option<KvUpdate>) -> String {
     match update {
         Some(KvUpdate::All(entries)) => format!("{} values", entries.len()),

@@ -1,4 +1,4 @@
-//! Protects a file from a leader that comes too late: `cargo run -p bruit-udp --example fencing`.
+//! Fences off writes from a stale leader: `cargo run -p bruit-udp --example fencing`.
 
 use core::error::Error;
 use core::time::Duration;

@@ -13,7 +13,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (name, addr) = (args.next().ok_or("a name is missing")?, args.next().ok_or("an address is missing")?);
     let (bruit, _notices) = Bruit::bind(addr, name, Config::local("flags"))?;
-    bruit.join(args)?; // the first member has nobody to join
+    bruit.join(args)?; // with no seed addresses, this starts a new cluster
     let kv = bruit.kv();
     let changes = kv.watch("flags/");
     let reader = bruit.clone();

@@ -43,8 +43,8 @@ fn show(bruit: &Bruit) {
     }
 }
 
-/// The member that owns a key: of the live ones that with the greatest hash of its id and the key (rendezvous hashing). If a
-/// member goes, only its own keys move.
+/// Returns the owner of a key: the live member with the highest hash of its id and the key (rendezvous
+/// hashing). When a member leaves or fails, only its keys move.
 fn owner(node: &Node, key: &str) -> Option<NodeId> {
     let weight = |member: &Member<'_>| NodeId::from_name(&format!("{} {key}", member.id));
     node.live_members().max_by_key(weight).map(|member| member.id)

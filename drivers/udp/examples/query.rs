@@ -1,5 +1,5 @@
-//! Members that ask each other how long they run: `cargo run -p bruit-udp --example query -- NAME ADDR [SEED]...`. Start some, and press
-//! Enter in one.
+//! Queries the uptime of all members: `cargo run -p bruit-udp --example query -- NAME ADDR [SEED]...`.
+//! Start several members, and press Enter in one.
 
 use core::error::Error;
 use core::time::Duration;
@@ -12,14 +12,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (name, addr) = (args.next().ok_or("a name is missing")?, args.next().ok_or("an address is missing")?);
     let (bruit, notices) = Bruit::bind(addr, name, Config::local("query"))?;
-    bruit.join(args)?; // the first member has nobody to join
+    bruit.join(args)?; // with no seed addresses, this starts a new cluster
 
     let (started, responder) = (Instant::now(), bruit.clone());
     thread::spawn(move || {
         for notice in notices {
             if let Some(Notice::Query { id, name, .. }) = notice.node() {
                 let uptime = (name == "uptime").then(|| format!("{:.0?}", started.elapsed()).into_bytes());
-                // It is refused if the asker does not wait any more.
+                // This fails if the query has expired.
                 let _ = responder.respond(*id, uptime);
             }
         }
@@ -35,7 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             println!("{name}: {}", text.as_deref().unwrap_or("no response"));
         }
         let silent = responses.end().map_or(0, |end| end.silent.len());
-        println!("{silent} members were silent");
+        println!("{silent} members did not respond");
     }
     bruit.leave(Duration::from_secs(5))?;
     Ok(())

@@ -16,7 +16,7 @@ use crate::wake::ThreadWakeUp;
 /// The token of the waker. The token of a socket is its index.
 const WAKER: Token = Token(usize::MAX);
 
-/// The settings of one node, which [`start`](Self::start) creates.
+/// Configures and starts a node. Create one with [`Bruit::builder`], and finish with [`start`](Self::start).
 #[derive(Clone, Debug)]
 #[must_use = "it does nothing until it is started"]
 pub struct Builder {
@@ -26,12 +26,25 @@ pub struct Builder {
     gso: Option<bool>,
 }
 
+/// # Creating a node
+///
+/// ```no_run
+/// # use bruit_udp::{Bruit, Config};
+/// # fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let (bruit, notices) = Bruit::builder("web-1", Config::lan("shop"))
+///     .state_dir("/var/lib/shop/bruit")
+///     .tag("role", "web")
+///     .start("0.0.0.0:7000")?;
+/// # Ok(())
+/// # }
+/// ```
 impl Bruit {
-    /// Starts a node on this address (`host:port`; port 0 for any). It is silent until it
-    /// [joins](Self::join).
+    /// Creates a node bound to `addr` (`host:port`; port 0 picks a free port). The node sends nothing until
+    /// you call [`join`](Self::join) or [`start`](Self::start).
     ///
     /// # Errors
-    /// The address cannot be bound, or a setting is out of its range.
+    ///
+    /// Fails if the address cannot be bound or a setting is out of range.
     pub fn bind(
         addr: impl ToString,
         name: impl Into<String>,
@@ -40,7 +53,7 @@ impl Bruit {
         Builder::new(name, config).start(addr)
     }
 
-    /// Returns a builder, which takes more settings than a name and an address.
+    /// Returns a builder for further options, such as a state directory, encryption or voters.
     pub fn builder(name: impl Into<String>, config: Config) -> Builder {
         Builder::new(name, config)
     }
@@ -51,15 +64,16 @@ impl Builder {
     bruit_driver::voters_method!();
     bruit_driver::gso_method!();
 
-    /// Binds `addr` (`host:port`; port 0 for any) and starts the thread. The node is silent until it
-    /// [joins](Bruit::join).
+    /// Binds `addr` (`host:port`; port 0 picks a free port) and spawns the node's thread. The node sends
+    /// nothing until you call [`Bruit::join`] or [`Bruit::start`].
     ///
     /// # Errors
-    /// The address cannot be bound, a setting is out of its range, or a directory cannot be used. No thread
-    /// runs then.
+    ///
+    /// Fails if the address cannot be bound, a setting is out of range, or a directory is unusable. No thread
+    /// is left running.
     #[expect(
         clippy::needless_pass_by_value,
-        reason = "callers pass an address or a text, without a reference"
+        reason = "callers pass an address or a string, without a reference"
     )]
     pub fn start(self, addr: impl ToString) -> Result<(Bruit, Notices), StartError> {
         run(self
@@ -70,19 +84,22 @@ impl Builder {
             .with_gso(self.gso))
     }
 
-    /// Binds any free port on every address of this machine, and starts the thread.
+    /// Binds a free port on all interfaces and spawns the node's thread.
     ///
     /// # Errors
+    ///
     /// See [`start`](Self::start).
     pub fn start_anywhere(self) -> Result<(Bruit, Notices), StartError> {
         self.start_on_port(0)
     }
 
-    /// Binds this port on every address of this machine, over IPv6 and IPv4 where there are both, and starts
-    /// the thread. A host name that has addresses of both is reached over IPv4, so that members that are
-    /// bound to `0.0.0.0` reach this one, too.
+    /// Binds this port on all interfaces, dual-stack where available, and spawns the node's thread.
+    ///
+    /// For a DNS name with both IPv4 and IPv6 addresses, the node uses IPv4, so that members bound to
+    /// `0.0.0.0` can reach it.
     ///
     /// # Errors
+    ///
     /// See [`start`](Self::start).
     pub fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
         run(self.setup.open_on_port(port)?.with_keys(self.keys)?.with_voters(self.voters).with_gso(self.gso))

@@ -8,16 +8,16 @@ use bruit_driver::{Follower, Follows, KvFollower};
 
 use crate::wake::{ThreadWakeUp, wait};
 
-/// The values under a prefix: all present ones, and then each change.
+/// A watch on a key prefix in the member maps: yields the current values, then each change.
 ///
-/// As an iterator it ends when the node has stopped. Keeping it does not keep the node running.
+/// The iterator ends when the node stops. A watch does not keep the node running.
 #[derive(Debug)]
 pub struct Follow<F = Follower> {
     shared: Arc<Shared<ThreadWakeUp>>,
     follower: F,
 }
 
-/// The keys of the cluster under a prefix: all present values, and then each change.
+/// A watch on a key prefix in the KV store: yields the current values, then each change.
 pub type KvWatch = Follow<KvFollower>;
 
 impl<F: Follows> Follow<F> {
@@ -25,8 +25,7 @@ impl<F: Follows> Follow<F> {
         Self { shared, follower: F::from_prefix(prefix) }
     }
 
-    /// Waits for the next update, for at most `within`. Returns `None` if there was none in time, or if the
-    /// node has stopped.
+    /// Waits up to `within` for the next update. Returns `None` on timeout, or if the node has stopped.
     pub fn next_within(&mut self, within: Duration) -> Option<F::Update> {
         let started = Instant::now();
         loop {

@@ -15,12 +15,20 @@ use crate::lock::Lock;
 use crate::views::Views;
 use crate::wake::{ThreadWakeUp, wait};
 
-/// A running node. Clones are handles of one node. Dropping the last one stops the node without a leave, so
-/// the others find out by themselves.
+/// A handle to a running node.
+///
+/// Clones refer to the same node. Dropping the last handle stops the node without leaving the cluster, so the
+/// other members detect a crash.
 ///
 /// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_for_good`](Self::leave_for_good),
-/// [`stop`](Self::stop) and [`ping`](Self::ping) wait.
-/// Every other method returns as soon as the other threads have released the node.
+/// [`stop`](Self::stop) and [`ping`](Self::ping) wait for the network or the disk. All other methods only
+/// lock the node briefly.
+///
+/// The methods are grouped by topic: [creating a node](#creating-a-node), [joining and
+/// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
+/// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
+/// election](#quorum-and-leader-election), [locks](#locks), [encryption](#encryption), and
+/// [monitoring](#monitoring).
 #[derive(Clone, Debug)]
 pub struct Bruit {
     shared: Arc<Shared<ThreadWakeUp>>,
@@ -39,21 +47,44 @@ impl Bruit {
         let thread = LoopThread { shared: Arc::clone(&shared), handle: Mutex::new(Some(handle)) };
         Self { shared, thread: Arc::new(thread) }
     }
+}
 
-    /// Waits until another member has been in contact. Returns false if that did not happen in time.
+/// # Joining and leaving
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # use bruit_udp::Bruit;
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// bruit.join(["web-2.internal:7000", "web-3.internal:7000"])?;
+/// if !bruit.joined(Duration::from_secs(10)) {
+///     println!("no seed has responded yet; the node keeps trying");
+/// }
+/// bruit.leave(Duration::from_secs(5))?;
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::handle_methods!(@lifecycle);
+
+    /// Waits up to `within` for the first contact with another member. Returns `false` on timeout.
     pub fn joined(&self, within: Duration) -> bool {
         wait(&self.shared, within, |driver| driver.node().is_joined()).node().is_joined()
     }
 
-    /// Leaves the cluster and stops: tells the others, and waits at most `within` for their acknowledgements.
-    /// Returns true if enough members acknowledged it.
+    /// Leaves the cluster gracefully and stops the node.
     ///
-    /// Each held [`Lock`](crate::Lock) is lost first, and is released when it is dropped or after one lease.
-    /// If three quarters of `within` pass before that, the member leaves anyway, and the leader keeps the lock
-    /// for one more lease (a leader of release 0.1.1 frees it immediately). Drop locks before you leave.
+    /// Notifies the other members and waits up to `within` for acknowledgements. Returns whether enough
+    /// members acknowledged the leave.
+    ///
+    /// Drop all locks before you leave. Otherwise each held [`Lock`](crate::Lock) is first marked as lost,
+    /// and is released when it is dropped or after one lease. If three quarters of `within` pass before that,
+    /// the member leaves anyway, and the leader reserves the lock for one more lease (a leader that runs
+    /// 0.1.1 releases it immediately).
     ///
     /// # Errors
-    /// The node has not started, is leaving already, or has stopped. Nothing has changed then.
+    ///
+    /// Fails, without any effect, if the node has not started, is already leaving, or has stopped.
+    #[doc(alias = "shutdown")]
     pub fn leave(&self, within: Duration) -> Result<bool, Rejected> {
         self.command(Command::Leave { within })?;
         let patience = within.saturating_add(LEAVE_SLACK);
@@ -62,16 +93,20 @@ impl Bruit {
         Ok(departed.unwrap_or(false))
     }
 
-    /// Leaves the cluster for good: gives up the vote of this node, waits at most `within` until it is gone, and then
-    /// [leaves](Self::leave) in any case. With leases the leader takes the vote away, which needs some seconds, as
-    /// each change of the voters waits for the one before: give it a minute.
+    /// Gives up this member's vote and leaves the cluster permanently.
     ///
-    /// After a plain `leave` a voter still counts, so that a cluster that is stopped and started again is the same.
+    /// Waits up to `within` for the vote to be removed, then [leaves](Self::leave) whether or not it was.
+    /// With leases, the leader removes the vote. This takes several seconds, because voter changes are
+    /// applied one at a time, so allow a minute.
+    ///
+    /// After a plain `leave`, a voter still counts towards the quorum, so that a full restart does not change
+    /// the roster.
     ///
     /// # Errors
-    /// No other node votes; no majority of the others runs, so that no leader could do it; or this node has not joined,
-    /// has not read the latest roster, is leaving already, or has stopped. Nothing has changed then, and a plain
-    /// `leave` may still do.
+    ///
+    /// Fails, without any effect, if this is the only voter or no majority of the other voters is running.
+    /// Also fails if this node has not joined, does not have the latest roster, is already leaving, or has
+    /// stopped. A plain `leave` may still succeed.
     pub fn leave_for_good(&self, within: Duration) -> Result<LeftForGood, Rejected> {
         self.command(Command::GiveUpVote)?;
         drop(wait(&self.shared, within, has_given_up_vote));
@@ -79,24 +114,201 @@ impl Bruit {
         Ok(LeftForGood::new(self.leave(GOODBYE_WITHIN)?, votes))
     }
 
-    /// Stops at once, without telling the others. Every handle of the node refuses commands afterwards.
+    /// Stops the node immediately, without notifying the other members. All handles reject commands
+    /// afterwards.
     pub fn stop(&self) {
         self.thread.stop();
     }
+}
 
-    /// Measures the round trip to a node by up to 3 tries, 100 ms apart. Returns `None` if no try was
-    /// answered.
+/// # Membership
+///
+/// Membership is eventually consistent. These methods read this member's local view. During a partition, each
+/// side considers the members on the other side Down.
+///
+/// ```no_run
+/// # use bruit_udp::Bruit;
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// bruit.set_tags([("role", "db")])?;
+/// for member in bruit.live_members() {
+///     println!("{} at {}", member.name, member.addr);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::handle_methods!(@members);
+}
+
+/// # Broadcast
+///
+/// ```no_run
+/// # use bruit_udp::Bruit;
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// let messages = bruit.messages("chat");
+/// bruit.broadcast("chat", "hello")?;
+/// for message in messages {
+///     println!("{}: {}", message.origin, String::from_utf8_lossy(&message.payload));
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::broadcast_methods!();
+    bruit_driver::reader_methods!(@messages);
+}
+
+/// # Queries
+///
+/// A query is a request to many members. Each member receives a [`Notice::Query`](crate::Notice::Query) and
+/// calls [`respond`](Self::respond).
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # use bruit_udp::{Bruit, Query};
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// let query = Query::new("uptime", "").within(Duration::from_secs(2));
+/// for response in bruit.query(query)? {
+///     println!("{}: {:?}", response.from, response.payload());
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::reader_methods!(@queries);
+}
+
+/// # KV store
+///
+/// bruit has two separate stores. Both are eventually consistent, and a key written to one is not visible in
+/// the other.
+///
+/// | | KV store | Member maps |
+/// |---|---|---|
+/// | Write with | [`bruit.kv().put(key, value)`](Kv::put) | [`bruit.put(key, value)`](Self::put) |
+/// | Read with | [`bruit.kv().get(key)`](Kv::get) | [`bruit.get(owner, key)`](Self::get) |
+/// | Values per key | one for the cluster; the last write wins | one per member |
+/// | When the writer leaves | the value stays | the value is removed with the member |
+/// | Use for | configuration, feature flags | a member's load, version or shards |
+///
+/// ```no_run
+/// # use bruit_udp::Bruit;
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// bruit.kv().put("flags/dark-mode", "on")?;
+/// let flag = bruit.kv().get("flags/dark-mode");
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::handle_methods!(@kv);
+}
+
+/// # Member maps
+///
+/// Each member has a map that only it can write and that all members can read. **These methods do not access
+/// the [KV store](Self::kv).**
+///
+/// ```no_run
+/// # use bruit_udp::Bruit;
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// bruit.put("load", "0.7")?; // describes this member only
+/// for member in bruit.live_members() {
+///     println!("{}: {:?}", member.name, bruit.get(member.id, "load"));
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::store_methods!();
+}
+
+/// # Quorum and leader election
+///
+/// Set the voters with [`Builder::voters`](crate::Builder::voters). A leader holds a lease from a majority of
+/// the voters. If the leader fails or is isolated by a partition, failover happens once its lease expires.
+///
+/// ```no_run
+/// # use bruit_udp::Bruit;
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// # fn write_report(token: u64) {}
+/// if let Some(token) = bruit.token() {
+///     write_report(token); // the storage must reject lower fencing tokens
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::leader_methods!(@leader);
+    bruit_driver::leader_methods!(@candidacy);
+}
+
+/// # Locks
+///
+/// Use a lock to run one worker per shard, or a job on one member at a time.
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # use bruit_udp::Bruit;
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// # fn step(token: u64) {}
+/// let lock = bruit.lock("shard-17")?;
+/// if lock.wait(Duration::from_secs(60)).is_some() {
+///     while let Some(token) = lock.token() {
+///         step(token); // the storage must reject lower fencing tokens
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::leader_methods!(@locks);
+}
+
+/// # Encryption
+///
+/// Enable encryption with [`Builder::keyring`](crate::Builder::keyring). Keys can be rotated while the
+/// cluster runs.
+///
+/// ```no_run
+/// # use bruit_udp::{Bruit, Retire};
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// let (new_key, _replaced) = bruit.rotate_keys(Retire::Later)?;
+/// println!("distributing key {new_key}");
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::handle_methods!(@encryption);
+}
+
+/// # Monitoring
+///
+/// These methods expose notices, status and counters, and give low-level access to the node.
+///
+/// ```no_run
+/// # use bruit_udp::Bruit;
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// let now = bruit.clock().now();
+/// let readiness = bruit.read(|node| node.readiness(now));
+/// println!("{readiness:?}, {} live members", bruit.status().members);
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::reader_methods!(@notices);
+    bruit_driver::handle_methods!(@node);
+
+    /// Measures the round-trip time to a node, with up to three attempts 100 ms apart. Returns `None` if the
+    /// node does not respond.
     ///
     /// # Errors
-    /// The node refuses the ping, or has stopped.
+    ///
+    /// Fails if the local node rejects the ping or has stopped.
     pub fn ping(&self, id: NodeId, addr: SocketAddr) -> Result<Option<Duration>, Rejected> {
         let ping = self.shared.start_ping(id, addr)?;
         let mut driver = wait(&self.shared, PING_TIMEOUT, |driver| driver.ping_end(ping).is_some());
         Ok(driver.take_ping(ping).flatten())
     }
-
-    bruit_driver::handle_methods!();
-    bruit_driver::reader_methods!();
 }
 
 impl LoopThread {

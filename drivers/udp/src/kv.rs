@@ -1,4 +1,4 @@
-//! The keys of the cluster.
+//! The handle to the KV store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +8,14 @@ use bruit_driver::udp::Shared;
 use crate::follow::KvWatch;
 use crate::wake::{ThreadWakeUp, wait};
 
-/// The keys of the cluster: anybody writes, deletes and watches them, and they stay when their writer goes. Keeping it does not keep the
-/// node running.
+/// A handle to the cluster-wide key-value store, returned by [`Bruit::kv`](crate::Bruit::kv).
+///
+/// Any member can write, delete and watch any key, and a value outlives the member that wrote it. The store
+/// is eventually consistent: reads come from the local replica, the last write wins, and anti-entropy
+/// reconciles the replicas after a partition.
+///
+/// [`Bruit::put`](crate::Bruit::put) and [`Bruit::get`](crate::Bruit::get) use a different store, the member
+/// maps. This handle does not keep the node running.
 ///
 /// ```no_run
 /// # use std::time::Duration;
@@ -18,9 +24,9 @@ use crate::wake::{ThreadWakeUp, wait};
 /// # let (bruit, _notices) = Bruit::bind("0.0.0.0:7000", "web-1", Config::lan("shop"))?;
 /// let kv = bruit.kv();
 /// kv.put("flags/dark-mode", "on")?;
-/// kv.complete(Duration::from_secs(10)); // a member that has just started may lack keys
+/// kv.complete(Duration::from_secs(10)); // wait for the initial sync
 /// let seen = kv.entry("config");
-/// kv.write([Write::put("config", "new").expect(seen.into())])?; // only if nobody has changed it since
+/// kv.write([Write::put("config", "new").expect(seen.into())])?; // fails if the key has changed locally
 /// for update in kv.watch("flags/") {
 ///     if let KvUpdate::Changed(change) = update {
 ///         println!("{} has changed", change.key);
@@ -29,6 +35,7 @@ use crate::wake::{ThreadWakeUp, wait};
 /// # Ok(())
 /// # }
 /// ```
+#[doc(alias = "eventually consistent", alias = "last write wins", alias = "anti-entropy")]
 #[derive(Clone, Debug)]
 pub struct Kv {
     shared: Arc<Shared<ThreadWakeUp>>,
@@ -39,8 +46,11 @@ impl Kv {
         Self { shared }
     }
 
-    /// Waits until this member knows all keys of the cluster, which takes some seconds after its start. Returns false if that did not happen
-    /// in time. Before that a key may seem to have no value, and writes with a condition are refused.
+    /// Waits up to `within` for the initial sync, which takes a few seconds after startup. Returns `false` on
+    /// timeout.
+    ///
+    /// Until the sync completes, existing keys may appear to be missing, and conditional writes are rejected.
+    #[doc(alias = "initial sync")]
     pub fn complete(&self, within: Duration) -> bool {
         wait(&self.shared, within, |driver| driver.node().kv().is_complete()).node().kv().is_complete()
     }

@@ -8,11 +8,11 @@ use bruit_driver::udp::Shared;
 
 use crate::wake::{ThreadWakeUp, wait};
 
-/// The local views of a node: the present one, and then each time the newest one that was not read yet.
+/// A subscription to the membership view: yields the current view, then the latest view after each change.
 ///
-/// Changes that come while the reader is busy are merged into one view, so a slow reader misses no state that
-/// lasts. As an iterator it ends when the node has stopped and its last view was read. Keeping it does not
-/// keep the node running.
+/// Changes are coalesced while the reader is busy, so a slow reader skips intermediate views but always sees
+/// the latest one. The iterator ends when the node has stopped and the last view is read. A subscription does
+/// not keep the node running.
 #[derive(Debug)]
 pub struct Views {
     shared: Arc<Shared<ThreadWakeUp>>,
@@ -25,8 +25,7 @@ impl Views {
         Self { shared, seen: None }
     }
 
-    /// Waits for a view that was not read yet, for at most `within`. Returns `None` if there was none in
-    /// time, or if the node has stopped.
+    /// Waits up to `within` for a new view. Returns `None` on timeout, or if the node has stopped.
     pub fn next_within(&mut self, within: Duration) -> Option<Arc<View>> {
         let seen = self.seen;
         let mut driver = wait(&self.shared, within, |driver| seen != Some(driver.view_version()));

@@ -1,23 +1,23 @@
-//! A feature-flag service. Every member answers from its own copy, and anybody changes a flag. The examples of both drivers and a test in the
-//! simulator share this file.
+//! A feature-flag service. Each member reads its local replica, and any member can change a flag. The
+//! examples of both drivers and a simulator test share this file.
 
 use bruit_core::kv::Keys;
 use bruit_core::{Expect, NodeId, Write};
 
-/// The flags that this release knows, with the values that it begins with.
+/// The flags that this release knows, with their initial values.
 const FLAGS: [(&str, &str); 3] = [("dark-mode", "off"), ("new-cart", "20%"), ("search", "on")];
 
 fn key(flag: &str) -> String {
     format!("flags/{flag}")
 }
 
-/// Writes each flag that has no value yet. A member that has just started may lack keys, so this is refused until it knows all.
+/// Writes each flag that has no value yet. The writes are rejected until the initial sync completes.
 pub(crate) fn defaults(keys: Keys<'_>) -> Vec<Write> {
     let new = FLAGS.iter().filter(|(flag, _)| keys.get(&key(flag)).is_none());
     new.map(|(flag, value)| Write::put(key(flag), *value).expect(Expect::Nothing)).collect()
 }
 
-/// Sets a flag for everybody: `on`, `off`, or the share of the users that have it, such as `20%`.
+/// Sets a flag cluster-wide: `on`, `off`, or a percentage of users, such as `20%`.
 pub(crate) fn set(flag: &str, value: &str) -> Result<Write, String> {
     let share = value.strip_suffix('%').and_then(|share| share.parse().ok());
     if matches!(value, "on" | "off") || share.is_some_and(|share: u8| share <= 100) {
@@ -27,7 +27,7 @@ pub(crate) fn set(flag: &str, value: &str) -> Result<Write, String> {
     }
 }
 
-/// Whether a user has a feature. With a share it is always the same users that have it.
+/// Returns whether a feature is enabled for a user. A percentage always selects the same users.
 pub(crate) fn is_on(keys: Keys<'_>, flag: &str, user: &str) -> bool {
     let value = keys.get(&key(flag)).and_then(|value| core::str::from_utf8(value).ok());
     let share = value.and_then(|value| value.strip_suffix('%')).and_then(|share| share.parse().ok());

@@ -39,7 +39,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Ends the use of a lock, or the wait for it. The next local user queues behind the other members.
+    /// Releases a lock or cancels the request. The next local user queues behind the other members.
     pub fn end_lock(&mut self, name: &str, user: u64, out: &mut Outbox) {
         let Some(queue) = self.lock_users.queues.get_mut(name) else { return };
         let was_first = queue.front() == Some(&user);

@@ -82,7 +82,7 @@ impl Recorder {
 }
 
 fn stopped(error: &JournalError) -> Trouble {
-    Trouble::Journal { error: format!("{error}; nothing is recorded until that is possible again") }
+    Trouble::Journal { error: format!("{error}; nothing is recorded until writes succeed again") }
 }
 
 #[cfg(test)]
@@ -141,7 +141,7 @@ mod tests {
         recorded.now = recorded.now + PAUSE;
         let told = recorded.take(100);
         assert_eq!(told.len(), 1, "{told:?}");
-        assert!(told[0].contains("goes on in") && told[0].contains("journal-000003.bruit"), "{told:?}");
+        assert!(told[0].contains("resumed in") && told[0].contains("journal-000003.bruit"), "{told:?}");
         drop(recorded);
 
         let mut events = 0;

@@ -22,28 +22,28 @@ use crate::trouble::Trouble;
 pub struct Settings {
     /// The member's id, unique in the cluster.
     pub id: NodeId,
-    /// The member's name, shown to people.
+    /// The member's human-readable name.
     pub name: String,
-    /// The address that the member announces. If it is unspecified, the member learns it from the others.
+    /// The advertised address. If it is a wildcard address, the member learns its address from the others.
     pub addr: SocketAddr,
     /// The failure zone; empty for none.
     pub zone: String,
-    /// Bytes for the application, which every member sees.
+    /// Application metadata, visible to all members.
     pub meta: Vec<u8>,
-    /// Tags such as `role=db`, which every member sees; see [`Tags`](bruit_core::Tags) for their limits.
+    /// Tags such as `role=db`, visible to all members. See [`Tags`](bruit_core::Tags) for the limits.
     pub tags: BTreeMap<String, String>,
     /// The settings that all members share.
     pub config: Config,
-    /// The directory that keeps the durable slots across restarts. Without one, nothing is kept.
+    /// The directory that persists state across restarts. Without one, nothing is persisted.
     pub state_dir: Option<PathBuf>,
     /// The journal of every event. Without it, no event is recorded.
     pub journal: Option<JournalSettings>,
-    /// The largest number of notices that wait for a slow reader.
+    /// The capacity of a notice queue.
     pub notices_max: usize,
 }
 
 impl Settings {
-    /// Settings for a node of this name. The id is made from the name; every optional part is off.
+    /// Creates the settings for a node. The id is derived from the name, and all optional features are off.
     #[must_use]
     pub fn new(name: impl Into<String>, addr: SocketAddr, config: Config) -> Self {
         let name = name.into();
@@ -61,21 +61,22 @@ impl Settings {
         }
     }
 
-    /// Opens the state directory, picks the epoch of this boot, makes that epoch durable, and creates the
-    /// node.
+    /// Opens the state directory, chooses and persists the epoch of this boot, and creates the node.
     ///
-    /// A disk that is full does not keep a member from starting that has started before. It is told of what
-    /// could not be written.
+    /// A member that has run before can start even if the disk is full. Failed writes are reported as
+    /// notices.
     ///
     /// # Errors
-    /// A setting is out of its range, a directory cannot be used, or the operating system gave no randomness.
+    ///
+    /// Fails if a setting is out of range, a directory is unusable, or no random bytes are available.
     pub fn start(self) -> Result<Started, StartError> {
         self.start_in(None)
     }
 
-    /// Does the same as [`start`](Self::start) in a runtime, if there is one.
+    /// Like [`start`](Self::start), but in a custom runtime if one is given.
     ///
     /// # Errors
+    ///
     /// See [`start`](Self::start).
     pub fn start_in(self, runtime: Option<Arc<dyn Runtime>>) -> Result<Started, StartError> {
         let surroundings = Surroundings(runtime);
@@ -151,7 +152,7 @@ fn write_epoch(state: &mut StateDir, epoch: u64, may_start: bool) -> Result<Opti
 pub struct Started {
     /// The node with its driver.
     pub driver: Driver,
-    /// The application's end of the notices.
+    /// The first subscription to the node's notices.
     pub notices: Notices,
     /// The open state directory, to be passed to [`Driver::keep_slots_in`].
     pub state: Option<StateDir>,
@@ -250,9 +251,9 @@ mod tests {
         let two = Settings { name: "two".to_owned(), id: NodeId::from_name("two"), ..settings() };
         let start = |dir| Settings { journal: Some(JournalSettings::new(dir)), ..two.clone() }.start();
         let error = start(&state).expect_err("refused").to_string();
-        assert!(error.ends_with("state of a member: give the journal a directory of its own"), "{error}");
+        assert!(error.ends_with("is a state directory: use a separate directory for the journal"), "{error}");
         assert!(!state.join("journal-000001.bruit").exists());
-        drop(start(&journal).expect("a container that is created anew has another name"));
+        drop(start(&journal).expect("a recreated container has a different name"));
         assert_eq!(journal::replay(&journal, |_| {}).expect("it is read").boots, 2);
     }
 
@@ -264,7 +265,10 @@ mod tests {
         let before = std::fs::read_dir(dir.path()).expect("listed").count();
         let keeping = Settings { state_dir: Some(dir.path().to_owned()), ..settings() };
         let error = keeping.start().expect_err("refused").to_string();
-        assert!(error.contains("holds a journal") && error.contains("a directory of its own"), "{error}");
+        assert!(
+            error.contains("contains a journal") && error.contains("a separate state directory"),
+            "{error}"
+        );
         assert_eq!(std::fs::read_dir(dir.path()).expect("listed").count(), before, "nothing is touched");
     }
 

@@ -60,13 +60,13 @@ impl Start {
 /// The peers of the node, and the commands while it has not started.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other commands are for a node that runs")]
 impl Driver {
-    /// Notes that names or the peers file are looked up for the first time. Until
-    /// [`peers_are_found`](Self::peers_are_found), the join of a node that has not started is held.
+    /// Records that DNS names or the peers file are being resolved for the first time. The first join is
+    /// deferred until [`peers_are_found`](Self::peers_are_found) is called.
     pub const fn look_for_peers(&mut self) {
         self.start.looking_up = true;
     }
 
-    /// Goes on with the join that is held: no name is looked up for the first time any more.
+    /// Records that the first resolution has completed, and resumes a deferred join.
     pub fn peers_are_found(&mut self, out: &mut Outbox) {
         self.start.looking_up = false;
         if !self.is_stopped() {
@@ -75,7 +75,8 @@ impl Driver {
         }
     }
 
-    /// Tells the node whether the sources of peers have answered. While one has not, nobody knows whether this node is the first one.
+    /// Sets whether all peer sources have produced a result. Until they have, the node cannot know whether it
+    /// is the first member.
     pub fn set_answered(&mut self, have_answered: bool, out: &mut Outbox) {
         if !self.start.looking_up && !self.is_stopped() {
             self.expect_members(if have_answered { NOBODY_AFTER } else { Duration::MAX }, out);
@@ -90,7 +91,7 @@ impl Driver {
         }
     }
 
-    /// Replaces the peers of the node. They are given to it now or when it starts.
+    /// Replaces the node's peers, immediately or when the node starts.
     pub fn set_peers(&mut self, peers: Vec<SocketAddr>, out: &mut Outbox) {
         self.start.peers = peers;
         let takes_peers = matches!(self.node.phase(), Phase::Waiting | Phase::Running);
@@ -99,7 +100,7 @@ impl Driver {
         }
     }
 
-    /// Gives the node its keys. They need not wait for a join that is held.
+    /// Sets the node's encryption keys immediately, even while a join is deferred.
     pub fn set_keyring(&mut self, keyring: Keyring, out: &mut Outbox) {
         if !self.is_stopped() {
             let answer = self.give_command(Command::SetKeyring(keyring), out);

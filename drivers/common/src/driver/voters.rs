@@ -21,7 +21,7 @@ pub(super) struct NamedVoters {
 }
 
 impl Driver {
-    /// Names the voters of the cluster, as all machines do. It changes nothing if there is a roster.
+    /// Sets the initial voters. All members must use the same list. Has no effect if a roster exists.
     pub fn name_voters(&mut self, names: Vec<String>) {
         self.voters = NamedVoters { names, look_at: Some(self.clock().now()), own_since: None };
     }

@@ -8,11 +8,11 @@ use bruit_core::KeyId;
 
 use super::release;
 
-/// The reason why a journal cannot be written, or does not replay.
+/// An error while writing or replaying a journal.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum JournalError {
-    /// Another process writes to the directory.
+    /// Another process is writing to the directory.
     Locked(PathBuf),
     /// There is no segment in the directory.
     Empty(PathBuf),
@@ -20,12 +20,12 @@ pub enum JournalError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// The position in bytes from its start.
+        /// The byte offset of the damage.
         at: usize,
-        /// The part that does not fit.
+        /// A description of the damage.
         reason: &'static str,
     },
-    /// Another version of this crate wrote the segment, and may decide differently.
+    /// A different version of this crate wrote the segment, so a replay might diverge.
     Version {
         /// The file.
         path: PathBuf,
@@ -34,45 +34,45 @@ pub enum JournalError {
         /// The version that reads it.
         ours: &'static str,
     },
-    /// The replayed node did something else than the recorded one.
+    /// The replayed node's actions differ from the recorded ones.
     Diverged {
         /// The file.
         path: PathBuf,
-        /// The number of the event in the segment, from 1; 0 is the start of the segment.
+        /// The event's number in the segment, starting at 1. Zero means the start of the segment.
         event: u64,
         /// The recorded hash.
         written: u64,
         /// The hash of the replay.
         replayed: u64,
     },
-    /// A setting of the writer is too small to work.
+    /// A journal setting is below its minimum.
     Setting {
         /// The setting.
         field: &'static str,
-        /// The value that it was set to.
+        /// The configured value.
         value: u64,
-        /// The smallest legal value.
+        /// The minimum value.
         min: u64,
     },
     /// The node or an event could not be serialised.
     Encode(PathBuf),
-    /// The operating system refused an operation.
+    /// An I/O operation failed.
     Io {
-        /// The operation that failed, as words that follow "cannot".
+        /// The failed operation, as a phrase that follows "cannot".
         what: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The directory holds the state of a member.
+    /// The directory is a member's state directory.
     StateDir(PathBuf),
-    /// The file ends in the middle of a record. What came behind it is missing.
+    /// The file ends in the middle of a record. Later events are missing.
     Torn(PathBuf),
-    /// The member had link-local IPv6 addresses, and their interfaces stand only in the first file since its start,
-    /// which is missing.
+    /// The first segment of the boot is missing. Only that segment records the interfaces of the member's
+    /// link-local IPv6 addresses.
     Scopes(PathBuf),
-    /// The member was encrypted, and the key with this id is not given. A journal has only the ids of keys.
+    /// The member used an encryption key that was not supplied. A journal records only key ids.
     Key {
         /// The file.
         path: PathBuf,
@@ -107,7 +107,8 @@ impl fmt::Display for JournalError {
             Self::Locked(path) => {
                 write!(
                     f,
-                    "the journal {} is being written by another process; each member needs a directory of its own",
+                    "the journal {} is being written by another process; each member needs a separate \
+                     directory",
                     path.display()
                 )
             }
@@ -118,7 +119,7 @@ impl fmt::Display for JournalError {
             Self::Version { path, found, ours } if found == ours => {
                 write!(
                     f,
-                    "{} was written by another build of bruit {ours}: replay it with that one",
+                    "{} was written by another build of bruit {ours}: replay it with that build",
                     path.display()
                 )
             }
@@ -132,7 +133,8 @@ impl fmt::Display for JournalError {
             Self::Diverged { path, event, written, replayed } => {
                 write!(
                     f,
-                    "{} diverges at event {event}: the recorded hash is {written:016x}, the replay has {replayed:016x}",
+                    "{} diverges at event {event}: the recorded hash is {written:016x}, the replay has \
+                     {replayed:016x}",
                     path.display()
                 )
             }
@@ -142,28 +144,21 @@ impl fmt::Display for JournalError {
             Self::Encode(path) => write!(f, "cannot serialise the node for {}", path.display()),
             Self::Io { what, path, source } => write!(f, "cannot {what} {}: {source}", path.display()),
             Self::StateDir(path) => {
-                write!(
-                    f,
-                    "{} keeps the state of a member: give the journal a directory of its own",
-                    path.display()
-                )
+                write!(f, "{} is a state directory: use a separate directory for the journal", path.display())
             }
             Self::Torn(path) => {
-                write!(
-                    f,
-                    "{} ends in the middle of a record, and what came behind it is missing",
-                    path.display()
-                )
+                write!(f, "{} ends in the middle of a record; later events are missing", path.display())
             }
             Self::Scopes(path) => write!(
                 f,
-                "{} needs the first file since the start of its member, which is missing: only that one has the \
+                "{} needs the first segment of its boot, which is missing: only that segment records the \
                  interfaces of link-local addresses",
                 path.display()
             ),
             Self::Key { path, key } => write!(
                 f,
-                "{} was written with the key {key}, which a journal does not contain: give the key file of that time",
+                "{} was written with the key {key}, which a journal does not contain: pass the key file \
+                 that was in use then",
                 path.display()
             ),
             Self::Gap(path) => write!(

@@ -13,7 +13,7 @@ use super::record::EventRecord;
 /// The first command that has another number in 0.1.0.
 const MOVED: u8 = 12;
 
-/// One event of a segment that another version wrote. No node has taken it.
+/// An event from a segment that another version wrote. It was read, but not replayed.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Entry<'a> {
@@ -27,8 +27,8 @@ pub struct Entry<'a> {
     pub event: Option<Event<'a>>,
 }
 
-/// A segment that was not replayed whole: another version wrote it, so that it was only listed, it is damaged
-/// or cut, or events are missing before it.
+/// A segment that was not fully replayed: it is from another version, is damaged or truncated, or follows a
+/// gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Listing {
@@ -36,7 +36,7 @@ pub struct Listing {
     pub path: PathBuf,
     /// The number of the segment.
     pub segment: u32,
-    /// The version that wrote it, if it is another one; else empty.
+    /// The version that wrote the segment if it differs from this one; otherwise empty.
     pub version: String,
     /// The number of events, including those that this version cannot read.
     pub events: u64,
@@ -65,7 +65,7 @@ enum Fault {
 }
 
 impl Listing {
-    /// The reason why the segment was not replayed.
+    /// Returns why the segment was not replayed.
     #[must_use]
     pub fn reason(&self) -> JournalError {
         let path = self.path.clone();

@@ -15,7 +15,7 @@ use super::listing::{Entry, Listing};
 use super::record::{EventRecord, Head, RunningHash, scope};
 use super::{CRATE_VERSION, file_name, segments};
 
-/// One event of a replay, after the node has taken it again.
+/// One replayed event and its outcome.
 #[derive(Debug)]
 pub struct Step<'a> {
     /// The number of the segment.
@@ -26,13 +26,13 @@ pub struct Step<'a> {
     pub now: Time,
     /// The event.
     pub event: &'a Event<'a>,
-    /// The actions that the node answered with.
+    /// The actions that the node returned.
     pub actions: &'a Outbox,
     /// The node after the event.
     pub node: &'a Node,
 }
 
-/// The result of a replay in which every hash agreed.
+/// The result of a replay in which all hashes matched.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// The number of segments replayed.
@@ -43,26 +43,27 @@ pub struct Report {
     pub events: u64,
     /// The running hash at the end of the last segment.
     pub hash: u64,
-    /// The number of segments that end in the middle of a record, because the process died while it wrote, or
-    /// still writes.
+    /// The number of segments that end in the middle of a record, because the process died during a write or
+    /// is still writing.
     pub torn: usize,
 }
 
 /// One event of [`replay_or_list`].
 #[derive(Debug)]
 pub enum Item<'a> {
-    /// The node has taken the event again.
+    /// The event was replayed.
     Replayed(&'a Step<'a>),
     /// Another version wrote the event, so it was only read.
     Listed(&'a Entry<'a>),
 }
 
-/// Replays every segment of a directory, in order, and calls `each` after every event. A segment without an
-/// event is counted as torn.
+/// Replays all segments of a directory in order, and calls `each` after every event. A segment without events
+/// counts as torn.
 ///
 /// # Errors
-/// A segment is damaged, of another version, or the node does something else this time. [`replay_or_list`]
-/// goes on behind a segment that is damaged or of another version.
+///
+/// Fails if a segment is damaged or from another version, or if the replay diverges. [`replay_or_list`]
+/// continues past such segments.
 pub fn replay(dir: &Path, mut each: impl FnMut(&Step<'_>)) -> Result<Report, JournalError> {
     let (mut replay, mut unbegun) = (Replay::new(None), None);
     for_each_segment(dir, |number, path, bytes| {
@@ -88,13 +89,14 @@ pub fn replay(dir: &Path, mut each: impl FnMut(&Step<'_>)) -> Result<Report, Jou
     }
 }
 
-/// Replays the segments of a directory that this version wrote, and lists the events of the others without
-/// running a node. Calls `each` after every event, in the order of the segments. Returns what was replayed,
-/// which may be nothing, and the segments that were not, or not whole. Of a damaged segment, what comes before
-/// the damage is replayed.
+/// Replays the segments that this version wrote, and lists the events of the others without running a node.
+///
+/// Calls `each` after every event, in segment order. A damaged segment is replayed up to the damage. Returns
+/// a report of the replay, which may be empty, and the segments that were not fully replayed.
 ///
 /// # Errors
-/// The directory cannot be read, or the node does something else this time.
+///
+/// Fails if the directory cannot be read or the replay diverges.
 pub fn replay_or_list(
     dir: &Path,
     each: impl FnMut(Item<'_>),
@@ -102,10 +104,11 @@ pub fn replay_or_list(
     replay_or_list_with(dir, None, each)
 }
 
-/// The same for the journal of an encrypted member, with the keys that it had.
+/// Like [`replay_or_list`], but with the encryption keys that the member used.
 ///
 /// # Errors
-/// See [`replay_or_list`]; or a key is missing.
+///
+/// Fails like [`replay_or_list`], or if a key is missing.
 pub fn replay_or_list_with(
     dir: &Path,
     keys: Option<Keyring>,
@@ -261,7 +264,7 @@ impl<'a> Segment<'a> {
     #[inline]
     fn is_readable(path: PathBuf, bytes: &[u8]) -> Result<bool, JournalError> {
         let (mut frames, head) = open(path, bytes)?;
-        // A node that is cut or damaged is reported by whoever reads it.
+        // A truncated or damaged node is reported later, when it is deserialised.
         let has_node = frames.needed().map_or(true, |node| Node::from_bytes(node).is_some());
         Ok(Head::read(head).is_some() && has_node)
     }
@@ -278,7 +281,7 @@ impl<'a> Segment<'a> {
             // The first segment of a boot begins with a new node. Made again, it has the scope of its
             // address.
             let again = Node::new(head.boot.clone(), head.config.clone(), head.started);
-            node = again.map_err(|_| frames.damaged("the boot is refused"))?;
+            node = again.map_err(|_| frames.damaged("the boot parameters are invalid"))?;
         }
         let lost_scopes = head.hash != 0;
         Ok(Self { frames, head, node, hash, has_scopes, lost_scopes })

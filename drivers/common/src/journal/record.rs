@@ -24,7 +24,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// The head as it is written: the scope of the own address stands behind it, if it has one.
+    /// The serialised header, followed by the scope of this node's address if it has one.
     pub(super) fn written(&self) -> (&Self, Option<u32>) {
         (self, Some(scope(self.boot.addr)).filter(|scope| *scope != 0))
     }

@@ -179,7 +179,7 @@ fn link_local_addresses_keep_their_scope() {
     std::fs::remove_file(dir.path().join(file_name(1))).expect("removed");
     let (_, others) = replay_or_list(dir.path(), |_| {}).expect("it is no difference of the node");
     let reason = others[0].reason().to_string();
-    assert!(reason.contains("000002") && reason.contains("needs the first file since the start"), "{reason}");
+    assert!(reason.contains("000002") && reason.contains("needs the first segment of its boot"), "{reason}");
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::state::{self, CRC, Takes, must_fit};
 /// The number of bytes after which a journal asks its disk again for its room, and for its file.
 const ASK_BYTES: u64 = 16 * 1024;
 
-/// The directory of a journal, and how much of it is kept.
+/// The location and retention limits of a journal.
 #[derive(Clone, Debug)]
 pub struct JournalSettings {
     /// The directory, which is created if it is missing.
@@ -31,7 +31,7 @@ impl JournalSettings {
     const SEGMENT_BYTES_MIN: u64 = 64 * 1024;
     const SEGMENTS_MIN: usize = 2;
 
-    /// The default sizes, for a journal in this directory.
+    /// Creates the settings for a journal in this directory, with the default limits.
     #[must_use]
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self { dir: dir.into(), segment_bytes: 16 * 1024 * 1024, segments_max: 8 }
@@ -68,11 +68,12 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Begins a new segment after those that are in the directory. `node` must have taken no event yet.
+    /// Starts a new segment after those in the directory. `node` must not have handled any event yet.
     ///
     /// # Errors
-    /// A setting is too small, another process writes to the directory, it holds the state of a member, or
-    /// the operating system refuses.
+    ///
+    /// Fails if a setting is too small, another process is writing to the directory, the directory is a state
+    /// directory, or I/O fails.
     pub fn create(
         settings: JournalSettings,
         boot: Boot,
@@ -87,7 +88,8 @@ impl Journal {
         Plan { settings: self.settings, head: Head { hash: self.hash.0, ..self.head }, has_gap: true }
     }
 
-    /// Prepares the record of an event that the node is about to take. [`finish`](Self::finish) must follow.
+    /// Prepares the record of an event that the node is about to handle. Call [`finish`](Self::finish)
+    /// afterwards.
     pub fn begin(&mut self, event: &Event<'_>, now: Time) {
         self.frame.clear();
         self.frame.resize(FRAME_BYTES, 0);
@@ -98,7 +100,8 @@ impl Journal {
     /// Adds the hash of the node's actions to the record and writes it. `node` is the node after the event.
     ///
     /// # Errors
-    /// The operating system refused. The journal must not be used any more.
+    ///
+    /// Fails on an I/O error. The journal must not be used afterwards.
     pub fn finish<'a>(
         &mut self,
         actions: impl Iterator<Item = Action<'a>>,

@@ -26,43 +26,44 @@ const LOCKED_WITHIN: Duration = Duration::from_secs(1);
 /// Held while a key file is edited, so that no other thread of this process overwrites the change.
 static EDITING: Mutex<()> = Mutex::new(());
 
-/// The seconds since 1970 by the calendar of this machine.
+/// The wall-clock time in seconds since 1970.
 fn unix_time() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// A key file.
+/// A file that contains encryption keys.
 #[derive(Clone, Debug)]
 pub struct KeyFile {
     path: PathBuf,
 }
 
-/// Why a key file cannot be used. The text shows no part of a key.
+/// An error while reading or writing a key file. The message never contains key material.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum KeyFileError {
-    /// The operating system refused an operation.
+    /// An I/O operation failed.
     Io {
-        /// The operation that failed, as words that follow "cannot".
+        /// The failed operation, as a phrase that follows "cannot".
         what: &'static str,
         /// The file.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Every user of the machine can read or write the file.
+    /// The file is world-readable or world-writable.
     Public(PathBuf),
-    /// The file was replaced, and this process still has the former one: it is mounted by itself into a container.
+    /// The file was replaced, but this process still sees the old one, because the file rather than its
+    /// directory is mounted into the container.
     Detached(PathBuf),
-    /// The file is longer than 64 KiB, or is no UTF-8.
+    /// The file is larger than 64 KiB or is not UTF-8.
     NotText(PathBuf),
-    /// The file has four lines already.
+    /// The file already has four lines.
     Full(PathBuf),
-    /// A line is no key, or there are too many or none.
+    /// A line is not a valid key, or the file has no keys or too many.
     Keys {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The reason.
         error: KeyringError,
     },
 }
@@ -73,21 +74,23 @@ impl fmt::Display for KeyFileError {
             Self::Io { what, path, source } => write!(f, "cannot {what} {}: {source}", path.display()),
             Self::Public(path) => write!(
                 f,
-                "{} can be read or written by every user: chmod 600 (Kubernetes: defaultMode 0440; Docker and Podman: uid=7946,mode=0400)",
+                "{} can be read or written by every user: chmod 600 (Kubernetes: defaultMode 0440; Docker \
+                 and Podman: uid=7946,mode=0400)",
                 path.display()
             ),
             Self::Detached(path) => write!(
                 f,
-                "{} was replaced outside of this container, which still has the former file: mount its directory, not the file",
+                "{} was replaced outside of this container, which still sees the old file: mount its \
+                 directory, not the file",
                 path.display()
             ),
             Self::Full(path) => write!(
                 f,
-                "{} has four lines already. The keys that were replaced end by themselves a day after the last rotation; to go on \
-                 now, delete the last one from the files of all members",
+                "{} already has four lines. Replaced keys expire a day after the last rotation; to \
+                 continue now, delete the last key from the key files of all members",
                 path.display()
             ),
-            Self::NotText(path) => write!(f, "{} is no key file; save it as UTF-8", path.display()),
+            Self::NotText(path) => write!(f, "{} is not a key file; save it as UTF-8", path.display()),
             Self::Keys { path, error } => {
                 let separator = if error.line().is_some() { "," } else { ":" };
                 write!(f, "{}{separator} {error}", path.display())
@@ -99,12 +102,12 @@ impl fmt::Display for KeyFileError {
 impl std::error::Error for KeyFileError {}
 
 impl KeyFile {
-    /// The file at this path. Nothing is read yet.
+    /// Refers to the key file at `path`, without reading it.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into() }
     }
 
-    /// The path of the file.
+    /// Returns the path of the file.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -113,7 +116,8 @@ impl KeyFile {
     /// Reads the keys.
     ///
     /// # Errors
-    /// The file is missing, can be read by every user, or has a line that is no key.
+    ///
+    /// Fails if the file is missing, is world-readable, or contains an invalid line.
     pub fn read(&self) -> Result<Keyring, KeyFileError> {
         Ok(self.parse(&self.text()?)?.read_at(unix_time()))
     }
@@ -143,11 +147,14 @@ impl KeyFile {
         KeyFileError::Io { what, path: self.path.clone(), source }
     }
 
-    /// Writes a key as the first line of the file, which is made if it is missing. The file is replaced at once, so that nobody reads
-    /// half of it, and keeps its owner and its mode. A key that stands in it already is not written again.
+    /// Adds a key as the first line, and creates the file if it is missing.
+    ///
+    /// The file is replaced atomically, and keeps its owner and mode. A key that is already present is not
+    /// added again.
     ///
     /// # Errors
-    /// The file cannot be used or written, or has four lines already.
+    ///
+    /// Fails if the file is unusable, cannot be written, or already has four lines.
     pub fn add(&self, key: &Key) -> Result<(), KeyFileError> {
         let _alone = self.alone();
         let former = match self.text() {
@@ -182,10 +189,12 @@ impl KeyFile {
         if is_full { Err(KeyFileError::Full(self.path.clone())) } else { Ok(()) }
     }
 
-    /// Changes the file as a node wants it ([`Node::key_changes`](bruit_core::Node::key_changes)). All other lines stay as they are.
+    /// Applies the changes from [`Node::key_changes`](bruit_core::Node::key_changes). Other lines are
+    /// preserved.
     ///
     /// # Errors
-    /// The file is missing, cannot be used or written, or would have no key, or too many.
+    ///
+    /// Fails if the file is missing, unusable or not writable, or if it would have no keys or too many.
     pub fn change(&self, changes: &[KeyChange]) -> Result<(), KeyFileError> {
         self.change_with(|held| {
             // Another agent of this machine may have added the key.
@@ -196,11 +205,14 @@ impl KeyFile {
         })
     }
 
-    /// Writes a new key that replaces all others of the file, and returns which these are. Members that have one of them get the
-    /// new one from this member. `age` is how long ago the key counts as made: the old ones end `membership.forget_after` later.
+    /// Writes a new key that replaces all other keys in the file, and returns the ids of the replaced keys.
+    ///
+    /// This member distributes the new key to the members that have a replaced key. `age` backdates the new
+    /// key: the old keys expire `membership.forget_after` after its creation time.
     ///
     /// # Errors
-    /// The file is missing, cannot be used or written, has no key yet, or has four lines already.
+    ///
+    /// Fails if the file is missing, unusable or not writable, has no keys, or already has four lines.
     pub fn rotate(&self, key: &Key, age: Duration) -> Result<KeyIds, KeyFileError> {
         let mut replaces = KeyIds::new([]);
         self.change_with(|held| {
@@ -352,7 +364,7 @@ mod tests {
         let ids = [key(3).id(), key(2).id(), key(1).id(), KeyId::UNSEALED];
         assert!(file.read().expect("a keyring").ids().eq(ids));
         let error = file.add(&key(4)).expect_err("it is full").to_string();
-        assert!(error.contains("keyring has four lines already"), "{error}");
+        assert!(error.contains("keyring already has four lines"), "{error}");
         assert!(file.read().expect("it is as before").ids().eq(ids));
         assert_eq!(fs::read_dir(dir.path()).expect("listed").count(), 1, "nothing is left behind");
     }
@@ -390,7 +402,7 @@ mod tests {
         for (content, expected) in [
             (&text.as_bytes()[1..], "keyring, line 1: a key has 44 characters of base64, this one has 43"),
             (b"# nothing".as_slice(), "keyring: there is no key: make one with `bruit keygen`"),
-            (&[0xff; 9], "keyring is no key file; save it as UTF-8"),
+            (&[0xff; 9], "keyring is not a key file; save it as UTF-8"),
         ] {
             fs::write(file.path(), content).expect("written");
             let error = file.read().expect_err("refused");

@@ -49,7 +49,7 @@ impl KeyWatch {
                 let changes = wanted();
                 let Some(file) = &file else {
                     if !changes.is_empty() {
-                        let error = "this member was given its keys by its program or by BRUIT_KEYRING_TEXT"
+                        let error = "this member's keys come from the application or from BRUIT_KEYRING_TEXT"
                             .to_owned();
                         tell(KeyNews::Unwritable { error, changes });
                     }

@@ -10,38 +10,38 @@ use tracing::Level;
 
 use crate::notices::DriverNotice;
 
-/// The part of bruit that an event is about.
+/// The subsystem that a log event belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Area {
-    /// Members, and how this one reaches them.
+    /// Membership and reachability.
     Membership,
-    /// Messages and queries.
+    /// Broadcasts and queries.
     Broadcast,
-    /// The maps of members, and the keys of the cluster.
+    /// The member maps and the KV store.
     Store,
-    /// The roster and the majority.
+    /// The roster and the quorum state.
     Quorum,
-    /// Who leads.
+    /// Leader election.
     Election,
-    /// Keys of the group.
+    /// Encryption keys.
     Encryption,
-    /// What surrounds the node: disk, names, files.
+    /// The driver: disk, DNS and files.
     Driver,
 }
 
-/// What kind of event a notice is.
+/// The event name, subsystem and log level of a notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
     /// The name of the event, such as `up` or `no-answer`.
     pub event: &'static str,
-    /// The part of bruit that it is about.
+    /// The subsystem.
     pub area: Area,
-    /// What an operator must look at is a warning, and what ends or cripples the node an error.
+    /// The log level: a warning needs an operator's attention, and an error stops or impairs the node.
     pub level: Level,
 }
 
 impl Kind {
-    /// The kind of a notice.
+    /// Classifies a notice.
     #[must_use]
     pub fn of(notice: &DriverNotice) -> Self {
         let (event, area, level) = match notice {
@@ -115,7 +115,7 @@ fn of_node(notice: &Notice<'_>) -> Row {
     }
 }
 
-/// The name of a change of a member, such as `up`.
+/// Returns the event name of a member change, such as `up`.
 #[must_use]
 pub const fn change_name(change: MemberChange) -> &'static str {
     match change {

@@ -1,4 +1,4 @@
-//! What a notice says, and whom it is about. An agent adds what only it knows, such as the options that mend something.
+//! The log text and subject of each notice. The agent appends remedies that refer to its options.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "each function has the words of its part")]
 
@@ -59,9 +59,10 @@ impl Words {
                 Self { text: text(notice, known), id, addr }
             }
             DriverNotice::Trouble(trouble) => Self { text: trouble.to_string(), ..Self::default() },
-            DriverNotice::Lagged { missed } => {
-                Self { text: format!("{missed} notices were not read in time"), ..Self::default() }
-            }
+            DriverNotice::Lagged { missed } => Self {
+                text: format!("{missed} notices were dropped because they were not read in time"),
+                ..Self::default()
+            },
         }
     }
 }
@@ -107,74 +108,75 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
         Notice::Joined { via } => format!("through {}", label(*via)),
         Notice::SeedSilent { addr, tries } => {
             format!(
-                "{addr} has not answered ({tries} tries): does a member run there, and does UDP get through?"
+                "no response from seed {addr} ({tries} attempts); check that a member runs there and that \
+                 UDP is not blocked"
             )
         }
-        Notice::SeedOfOtherCluster { addr } => format!("{addr} answers for another cluster"),
+        Notice::SeedOfOtherCluster { addr } => format!("{addr} belongs to a different cluster"),
         Notice::Unreached { id, addr, path: Some(path), .. } => {
             let id = label(*id);
-            format!("{id} does not answer at {addr}, the address in its record; it is reached at {path}")
+            format!("{id} does not respond at its advertised address {addr}, but is reachable at {path}")
         }
         Notice::Unreached { id, addr, path: None, via } => {
             let helper = via.map_or_else(String::new, |via| format!(" (now {})", label(via)));
             format!(
-                "{} does not answer at {addr}; it is alive, and messages reach it through others{helper}. Is UDP blocked \
-                 between the two?",
+                "{} does not respond at {addr}, but is reachable through other members{helper}; check \
+                 whether UDP is blocked between the two hosts",
                 label(*id)
             )
         }
-        Notice::ReachedAgain { id, addr } => format!("{} answers at {addr} again", label(*id)),
+        Notice::ReachedAgain { id, addr } => format!("{} responds at {addr} again", label(*id)),
         Notice::NotReachedBy { id } => {
             let place = own_addr.map_or_else(String::new, |addr| format!(" at {addr}"));
             // The node cannot tell whether the probes or their acks are lost.
             let peer = label(*id);
             format!(
-                "{peer} gets no response from this member{place}; check that UDP passes in both directions: from \
-                 {peer} to this member, and back"
+                "{peer} gets no response from this member{place}; check that UDP passes in both \
+                 directions: from {peer} to this member, and back"
             )
         }
         Notice::Elsewhere { seen } => {
-            let given = own_addr.map_or_else(String::new, |addr| format!(" {addr},"));
-            format!(
-                "the others do not see this member at{given} the address that it was given, but at {seen}"
-            )
+            let given = own_addr.map_or_else(String::new, |addr| format!(" {addr}"));
+            format!("other members see this member at {seen}, not at its configured address{given}")
         }
-        Notice::AddressLearnt { addr } => format!("the others see this member at {addr}"),
+        Notice::AddressLearnt { addr } => format!("other members see this member at {addr}"),
         Notice::Reincarnated { .. } => {
-            "this member announces itself anew, because its data changed or somebody doubted it".to_owned()
+            "incarnation increased (record updated or suspicion refuted)".to_owned()
         }
         Notice::NameHeld { addr, .. } => {
-            format!("a process at {addr} has {own} already, and this one waits until it is free")
+            format!("a process at {addr} already uses {own}; waiting until it is free")
         }
         Notice::NameTaken { addr, .. } => {
-            format!("a process at {addr} still has {own}, and this one stops")
+            format!("a process at {addr} still uses {own}; this member stops")
         }
         Notice::IdentityConflict { stopped, .. } => {
-            let end = if *stopped { "this one stops" } else { "that one must stop" };
-            format!("another process runs with {own}, and {end}")
+            let end = if *stopped { "this member stops" } else { "the other process must stop" };
+            format!("another process runs with {own}; {end}")
         }
         Notice::Removed => REMOVED.to_owned(),
         Notice::Departed { acknowledged, alone } => left(*acknowledged, *alone).to_owned(),
-        Notice::ConfigMismatch { id, field } => format!("{} runs with another {field}", label(*id)),
+        Notice::ConfigMismatch { id, field } => format!("{} has a different value for {field}", label(*id)),
         Notice::OtherProtocol { name, addr, protocol: (least, greatest), .. } => {
             let versions =
                 if least == greatest { least.to_string() } else { format!("{least} to {greatest}") };
             format!(
-                "{} at {addr} speaks version {versions} of the protocol, and this member another one, so they do not see each other; \
-                 update the one with the lower version",
+                "{} at {addr} uses protocol version {versions}, which is incompatible with this member; \
+                 upgrade the member with the lower version",
                 harmless(name)
             )
         }
-        Notice::AdmissionAsked { id } => format!("{} waits to be admitted", label(*id)),
+        Notice::AdmissionAsked { id } => format!("{} is waiting for admission", label(*id)),
         Notice::Pong { id, round_trip, .. } => format!("{} after {round_trip:?}", label(*id)),
-        Notice::PingFailed { id, .. } => format!("{} did not answer 3 pings", label(*id)),
+        Notice::PingFailed { id, .. } => format!("{} did not respond to 3 pings", label(*id)),
         Notice::NoSharedKey { id, keys: theirs } => {
             let theirs: Vec<_> = theirs.iter().map(|key| key.to_string()).collect();
             let (id, theirs) = (label(*id), theirs.join(", "));
-            format!("{id} has none of the keys of {keys}, only {theirs}; copy the key file to one of the two")
+            format!(
+                "{id} has none of the keys in {keys}, only {theirs}; use the same key file on both members"
+            )
         }
         Notice::UnknownKey { from, sender, key } => {
-            format!("{from} sends as {} under key {key}, which is not in {keys}", label(*sender))
+            format!("{from} sends as {} with key {key}, which is not in {keys}", label(*sender))
         }
         Notice::Unsealed { from, sender } => {
             format!("{from} sends unencrypted datagrams as {}, which are ignored", label(*sender))
@@ -190,10 +192,10 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
     Some(match notice {
         Notice::Standing { standing, reason } => format!("{standing}: {reason}"),
         Notice::Leadership(Leadership::Leading { token }) => {
-            format!("this member leads, with token {token}")
+            format!("this member is the leader, with token {token}")
         }
         Notice::Leadership(Leadership::Following { leader, addr, token }) => {
-            format!("{} at {addr} leads, with token {token}", label(*leader))
+            format!("{} at {addr} is the leader, with token {token}", label(*leader))
         }
         Notice::Leadership(nobody) => nobody.to_string(),
         Notice::Lock { name, state } => {
@@ -212,14 +214,14 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
         Notice::LockList { lines, .. } => format!("{} holders and waiters", lines.len()),
         Notice::NodeStatus { id, status } => format!("{} is {status}", label(*id)),
         Notice::Roster { version, overruled } => {
-            let why = "; another change was made at the same time, and this one counts";
+            let why = "; it overrides a concurrent change";
             let why = if *overruled { why } else { "" };
-            format!("the members have version {version} of the roster{why}")
+            format!("adopted roster version {version}{why}")
         }
         Notice::RosterSleeps { tally, missing } => {
             let missing: Vec<_> = missing.iter().map(|name| harmless(name)).collect();
             format!(
-                "the roster of the disk waits for its voters: {} of {} are back; missing: {}",
+                "the stored roster is unverified until its voters return: {} of {} are back; missing: {}",
                 tally.up,
                 tally.voters,
                 missing.join(", ")
@@ -232,13 +234,13 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
                 keys => format!(" and {keys} keys"),
             };
             format!(
-                "the disk has a roster{map} of another cluster of this name, or of an earlier life of this one; left aside, because {} \
-                 has another one",
+                "archived the stored roster{map} from an earlier generation or from another cluster with \
+                 this name, because {} has a different roster",
                 label(*to)
             )
         }
         Notice::LivesMet { id, .. } => {
-            format!("{} has come with a roster of its own, and takes the one of this member", label(*id))
+            format!("{} joined with a different roster, and adopts this member's roster", label(*id))
         }
         _ => return None,
     })
@@ -248,32 +250,34 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
 fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<String> {
     Some(match notice {
         Notice::Delivered { id, topic, payload, .. } => {
-            format!("{} bytes by {}, topic {}", payload.len(), label(id.origin), quoted(topic))
+            format!("{} bytes from {}, topic {}", payload.len(), label(id.origin), quoted(topic))
         }
         Notice::Lost { origin, first, last, .. } => {
             format!("broadcasts {first} to {last} of {}", label(*origin))
         }
         Notice::Unstored { messages, .. } => {
-            format!("{messages} broadcasts wait for the disk, which has not confirmed a write for 10 s")
+            format!("{messages} broadcasts are delayed: the disk has not confirmed a write for 10 s")
         }
         Notice::Pushed { id, acked, contacted } => {
-            format!("broadcast {}: {acked} of {contacted} members received it from here first", id.seq)
+            format!("broadcast {}: {acked} of {contacted} members received it first from this member", id.seq)
         }
         Notice::Report { id, reached } => format!("broadcast {}: {}", id.seq, spread(reached, label)),
-        Notice::Query { id, name, .. } => format!("{} by {}", quoted(name), label(id.origin)),
+        Notice::Query { id, name, .. } => format!("{} from {}", quoted(name), label(id.origin)),
         Notice::Response { query, .. } | Notice::QueryEnded { query, .. } => format!("to query {query}"),
-        Notice::StoreChanged => "keys of the store".to_owned(),
-        Notice::KvChanged => "keys of the cluster".to_owned(),
+        Notice::StoreChanged => "member maps".to_owned(),
+        Notice::KvChanged => "KV store".to_owned(),
         Notice::KvReturned { key } => format!(
-            "{} has a value that may have been deleted long ago: a member that was away has brought it back. If so, delete it again",
+            "KV key {} may have been deleted earlier and restored by a member that was offline; if so, \
+             delete it again",
             quoted(key)
         ),
         Notice::KvNotHandedOver { keys } => format!(
-            "no other member is known to have all {keys} keys of the cluster, and this one keeps none on a disk: what only it has is gone"
+            "no other member is known to have all {keys} KV keys, and this member does not persist them; \
+             unreplicated values are lost"
         ),
         Notice::KvForgetful { after } => format!(
-            "so many keys of the cluster are deleted that each delete holds for {} only: a member that was away for longer may bring the \
-             value back. Start it without its files kv*.slot",
+            "too many deleted KV keys: tombstones are kept for only {}, so a member that was offline for \
+             longer may restore deleted values; remove its kv*.slot files before you start it",
             span(*after)
         ),
         _ => return None,
@@ -287,9 +291,9 @@ pub const REMOVED: &str = "an operator has removed this member (force-leave); it
 #[must_use]
 pub const fn left(acknowledged: bool, alone: bool) -> &'static str {
     match (acknowledged, alone) {
-        (_, true) => "there was no other member to tell",
-        (true, false) => "the others have acknowledged it",
-        (false, false) => "too few members have acknowledged it in time",
+        (_, true) => "there was no other member to notify",
+        (true, false) => "acknowledged by the other members",
+        (false, false) => "too few members acknowledged it in time",
     }
 }
 
@@ -310,7 +314,7 @@ pub fn reached_all(without: &[String]) -> String {
     match without {
         [] => "all members have it".to_owned(),
         gone => {
-            format!("all remaining members have it; gone before they acknowledged it: {}", gone.join(", "))
+            format!("all remaining members have it; left or failed before acknowledging: {}", gone.join(", "))
         }
     }
 }
@@ -318,5 +322,5 @@ pub fn reached_all(without: &[String]) -> String {
 /// The text for a broadcast whose report has timed out.
 #[must_use]
 pub fn timed_out(missing: &[String]) -> String {
-    format!("the time is over; not acknowledged by: {}", missing.join(", "))
+    format!("timed out; not acknowledged by: {}", missing.join(", "))
 }

@@ -12,32 +12,34 @@ use bruit_core::{Boot, Config, Node, NodeId, Slot, Time};
 use super::marks::{OF_ONE_CLUSTER, aside_file, mark_of_cluster, read_lives};
 use super::{StateError, failed, file, number_of};
 
-/// A roster, a map and keys of the cluster that were left aside together. Nothing reads them until the directory comes back to
-/// where they belong.
+/// An archived roster, member map and KV store. They are unused until the member returns to the cluster and
+/// generation that they belong to.
+#[doc(alias = "Archived", alias = "Archive")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Aside {
-    /// The mark in the names of the files: `of-` and the tag of a cluster, or `life-` and a life.
+    /// The tag in the file names: `of-` and a cluster's tag, or `life-` and a generation.
     pub mark: String,
     /// The name of the cluster, if it is known.
     pub cluster: Option<String>,
     /// The roster, if there is one.
     pub roster: Option<Roster>,
-    /// The keys of the map, without those that have ended.
+    /// The unexpired keys of the member map.
     pub keys: Vec<String>,
     /// The values of these keys, in the same order.
     pub values: Vec<Vec<u8>>,
-    /// The keys of the cluster and their values, without those that have ended.
+    /// The unexpired keys of the KV store, with their values.
     pub kv: Vec<(String, Vec<u8>)>,
     /// The files that cannot be read.
     pub damaged: Vec<PathBuf>,
 }
 
 impl Aside {
-    /// Lists what is left aside in a state directory. An agent may run with it.
+    /// Lists the archives in a state directory. It is safe to call while an agent uses the directory.
     ///
     /// # Errors
-    /// The directory cannot be read.
+    ///
+    /// Fails if the directory cannot be read.
     pub fn list(dir: &Path) -> Result<Vec<Self>, StateError> {
         let listed = fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         let files = listed.map_err(|source| failed("list", dir, source))?;
@@ -46,7 +48,7 @@ impl Aside {
         Ok(marks.iter().map(|mark| Self::read(dir, mark)).collect())
     }
 
-    /// Reads what is left aside under this mark.
+    /// Reads the archive with this tag.
     pub(super) fn read(dir: &Path, mark: &str) -> Self {
         let mut aside = Self { mark: mark.to_owned(), cluster: cluster(dir, mark), ..Self::default() };
         let mut keys = Keys::default();
@@ -86,7 +88,7 @@ impl Aside {
     }
 }
 
-/// The keys of the cluster in several slots.
+/// The KV entries that several slots contain.
 #[derive(Default)]
 struct Keys {
     /// The hash of the table that was read.
@@ -122,7 +124,7 @@ fn cluster(dir: &Path, mark: &str) -> Option<String> {
     clusters.into_iter().find(|cluster| mark_of_cluster(cluster) == first)
 }
 
-/// The mark in the name of a file that is left aside.
+/// The tag in the name of an archived file.
 fn mark_of(file: &str) -> Option<String> {
     let file = file.strip_suffix(".slot")?;
     let (stem, mark) = file.split_once('.')?;

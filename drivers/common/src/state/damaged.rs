@@ -28,7 +28,7 @@ impl StateDir {
                     damaged.push((slot, path, reason));
                 }
                 Err(StateError::ForeignOwner { path, .. }) if is_own => {
-                    damaged.push((slot, path, "another member has written it"));
+                    damaged.push((slot, path, "written by another member"));
                 }
                 decoded => drop(decoded?),
             }

@@ -1,4 +1,4 @@
-//! The names of the files that are left aside, and the file that says to whom others belong.
+//! The names of archived files, and the file that records who owns the other files.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -11,12 +11,12 @@ use super::{StateError, failed, file, number_of};
 pub(super) const OF_ONE_CLUSTER: [Slot; 5] =
     [Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest];
 
-/// The mark of a cluster in the names of the files that are left aside.
+/// A cluster's tag in the names of archived files.
 pub(super) fn mark_of_cluster(cluster: &str) -> String {
     format!("of-{:016x}", cluster_tag(cluster))
 }
 
-/// The file in which a slot is left aside under a mark.
+/// The file in which a slot is archived under a tag.
 pub(super) fn aside_file(dir: &Path, slot: Slot, mark: &str) -> PathBuf {
     let stem = slot.file_name().trim_end_matches(".slot");
     dir.join(format!("{stem}.{mark}.slot"))
@@ -31,6 +31,6 @@ pub(super) fn read_lives(path: &Path) -> Result<Option<(NodeId, Lives)>, StateEr
     };
     let corrupt = |reason| StateError::Corrupt { path: path.to_owned(), reason };
     let (owner, content) = file::decode(number_of(Slot::Life), &bytes).map_err(corrupt)?;
-    let lives = Lives::read(content).map_err(|_| corrupt("it names no owner that this version can read"))?;
+    let lives = Lives::read(content).map_err(|_| corrupt("this version cannot read its owner"))?;
     Ok(Some((owner, lives)))
 }

@@ -1,8 +1,8 @@
-//! To which member and cluster a state directory belongs.
+//! Tracks which member and cluster a state directory belongs to.
 //!
-//! `life.slot` names both. The roster, the map and the keys of the cluster are of one cluster. If the directory comes to another one,
-//! they are left aside under the tag of their cluster, and come back when that cluster is named again. What
-//! else is there serves the member in any cluster.
+//! `life.slot` records both. The roster, the member map and the KV store belong to one cluster. If the member
+//! starts in a different cluster, they are archived under their cluster's tag, and restored when it starts in
+//! that cluster again. All other slots are valid in any cluster.
 //!
 //! ```text
 //! roster.slot ─► roster.of-TAG.slot      life.slot names      roster.of-TAG2.slot ─► roster.slot
@@ -10,8 +10,7 @@
 //! kv.slot     ─► kv.of-TAG.slot                               kv.of-TAG2.slot     ─► kv.slot
 //! ```
 //!
-//! Each step follows from the files that are there, so that a start goes on where an interrupted one has
-//! ended.
+//! Each step is derived from the files that exist, so a start can resume an interrupted one.
 
 use std::fs;
 use std::io;
@@ -44,7 +43,7 @@ enum Step {
         from: PathBuf,
         to: PathBuf,
     },
-    /// Keeps the lives of what is left aside.
+    /// Holds the generations of the archived state.
     Keep {
         path: PathBuf,
         lives: Lives,
@@ -55,8 +54,8 @@ enum Step {
 }
 
 impl StateDir {
-    /// The name of the member to which a directory belongs, for a start without a name. `None` if there is no
-    /// such directory, or if it does not say so.
+    /// Returns the name of the member that owns a state directory, or `None` if the directory does not exist
+    /// or records no name.
     #[must_use]
     pub fn owner_name(path: impl AsRef<Path>) -> Option<String> {
         let (_, lives) = read_lives(&path.as_ref().join(Slot::Life.file_name())).ok()??;
@@ -195,13 +194,13 @@ impl StateDir {
         Some(Step::Rename { from: self.file(slot), to })
     }
 
-    /// The lives of what is left aside of a cluster. A damaged file counts as a missing one: the lives are
-    /// unknown then.
+    /// Reads the generations of a cluster's archived state. They are unknown if the file is missing or
+    /// damaged.
     fn kept_lives(&self, cluster: &str) -> Option<Lives> {
         read_lives(&self.aside(Slot::Life, cluster)).ok().flatten().map(|(_, lives)| lives)
     }
 
-    /// The file in which this slot of a cluster is left aside.
+    /// The file in which this slot of a cluster is archived.
     fn aside(&self, slot: Slot, cluster: &str) -> PathBuf {
         aside_file(&self.path, slot, &mark_of_cluster(cluster))
     }

@@ -130,7 +130,7 @@ fn a_file_that_was_copied_from_another_member_counts_as_damaged() {
     fs::copy(fixture("b").join("ballot.slot"), dir.path().join("ballot.slot")).expect("copied");
     let restored = start(dir.path(), "fixture", "a").expect("it starts");
     let [told @ Trouble::Damaged { .. }] = restored.damaged.as_slice() else { panic!("{restored:?}") };
-    assert!(told.to_string().contains("ballot.slot is damaged (another member has written it)"), "{told}");
+    assert!(told.to_string().contains("ballot.slot is damaged (written by another member)"), "{told}");
     assert!(restored.slots.iter().all(|(slot, _)| *slot != Slot::Ballot));
 }
 
@@ -164,7 +164,7 @@ fn a_directory_of_another_member_is_refused() {
         matches!(error, StateError::ForeignOwner { owner: NodeId(7), asked: NodeId(8), .. }),
         "{error:?}"
     );
-    assert!(error.to_string().contains("Start with the former --id"), "{error}");
+    assert!(error.to_string().contains("Start with the previous --id"), "{error}");
 }
 
 /// The directory of a member that commit 7517a0c has written.
@@ -243,10 +243,7 @@ fn the_disk_of_another_cluster_comes_back_with_its_name() {
     let slots: Vec<Slot> = contents(&prod).into_iter().map(|(slot, _)| slot).collect();
     assert_eq!(slots, [Slot::Epoch, Slot::SeenSet, Slot::Ballot], "what serves any cluster stays");
     let told = prod.left.expect("it is told").to_string();
-    assert!(
-        told.starts_with("left aside: the roster and 21 keys on this disk are of cluster staging"),
-        "{told}"
-    );
+    assert!(told.starts_with("archived the roster and 21 keys of cluster staging"), "{told}");
     assert!(start(dir.path(), "prod", "a").expect("it opens").left.is_none(), "it is told once");
 
     let aside = Aside::list(dir.path()).expect("listed");
@@ -362,7 +359,7 @@ fn what_was_left_aside_before_is_kept_beside_what_is_left_now() {
 fn the_directory_of_another_member_names_it_and_the_way_out() {
     let dir = copy_of("a");
     let error = start(dir.path(), "fixture", "x").expect_err("refused").to_string();
-    assert!(error.contains("belongs to another name than x. If the host name has changed"), "{error}");
+    assert!(error.contains("belongs to a member other than x. If the host name has changed"), "{error}");
     assert_eq!(files(dir.path()), files(&fixture("a")), "nothing is touched");
 
     start(dir.path(), "fixture", "a").expect("it starts");
@@ -398,7 +395,7 @@ fn a_full_disk_that_keeps_a_member_from_another_cluster_is_told_with_the_way_out
     let full = failed("write", Path::new("life.of-1.slot"), io::ErrorKind::StorageFull.into());
     let error = StateError::NotLeftAside { former: "shop".to_owned(), source: Box::new(full) }.to_string();
     assert!(error.starts_with("cannot write life.of-1.slot: "), "{error}");
-    assert!(error.ends_with("cluster shop: make room on the disk, or start with --cluster shop"), "{error}");
+    assert!(error.ends_with("cluster shop: free some disk space, or start with --cluster shop"), "{error}");
 }
 
 #[test]

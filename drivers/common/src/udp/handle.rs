@@ -1,4 +1,4 @@
-//! The methods that the handle of every UDP driver has: all that need not wait for other members.
+//! The non-blocking methods that the handles of all UDP drivers share.
 
 mod broadcast;
 mod kv;
@@ -12,186 +12,220 @@ use bruit_core::Phase;
 
 use crate::driver::Driver;
 
-/// A leave waits for the node's own end of it for this time beyond its `within`.
+/// The extra time, beyond `within`, that `leave` waits for the node to report the result.
 pub const LEAVE_SLACK: Duration = Duration::from_secs(1);
-/// After its vote is gone, a node that leaves for good waits at most this long for acknowledgements of the leave.
+/// How long a permanent leave waits for acknowledgements, after the node has given up its vote.
 pub const GOODBYE_WITHIN: Duration = Duration::from_secs(5);
-/// A handle waits this long for the end of a ping. A ping makes three tries 100 ms apart, so it ends long
-/// before.
+/// How long a handle waits for the result of a ping. A ping makes three attempts 100 ms apart, so it normally
+/// completes much sooner.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The end of a leave for good.
+/// The result of a permanent leave.
+#[doc(alias = "LeftPermanently")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeftForGood {
-    /// Whether enough members have acknowledged the leave.
+    /// Whether enough members acknowledged the leave.
     pub acknowledged: bool,
-    /// Whether the node still counts as a voter: its vote was not taken away in time, or it was the last voter. In the first case the leader
-    /// takes the vote away later, if `acknowledged` says that the others know of it.
+    /// Whether the node is still a voter, because its vote was not removed in time or it was the last voter.
+    /// In the first case the leader removes the vote later, provided that `acknowledged` is true.
     pub votes: bool,
 }
 
 impl LeftForGood {
-    /// The end of a leave that the node has [waited](has_given_up_vote) for.
+    /// Creates the result of a permanent leave.
     #[must_use]
     pub const fn new(acknowledged: bool, votes: bool) -> Self {
         Self { acknowledged, votes }
     }
 }
 
-/// Whether a node that gives up its vote need not wait for the end of it any more, so that it can leave.
+/// Returns whether a node that is giving up its vote can stop waiting and leave.
 #[must_use]
 pub fn has_given_up_vote(driver: &Driver) -> bool {
     let node = driver.node();
     node.phase() != Phase::Running || !node.quorum().gives_up_vote()
 }
 
-/// Defines the methods of a driver's handle that need not wait for other members. The handle's type has a
-/// field `shared: Arc<Shared<_>>`, types `Views`, `Follow`, `Kv` and `Lock` in scope are made of it, and its crate
-/// re-exports [`exports`](crate::udp::exports) at its root. [`reader_methods!`](crate::reader_methods)
-/// defines two more.
+/// Defines the non-blocking methods of a driver's handle: all of them, or those of one topic.
 ///
-/// A macro defines them because they then stand in the documentation of each handle itself.
+/// The handle must have a field `shared: Arc<Shared<_>>`, and the types `Views`, `Follow`, `Kv` and `Lock`
+/// must be in scope. The crate root must re-export [`exports`](crate::udp::exports). `reader_methods!`
+/// defines the remaining methods.
+///
+/// A macro is used so that the methods appear in the documentation of each handle.
+#[doc(hidden)]
 #[macro_export]
 macro_rules! handle_methods {
     () => {
-        /// The address that the socket is bound to; unspecified if it was bound to every address. The address
-        /// that the member announces is [`Node::addr`](crate::Node::addr).
+        $crate::handle_methods!(@lifecycle);
+        $crate::handle_methods!(@encryption);
+        $crate::handle_methods!(@kv);
+        $crate::handle_methods!(@members);
+        $crate::handle_methods!(@node);
+        $crate::broadcast_methods!();
+        $crate::store_methods!();
+        $crate::leader_methods!();
+    };
+    (@lifecycle) => {
+        /// Returns the address that the socket is bound to, which may be a wildcard address. For the
+        /// advertised address, see [`Node::addr`](crate::Node::addr).
         #[must_use]
         pub fn local_addr(&self) -> std::net::SocketAddr {
             self.shared.local_addr()
         }
 
-        /// The member's id.
+        /// Returns this member's id.
         #[must_use]
         pub fn id(&self) -> $crate::core::NodeId {
             self.read($crate::core::Node::id)
         }
 
-        /// The clock that the node is driven by. Times of [`read`](Self::read) and of traces are on this
+        /// Returns the node's monotonic clock. All times in [`read`](Self::read) and in traces use this
         /// clock.
         #[must_use]
         pub fn clock(&self) -> $crate::Clock {
             self.shared.clock()
         }
 
-        /// Starts the node as the first member of its cluster. The others [join](Self::join) through it.
+        /// Starts a new cluster with this node as its first member. Other members can then [join](Self::join)
+        /// through it.
         ///
         /// # Errors
-        /// The node is leaving or has stopped.
+        ///
+        /// Fails if the node is leaving or has stopped.
+        #[doc(alias = "bootstrap")]
         pub fn start(&self) -> Result<(), $crate::JoinError> {
             self.join([""; 0])
         }
 
-        /// Starts the node and joins the cluster through these members, given as addresses or `host:port`.
+        /// Starts the node and joins the cluster through the given seeds: socket addresses or DNS names
+        /// (`host:port`).
         ///
-        /// It returns at once; [`joined`](Self::joined) waits. You can join through any member. Seeds are
-        /// retried forever, names are looked up again while the node runs, and listing yourself is harmless,
-        /// so every node can have the same list. The first member of a cluster has nobody to join and
-        /// [starts](Self::start). The address of a multicast group is a seed, too, for members that
-        /// [receive](crate::Builder::multicast) from it.
+        /// This method returns immediately. Use [`joined`](Self::joined) to wait for the first contact.
         ///
-        /// The node starts once every name is looked up and the peers file is read, after
-        /// `membership.join_wait` at the latest, so that it can ask whether its name is in use. Until then it
-        /// takes other seeds, addresses and metadata, refuses all else with
-        /// [`Rejected::NotJoined`](crate::Rejected::NotJoined), and may leave.
+        /// Any member can be a seed. The node retries seeds indefinitely and resolves DNS names again while
+        /// it runs. The list may include this member, so all members can use the same list. A multicast group
+        /// is also a valid seed, for members that [listen on it](crate::Builder::multicast). The first member
+        /// of a cluster can call [`start`](Self::start) instead.
+        ///
+        /// The node starts once all names are resolved and the peers file is read, or after
+        /// `membership.join_wait`, so that it can check whether its name is already in use. Until then it
+        /// accepts seeds, addresses, metadata and a leave, and rejects other commands with
+        /// [`Rejected::NotJoined`](crate::Rejected::NotJoined).
         ///
         /// # Errors
-        /// A seed is not `host:port`, there are too many, or the node is leaving or has stopped.
+        ///
+        /// Fails if a seed is not `host:port`, if there are too many seeds, or if the node is leaving or has
+        /// stopped.
+        #[doc(alias = "DNS", alias = "discovery", alias = "seeds")]
         pub fn join(&self, seeds: impl IntoIterator<Item = impl ToString>) -> Result<(), $crate::JoinError> {
             self.shared.join(seeds)
         }
-
-        /// Makes a key that replaces all others of the [key file](crate::Builder::keyring), and returns its id with those of the
-        /// others. This member passes it on, and members write it into their own key files.
+    };
+    (@encryption) => {
+        /// Generates an encryption key that replaces all keys in the [key file](crate::Builder::keyring).
+        ///
+        /// This member distributes the new key, and the other members write it to their key files. Returns
+        /// the id of the new key and the ids of the replaced keys.
         ///
         /// # Errors
-        /// There is no key file, or it cannot be written, or has four lines already.
+        ///
+        /// Fails if there is no key file, if the file cannot be written, or if it already has four lines.
         pub fn rotate_keys(
             &self,
             retire: $crate::Retire,
         ) -> Result<($crate::core::KeyId, $crate::core::wire::KeyIds), $crate::RotateError> {
             self.shared.rotate_keys(retire)
         }
-
-        $crate::broadcast_methods!();
-        $crate::store_methods!();
-
-        /// The keys of the cluster: anybody writes, deletes and watches them, and they stay when their writer goes.
+    };
+    (@kv) => {
+        /// Returns a handle to the cluster-wide KV store.
         ///
-        /// [`put`](Self::put) says something about this member and goes with it; `kv().put` says something about the cluster and stays.
+        /// Any member can write, delete and watch any key, and a value outlives the member that wrote it.
+        /// [`Bruit::put`](Self::put) writes to a different store: this member's map.
+        #[doc(alias = "key-value store")]
         #[must_use]
         pub fn kv(&self) -> Kv {
             Kv::new(std::sync::Arc::clone(&self.shared))
         }
-
-        $crate::leader_methods!();
-
-        /// The members of the local view, ordered by id: also those that are Down or Left, until they are
-        /// forgotten. See [`live_members`](Self::live_members).
+    };
+    (@members) => {
+        /// Returns all members in the local view, ordered by id.
+        ///
+        /// Members that are Down or Left are included until they are forgotten. To exclude them, use
+        /// [`live_members`](Self::live_members).
         #[must_use]
         pub fn members(&self) -> Vec<$crate::core::Member<'static>> {
             self.read(|node| node.members().map($crate::core::Member::into_owned).collect())
         }
 
-        /// The members that can be used, this one included, ordered by id: those that are Alive or Suspect.
+        /// Returns the members that are Alive or Suspect, including this one, ordered by id.
         #[must_use]
         pub fn live_members(&self) -> Vec<$crate::core::Member<'static>> {
             self.read(|node| node.live_members().map($crate::core::Member::into_owned).collect())
         }
 
-        /// This member as the others see it, once it has its name; `None` before.
+        /// Returns this member's record, or `None` until it has claimed its name.
         #[must_use]
         pub fn me(&self) -> Option<$crate::core::Member<'static>> {
             self.read(|node| node.me().map($crate::core::Member::into_owned))
         }
 
-        /// The member of the local view with this id, in whatever state.
+        /// Returns the member with this id, in any state.
         #[must_use]
         pub fn member(&self, id: $crate::core::NodeId) -> Option<$crate::core::Member<'static>> {
             self.read(|node| node.member(id).map($crate::core::Member::into_owned))
         }
 
-        /// The member of the local view with this name, in whatever state; a live one is preferred.
+        /// Returns the member with this name, in any state. If several have the name, a live one is
+        /// preferred.
         #[must_use]
         pub fn member_by_name(&self, name: &str) -> Option<$crate::core::Member<'static>> {
             self.read(|node| node.member_by_name(name).map($crate::core::Member::into_owned))
         }
 
-        /// The whole local view at this moment, as an immutable value that is shared by all who ask for it.
+        /// Returns an immutable, shared snapshot of the local membership view.
         #[must_use]
         pub fn view(&self) -> std::sync::Arc<$crate::View> {
             self.shared.lock().view()
         }
 
-        /// The local views, one after the other: the present one, and a new one after each change of a
-        /// member.
+        /// Subscribes to the membership view: yields the current view, then a new one whenever a member
+        /// changes.
         #[must_use]
         pub fn views(&self) -> Views {
             Views::new(std::sync::Arc::clone(&self.shared))
         }
 
-        /// Why this node holds a member Down: who suspected it, who passed the verdict, and when. `None` if
-        /// it is not Down, or if that was too long ago.
+        /// Returns why this node considers a member Down: who suspected it, who declared it Down, and when.
+        ///
+        /// Returns `None` if the member is not Down, or if the report is no longer retained.
         #[must_use]
         pub fn why_down(&self, id: $crate::core::NodeId) -> Option<$crate::core::Obituary> {
             self.read(|node| node.why_down(id).cloned())
         }
 
-        /// Declares that a member has left, because it has failed for good. **A member that still runs stops
-        /// when it hears of it.**
+        /// Removes a permanently failed member by marking it as Left.
+        ///
+        /// **If the member is still running, it stops when it learns of its removal.**
         ///
         /// # Errors
-        /// The member is unknown or is this node itself, or the node has not started or has stopped.
+        ///
+        /// Fails if the member is unknown or is this node, or if the node has not started or has stopped.
+        #[doc(alias = "force-leave")]
         pub fn remove(&self, id: $crate::core::NodeId) -> Result<(), $crate::core::Rejected> {
             self.command($crate::core::Command::RemovePeer(id)).map(drop)
         }
 
-        /// Decides whether the local view shows a member. It is the answer to
-        /// [`Notice::AdmissionAsked`](crate::Notice::AdmissionAsked), or a later change of it.
+        /// Decides whether a member appears in the local view.
+        ///
+        /// Call it in response to [`Notice::AdmissionAsked`](crate::Notice::AdmissionAsked), or later to
+        /// change the decision.
         ///
         /// # Errors
-        /// The member is unknown, or the node has not started or has stopped.
+        ///
+        /// Fails if the member is unknown, or if the node has not started or has stopped.
         pub fn admit(
             &self,
             id: $crate::core::NodeId,
@@ -200,19 +234,22 @@ macro_rules! handle_methods {
             self.command($crate::core::Command::Admit { id, admission }).map(drop)
         }
 
-        /// Replaces the own metadata, which every member sees; at most 512 bytes.
+        /// Replaces this member's metadata: at most 512 bytes, visible to all members.
         ///
         /// # Errors
-        /// The metadata is too long, or the node has not started or has stopped.
+        ///
+        /// Fails if the metadata is too long, or if the node has not started or has stopped.
         pub fn set_meta(&self, meta: impl Into<Vec<u8>>) -> Result<(), $crate::core::Rejected> {
             self.command($crate::core::Command::SetMeta(meta.into())).map(drop)
         }
 
-        /// Replaces all own tags, such as `[("role", "db")]`, which every member sees; see
+        /// Replaces all tags of this member, such as `[("role", "db")]`. Tags are visible to all members. See
         /// [`Tags`](crate::Tags) for the limits.
         ///
         /// # Errors
-        /// A tag cannot be written, the tags are too long, or the node has not started or has stopped.
+        ///
+        /// Fails if a tag is invalid, if the tags are too long, or if the node has not started or has
+        /// stopped.
         pub fn set_tags(
             &self,
             tags: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
@@ -220,11 +257,14 @@ macro_rules! handle_methods {
             let tags = tags.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
             self.command($crate::core::Command::SetTags(tags)).map(drop)
         }
-
-        /// Gives the node a command, and returns its answer. Whatever follows later is told by a notice.
+    };
+    (@node) => {
+        /// Applies a raw command to the node and returns its immediate result. Later outcomes arrive as
+        /// notices.
         ///
         /// # Errors
-        /// The node refuses the command, or has stopped.
+        ///
+        /// Fails if the node rejects the command or has stopped.
         pub fn command(
             &self,
             command: $crate::core::Command,
@@ -232,22 +272,27 @@ macro_rules! handle_methods {
             self.shared.command(command)
         }
 
-        /// Calls `read` with the node, for everything that the handle has no method for. The node waits
-        /// meanwhile, so `read` must be short.
+        /// Calls `read` with a reference to the node, to inspect state that has no method on the handle.
+        ///
+        /// For example, [`Node::readiness`](crate::Node::readiness) is suitable for a readiness probe. The
+        /// node is locked during the call, so `read` must return quickly.
         ///
         /// # Panics
-        /// `read` calls a method of the handle: it would wait for itself.
+        ///
+        /// Panics if `read` calls a method of the handle, which would deadlock.
+        #[doc(alias = "readiness probe", alias = "health check")]
         pub fn read<R>(&self, read: impl FnOnce(&$crate::core::Node) -> R) -> R {
             self.shared.read(read)
         }
 
-        /// The node's counters.
+        /// Returns the node's counters.
+        #[doc(alias = "metrics")]
         #[must_use]
         pub fn stats(&self) -> $crate::core::Stats {
             self.read(|node| *node.stats())
         }
 
-        /// The driver's counters: errors of the operating system, and notices that were not read in time.
+        /// Returns the driver's counters: socket errors and dropped notices.
         #[must_use]
         pub fn driver_stats(&self) -> $crate::udp::DriverStats {
             self.shared.stats()
@@ -261,34 +306,36 @@ macro_rules! handle_methods {
             self.shared.lock().unwritten_slots()
         }
 
-        /// The node's phase, its address and a few numbers, all from one moment.
+        /// Returns a consistent snapshot of the node's phase, address and member count.
         #[must_use]
         pub fn status(&self) -> $crate::udp::Status {
             $crate::udp::Status::of(&self.shared.lock())
         }
 
-        /// The phase of the node's life cycle: idle, running, leaving, left or ended.
+        /// Returns the node's lifecycle phase: idle, running, leaving, left or ended.
         #[must_use]
         pub fn phase(&self) -> $crate::core::Phase {
             self.read($crate::core::Node::phase)
         }
 
-        /// True if the node takes no more commands: it was stopped or removed, another process has its name, or a bug ended it.
+        /// Returns whether the node has stopped accepting commands: it was stopped or removed, another
+        /// process took its name, or it panicked.
         #[must_use]
         pub fn is_stopped(&self) -> bool {
             self.shared.lock().is_stopped()
         }
 
-        /// The host names in use and the entries of the peers file, with the addresses found for each.
+        /// Returns the DNS names and peers file entries in use, each with its resolved addresses.
+        #[doc(alias = "DNS")]
         #[must_use]
         pub fn sources(&self) -> Vec<$crate::Source> {
             self.shared.sources()
         }
 
-        /// Calls `show` with every datagram, sent or received, that carries a message of one of these kinds.
+        /// Calls `show` for every datagram, sent or received, that contains a message of one of these kinds.
         ///
-        /// It replaces the function of an earlier call; a call without kinds ends the tracing. `show` runs on
-        /// the thread that sends or receives, so it must be quick.
+        /// Each call replaces the previous callback. Pass no kinds to stop tracing. `show` runs on the
+        /// sending or receiving thread, so it must return quickly.
         pub fn trace(
             &self,
             kinds: impl IntoIterator<Item = $crate::core::wire::Kind>,

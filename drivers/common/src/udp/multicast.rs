@@ -11,7 +11,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6, UdpSo
 
 use crate::udp::socket::{NodeSocket, datagram_socket};
 
-/// The network interface of this machine on which a multicast group is used.
+/// The local network interface to use for a multicast group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interface {
     /// The interface with this address, for an IPv4 group.
@@ -25,14 +25,14 @@ pub enum Interface {
 pub struct Multicast {
     /// The group's address and port.
     pub group: SocketAddr,
-    /// The interface. Without it, an IPv4 group uses the interface of the node's own address, and an IPv6 group the
-    /// one that its scope names; if there is none, the operating system chooses.
+    /// The interface. By default, an IPv4 group uses the interface of the node's address, and an IPv6 group
+    /// uses its scope. Failing that, the operating system chooses.
     pub interface: Option<Interface>,
 }
 
 impl Multicast {
-    /// Joins the group, and makes the node's own socket send to it on the interface. Returns a second socket if the own
-    /// socket cannot receive from the group.
+    /// Joins the group, and makes the node's socket send to it on the interface. Returns a second socket if
+    /// the node's socket cannot receive from the group.
     pub(crate) fn join(&self, own: &mut NodeSocket) -> io::Result<Option<UdpSocket>> {
         if !self.group.ip().is_multicast() || self.group.port() == 0 {
             return Err(invalid("a group needs a multicast address and a port"));
@@ -60,7 +60,7 @@ impl Multicast {
         match (self.interface, local) {
             (Some(Interface::Addr(addr)), _) => Ok(addr),
             (Some(Interface::Index(_)), _) => {
-                Err(invalid("the interface of an IPv4 group is named by its address"))
+                Err(invalid("specify the interface of an IPv4 group by its address"))
             }
             (None, SocketAddr::V4(local)) => Ok(*local.ip()),
             (None, SocketAddr::V6(_)) => Ok(Ipv4Addr::UNSPECIFIED),
@@ -70,7 +70,7 @@ impl Multicast {
     fn interface_v6(&self, group: SocketAddrV6) -> io::Result<u32> {
         match self.interface {
             Some(Interface::Index(index)) => Ok(index),
-            Some(Interface::Addr(_)) => Err(invalid("the interface of an IPv6 group is named by its index")),
+            Some(Interface::Addr(_)) => Err(invalid("specify the interface of an IPv6 group by its index")),
             None => Ok(group.scope_id()),
         }
     }

@@ -40,7 +40,7 @@ impl NewPort {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Closes the socket for good. The thread ends by itself.
+    /// Closes the socket permanently. The thread then exits.
     pub(super) fn end(&self) {
         let mut state = self.lock();
         (state.socket, state.has_ended) = (None, true);

@@ -122,8 +122,8 @@ mod linux {
         };
         let each = message.cmsgs()?.find_map(length);
         let from = message.address.as_ref().and_then(address);
-        let from =
-            from.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a datagram from nowhere"))?;
+        let from = from
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a datagram has no source address"))?;
         Ok(Received {
             len: message.bytes,
             from,

@@ -1,4 +1,4 @@
-//! The settings of a node and its start: the sockets are bound, the epoch is made durable, the node is created.
+//! Node startup: binds the sockets, persists the epoch and creates the node.
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
@@ -18,32 +18,33 @@ use crate::udp::shared::{Shared, WakeUp};
 use crate::udp::socket::{NodeSocket, plain};
 use crate::udp::stats::Status;
 
-/// The settings that a driver's builder collects. [`builder_methods!`](crate::builder_methods) defines its methods.
+/// The settings that a driver's builder collects. `builder_methods!` defines the setters.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// The node's own settings; `addr` is filled in when the socket is bound.
+    /// The node's settings. `addr` is filled in when the socket is bound.
     pub settings: Settings,
-    /// The address that the member announces, if that is not the bound one.
+    /// The advertised address, if it differs from the bound address.
     pub advertise: Option<SocketAddr>,
-    /// A file with one `host:port` a line, read again when it changes.
+    /// A file with one `host:port` per line, reloaded when it changes.
     pub peers_file: Option<PathBuf>,
-    /// The multicast group to receive from.
+    /// The multicast group to listen on.
     pub multicast: Option<Multicast>,
 }
 
 impl Setup {
-    /// Settings for a node of this name, in the cluster of this configuration.
+    /// Creates the settings for a node with this name and configuration.
     pub fn new(name: impl Into<String>, config: Config) -> Self {
         let unbound = SocketAddr::from(([0, 0, 0, 0], 0));
         let settings = Settings::new(name, unbound, config);
         Self { settings, advertise: None, peers_file: None, multicast: None }
     }
 
-    /// Binds the first usable address of `addr` (`host:port`), and creates the node. It may look up a name and it
-    /// writes to the disk, so it may block.
+    /// Binds the first usable address of `addr` (`host:port`) and creates the node. May block on DNS and the
+    /// disk.
     ///
     /// # Errors
-    /// The address cannot be bound, a setting is out of its range, or a directory cannot be used.
+    ///
+    /// Fails if the address cannot be bound, a setting is out of range, or a directory is unusable.
     pub fn open(self, addr: &str) -> Result<Opened, StartError> {
         let socket = bind(addr)?;
         self.open_on(socket, None)
@@ -116,7 +117,7 @@ impl Setup {
     }
 }
 
-/// A node that is ready to run, with its sockets bound. Dropping it frees its addresses and its directories.
+/// A node that is ready to run, with its sockets bound. Dropping it releases the sockets and directories.
 #[derive(Debug)]
 pub struct Opened {
     socket: NodeSocket,
@@ -141,7 +142,7 @@ impl Opened {
         Ok(self)
     }
 
-    /// Names the voters of the cluster, as all machines do.
+    /// Sets the initial voters. All members must use the same list.
     #[must_use]
     pub fn with_voters(mut self, names: Option<Vec<String>>) -> Self {
         names.into_iter().for_each(|names| self.started.driver.name_voters(names));
@@ -227,14 +228,19 @@ fn bind(addr: &str) -> Result<NodeSocket, StartError> {
     Err(last)
 }
 
-/// Defines the method of a driver's builder that names voters. The builder has a field `voters`.
+/// Defines the `voters` method of a driver's builder. The builder must have a field `voters`.
+#[doc(hidden)]
 #[macro_export]
 macro_rules! voters_method {
     () => {
-        /// Names the voters that grant [leases](crate::ElectionMode::Lease) and locks. Name the same on all machines, in the same order, and
-        /// make no first roster by hand: once a majority of them runs and there is no roster, the first one of them makes it.
+        /// Sets the initial voters, and enables leader election with [leases](crate::ElectionMode::Lease) and
+        /// locks.
         ///
-        /// A cluster that has a roster keeps it. Change that with [`change_roster`](crate::Bruit::change_roster).
+        /// Pass the same names in the same order on all members, and do not create the first roster manually.
+        /// Once a majority of the voters is running and no roster exists, the first of them creates it.
+        ///
+        /// An existing roster takes precedence. To change it, use
+        /// [`change_roster`](crate::Bruit::change_roster).
         pub fn voters(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
             self.setup.settings.config.election.mode = $crate::core::ElectionMode::Lease;
             self.voters = Some(names.into_iter().map(Into::into).collect());
@@ -260,11 +266,12 @@ macro_rules! gso_method {
     };
 }
 
-/// Defines all methods of a driver's builder except its start. The builder's type has one field, `setup`.
+/// Defines the constructor and the setters of a driver's builder. The builder must have a field `setup`.
+#[doc(hidden)]
 #[macro_export]
 macro_rules! builder_methods {
     () => {
-        /// Settings for a node of this name, in the cluster of this configuration.
+        /// Creates a builder for a node with this name and configuration.
         pub fn new(name: impl Into<String>, config: $crate::core::Config) -> Self {
             Self { setup: $crate::udp::Setup::new(name, config) }
         }
@@ -273,21 +280,24 @@ macro_rules! builder_methods {
     };
     // For a builder with a field `keys`, which it gives to `Opened::with_keys`, and other fields that may be `None`.
     (keys $(, $other:ident)*) => {
-        /// Settings for a node of this name, in the cluster of this configuration.
+        /// Creates a builder for a node with this name and configuration.
         pub fn new(name: impl Into<String>, config: $crate::core::Config) -> Self {
             Self { setup: $crate::udp::Setup::new(name, config), keys: None $(, $other: None)* }
         }
 
-        /// Encrypts datagrams with the keys in this file, which `bruit keygen --add FILE` writes. Whoever has no key of the group
-        /// can neither read nor forge a datagram. The file is read again when it changes.
+        /// Encrypts all traffic with the keys in this file. Create the file with `bruit keygen --add FILE`.
         ///
-        /// The start fails if the file is missing or wrong: a member never runs unencrypted because of that.
+        /// An attacker without a key can neither read nor forge datagrams. The file is reloaded when it
+        /// changes. If it is missing or invalid, the node fails to start; it never falls back to unencrypted
+        /// traffic.
+        #[doc(alias = "encryption")]
         pub fn keyring(mut self, path: impl Into<std::path::PathBuf>) -> Self {
             self.keys = Some($crate::Keys::File(path.into()));
             self
         }
 
-        /// Encrypts datagrams with these keys. [`Command::SetKeyring`](crate::Command::SetKeyring) replaces them later.
+        /// Encrypts all traffic with these keys. To replace them later, use
+        /// [`Command::SetKeyring`](crate::Command::SetKeyring).
         pub fn keys(mut self, keyring: $crate::core::Keyring) -> Self {
             self.keys = Some($crate::Keys::Given(keyring));
             self
@@ -296,7 +306,7 @@ macro_rules! builder_methods {
         $crate::builder_methods!(@settings);
     };
     (@settings) => {
-        /// Sets the id. By default it is made from the name.
+        /// Sets the member id. By default, the id is derived from the name.
         pub const fn id(mut self, id: $crate::core::NodeId) -> Self {
             self.setup.settings.id = id;
             self
@@ -308,35 +318,35 @@ macro_rules! builder_methods {
             self
         }
 
-        /// Sets bytes for the application, which every member sees; at most 512.
+        /// Sets application metadata: at most 512 bytes, visible to all members.
         pub fn meta(mut self, meta: impl Into<Vec<u8>>) -> Self {
             self.setup.settings.meta = meta.into();
             self
         }
 
-        /// Adds a tag that every member sees, such as `role` with the value `db`; see [`Tags`]($crate::core::Tags) for the
-        /// limits.
+        /// Adds a tag, such as `role` with the value `db`, that is visible to all members. See
+        /// [`Tags`](crate::Tags) for the limits.
         pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
             self.setup.settings.tags.insert(key.into(), value.into());
             self
         }
 
-        /// Sets the address that the member announces, if that is not the bound one. Port 0 stands for the bound
-        /// port.
+        /// Sets the address to advertise, if it differs from the bound address. Port 0 means the bound port.
+        #[doc(alias = "NAT")]
         pub const fn advertise(mut self, addr: std::net::SocketAddr) -> Self {
             self.setup.advertise = Some(addr);
             self
         }
 
-        /// Receives from this multicast group too, and limits datagrams to it to one hop on `interface`. By default
-        /// the node receives from the group that `broadcast.first` names, if it names one.
+        /// Listens on this multicast group, and limits datagrams sent to it to one hop on `interface`.
         ///
-        /// Members that know no address of each other join through the group: give it to `join` as a seed.
+        /// By default, the node listens on the group in `broadcast.first`, if any. To discover members
+        /// without knowing their addresses, pass the group to `join` as a seed.
         ///
-        /// Without `interface`, the node uses the interface of the bound IPv4 address, or the scope of an IPv6 group,
-        /// or else the operating system's choice. The group's port may be the node's own port, if the node is bound
-        /// on every address, or a port that all members share. The start fails if the group or the interface cannot
-        /// be used.
+        /// Without `interface`, the node uses the interface of the bound IPv4 address, the scope of an IPv6
+        /// group, or else the operating system's default. The group's port can be a port that all members
+        /// share or, if the node is bound to a wildcard address, the node's port. The node fails to start if
+        /// the group or the interface is unusable.
         pub const fn multicast(
             mut self,
             group: std::net::SocketAddr,
@@ -346,26 +356,26 @@ macro_rules! builder_methods {
             self
         }
 
-        /// Keeps the data that must survive a restart in this directory, which is created if it is missing.
+        /// Persists state across restarts in this directory, which is created if it is missing.
         pub fn state_dir(mut self, path: impl Into<std::path::PathBuf>) -> Self {
             self.setup.settings.state_dir = Some(path.into());
             self
         }
 
-        /// Writes every event to a journal, for replay.
+        /// Records every event in a journal, for deterministic replay.
         pub fn journal(mut self, settings: $crate::JournalSettings) -> Self {
             self.setup.settings.journal = Some(settings);
             self
         }
 
-        /// Takes peers from this file, which has one `host:port` a line. The file is read again when it changes.
+        /// Reads seeds from this file, one `host:port` per line. The file is reloaded when it changes.
         pub fn peers_file(mut self, path: impl Into<std::path::PathBuf>) -> Self {
             self.setup.peers_file = Some(path.into());
             self
         }
 
-        /// Sets the largest number of notices that wait for a slow reader; beyond it the oldest are dropped. Default
-        /// 4 096. Independently of it, at most 16 MiB of broadcasts wait.
+        /// Sets the capacity of a notice queue (default: 4,096). When the queue is full, the oldest notices
+        /// are dropped. A queue also holds at most 16 MiB of broadcasts.
         pub const fn notices_max(mut self, max: usize) -> Self {
             self.setup.settings.notices_max = max;
             self

@@ -125,8 +125,8 @@ impl<W: WakeUp> Shared<W> {
                 let is_reader = *lock(&self.reader) == Some(thread::current().id());
                 assert!(
                     !is_reader,
-                    "a function that is given to `read` calls a method of the same handle, which would wait for ever; use \
-                     the node that it is given"
+                    "the closure passed to `read` called a method of the same handle, which would \
+                     deadlock; use the closure's node argument instead"
                 );
                 lock(&self.driver)
             }

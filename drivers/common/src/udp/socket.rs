@@ -85,7 +85,7 @@ impl NodeSocket {
         match &self.socket {
             Way::System(socket) => Ok(socket),
             Way::Runtime(_) => {
-                Err(io::Error::new(io::ErrorKind::Unsupported, "a socket of a runtime cannot do that"))
+                Err(io::Error::new(io::ErrorKind::Unsupported, "not supported by a custom runtime's socket"))
             }
         }
     }

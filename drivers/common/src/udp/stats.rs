@@ -6,24 +6,25 @@ use bruit_core::{Incarnation, Phase};
 
 use crate::driver::Driver;
 
-/// The driver's counters since the start of the node.
+/// The driver's counters since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DriverStats {
-    /// Datagrams that the operating system refused to send: no route, buffer full, another address family.
+    /// Datagrams that the operating system failed to send: no route, a full buffer, or the wrong address
+    /// family.
     pub send_errors: u64,
-    /// Errors of the operating system on receiving.
+    /// Socket errors while receiving.
     pub receive_errors: u64,
     /// Notices that were dropped because they were not read in time.
     pub notices_missed: u64,
 }
 
 impl DriverStats {
-    /// Every counter as its name, its value and its meaning, in a fixed order.
+    /// Returns the name, value and description of each counter, in a fixed order.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64, &'static str)> {
         [
-            ("send_errors", self.send_errors, "Datagrams that the operating system refused to send."),
-            ("receive_errors", self.receive_errors, "Errors of the operating system on receiving."),
+            ("send_errors", self.send_errors, "Datagrams that the operating system failed to send."),
+            ("receive_errors", self.receive_errors, "Socket errors while receiving."),
             (
                 "notices_missed",
                 self.notices_missed,
@@ -34,29 +35,31 @@ impl DriverStats {
     }
 }
 
-/// The status of a node at one moment.
+/// A snapshot of a node's status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// The phase of its life cycle: idle, running, leaving, left or ended.
+    /// The lifecycle phase: idle, running, leaving, left or ended.
     pub phase: Phase,
-    /// True once it has been in contact with another member since it started.
+    /// Whether the node has contacted another member since it started.
     pub joined: bool,
-    /// The number of members in the local view that are alive or suspected, this one included once it has its id.
+    /// The number of Alive or Suspect members in the local view. It includes this member once it has claimed
+    /// its id.
     pub members: usize,
-    /// The address that the member announces.
+    /// The advertised address.
     pub addr: SocketAddr,
-    /// The member's own incarnation.
+    /// This member's incarnation number.
     pub incarnation: Incarnation,
-    /// The number of notices sent so far. It rises with every change of a member, so members that were read at a
-    /// lower number may have changed since.
+    /// The number of notices emitted so far. Every member change increases it, so a member list that was read
+    /// at a lower value may be stale.
     pub notices_sent: u64,
-    /// True if the node takes no more commands: it was stopped or removed, another process has its name, or a bug ended it.
+    /// Whether the node has stopped accepting commands: it was stopped or removed, another process took its
+    /// name, or it panicked.
     pub stopped: bool,
 }
 
 impl Status {
-    /// The status now. It takes time proportional to the number of members, which it counts.
+    /// Returns the current status. Takes time linear in the number of members.
     #[must_use]
     pub fn of(driver: &Driver) -> Self {
         let node = driver.node();

@@ -16,14 +16,14 @@ pub enum Direction {
     Out,
 }
 
-/// A datagram, sent or received, with at least one message of a kind that was asked for.
+/// A sent or received datagram that contains at least one message of a traced kind.
 #[derive(Clone, Copy, Debug)]
 pub struct Traced<'a> {
     /// The time on the node's clock.
     pub at: Time,
     /// The direction.
     pub direction: Direction,
-    /// The address that it was sent to, or that it came from.
+    /// The destination or source address.
     pub peer: SocketAddr,
     /// The bytes of the datagram.
     pub bytes: &'a [u8],

@@ -130,7 +130,7 @@ impl<W: WakeUp> Turn<W> {
         if !datagram.kinds().any(|kind| matches!(kind, Kind::Join | Kind::Ask)) {
             return;
         }
-        // The own datagrams may come back from a translator of addresses.
+        // A NAT may reflect this node's datagrams back to it.
         let driver = self.shared.lock();
         let node = driver.node();
         let own = node.member(self.id).map(|member| member.boot);

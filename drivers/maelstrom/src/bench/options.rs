@@ -8,7 +8,7 @@ use crate::overrides::Override;
 use crate::preset::Preset;
 use crate::workload::Workload;
 
-/// The neighbours that Maelstrom names to the nodes. bruit chooses its own, so that they change nothing.
+/// The topology that Maelstrom suggests to the nodes. bruit ignores it and chooses its own peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Topology {
@@ -26,7 +26,7 @@ pub enum Topology {
     Total,
 }
 
-/// The distribution of the time that a message between two nodes takes.
+/// The distribution of the latency between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LatencyDist {
@@ -52,7 +52,7 @@ impl LatencyDist {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Nemesis {
-    /// Cuts and heals the network in turn.
+    /// Alternately partitions and heals the network.
     Partition,
 }
 
@@ -86,33 +86,33 @@ pub struct Options {
     pub workload: Workload,
     /// The number of nodes, and of clients.
     pub node_count: usize,
-    /// The mean time that a message between two nodes takes.
+    /// The mean latency between nodes.
     pub latency: Duration,
-    /// The distribution of that time. Unless it is constant, the nodes also join at different moments: each
-    /// gets `topology` after a time that is drawn from it.
+    /// The latency distribution. Unless it is constant, the nodes also join at different times: each receives
+    /// `topology` after a delay sampled from it.
     pub latency_dist: LatencyDist,
-    /// The number of operations a second, of all clients together; 1 to 1 000 000.
+    /// The total number of client operations per second, from 1 to 1,000,000.
     pub rate: u32,
-    /// The time for which clients send operations.
+    /// How long clients send operations.
     pub time_limit: Duration,
-    /// The neighbours that Maelstrom would name to the nodes. They change nothing.
+    /// The topology that Maelstrom would suggest. It has no effect.
     pub topology: Topology,
     /// The faults during the run, if there are any.
     pub nemesis: Option<Nemesis>,
-    /// The mean time between two acts of the nemesis, which are cuts and healings.
+    /// The mean time between nemesis operations (partitioning or healing).
     pub nemesis_interval: Duration,
-    /// The share of operations that must succeed, if it matters.
+    /// The fraction of operations that must succeed, if any.
     pub availability: Option<Availability>,
     /// The preset of the nodes' settings.
     #[serde(serialize_with = "preset_name")]
     pub preset: Preset,
     /// Settings that differ from the preset.
     pub overrides: Vec<Override>,
-    /// True to count the datagrams by the kinds of message that they carry.
+    /// Whether to count datagrams by message kind.
     pub kinds: bool,
-    /// True to keep the lines that the nodes log.
+    /// Whether to keep the nodes' logs.
     pub log: bool,
-    /// The seed. Equal options and seeds give equal reports on any machine.
+    /// The seed. The same options and seed produce the same report on any host.
     pub seed: u64,
 }
 

@@ -24,7 +24,7 @@ pub enum Verdict {
     Valid,
     /// No rule was violated, but no element was read late enough to decide.
     Unknown,
-    /// A rule was violated, an element was lost, or a node wrote a line that Maelstrom would refuse.
+    /// A rule was violated, an element was lost, or a node wrote a line that Maelstrom would reject.
     Invalid,
 }
 
@@ -38,15 +38,16 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// One cut of the network.
+/// One network partition.
+#[doc(alias = "Partition")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Cut {
-    /// The shape of the cut.
+    /// The shape of the partition.
     pub target: &'static str,
-    /// The time of the cut.
+    /// When the partition started.
     #[serde(serialize_with = "millis")]
     pub made: Time,
-    /// The time of the healing.
+    /// When the partition healed.
     #[serde(serialize_with = "millis_if")]
     pub healed: Option<Time>,
 }
@@ -69,25 +70,26 @@ pub struct Report {
     pub options: Options,
     /// The numbers of messages.
     pub net: NetStats,
-    /// The number of operations that clients began.
+    /// The number of operations that clients invoked.
     pub invoke_count: usize,
     /// The number of operations that succeeded.
     pub ok_count: usize,
-    /// The number of messages between nodes for each operation. Reads are operations too.
+    /// The number of inter-node messages per operation, including reads.
     pub msgs_per_op: f64,
-    /// The number of datagrams with a message of each kind, and the bytes of all, if they were counted.
+    /// The number of datagrams per message kind and their total bytes, if they were counted.
     pub kinds: Option<BTreeMap<&'static str, u64>>,
     /// The result of Maelstrom's own checker for broadcasts and sets.
     pub workload: Option<SetFull>,
-    /// The number of elements that Maelstrom's checker calls lost or that a final read lacks.
+    /// The number of elements that Maelstrom's checker reports as lost, or that are missing from a final
+    /// read.
     pub lost_count: usize,
-    /// The first ten violations of further rules.
+    /// The first ten violations of the bench's additional rules.
     pub violations: Vec<Violation>,
     /// The number of violations.
     pub violation_count: usize,
-    /// The first ten wrong answers to clients and lines that Maelstrom would refuse.
+    /// The first ten incorrect responses, or lines that Maelstrom would reject.
     pub errors: Vec<String>,
-    /// The cuts, with times in milliseconds.
+    /// The partitions, with times in milliseconds.
     pub cuts: Vec<Cut>,
     /// The lines that the nodes logged, with time and name, if they were kept.
     #[serde(skip)]
@@ -175,7 +177,8 @@ impl fmt::Display for Report {
                 result;
             writeln!(
                 f,
-                "elements    {attempt_count} attempted, {stable_count} stable, {stale_count} stale, {} lost, {} \
+                "elements    {attempt_count} attempted, {stable_count} stable, {stale_count} stale, {} \
+                 lost, {} \
                  never read",
                 lost.len(),
                 never_read.len()
@@ -188,7 +191,7 @@ impl fmt::Display for Report {
         }
         for cut in &self.cuts {
             let healed = cut.healed.map_or_else(|| "never".to_owned(), |time| time.to_string());
-            writeln!(f, "cut         {} at {}, healed at {healed}", cut.target, cut.made)?;
+            writeln!(f, "partition   {} at {}, healed at {healed}", cut.target, cut.made)?;
         }
         for error in &self.errors {
             writeln!(f, "error       {error}")?;

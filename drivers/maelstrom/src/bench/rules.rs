@@ -12,11 +12,11 @@ use super::set_full::known;
 pub struct Violation {
     /// The violated rule.
     pub rule: Rule,
-    /// A description for people.
+    /// A human-readable description.
     pub text: String,
 }
 
-/// The rules that every run must keep.
+/// The rules that every run must satisfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Rule {
@@ -26,17 +26,17 @@ pub enum Rule {
     NoDuplicates,
     /// No read shows a value that was not broadcast before.
     NothingInvented,
-    /// An element that a read at a node shows is shown by all later reads at that node.
+    /// Once a read at a node returns an element, all later reads at that node return it.
     NothingVanishes,
     /// The final read of a counter at every node is the sum of all numbers that were added.
     FinalTotals,
-    /// A counter to which only positive numbers are added never falls at a node.
+    /// A grow-only counter never decreases at a node.
     NothingFalls,
     /// An echo returns the text that was sent.
     EchoIsEqual,
     /// No id is generated twice.
     IdsAreUnique,
-    /// The demanded share of operations succeeds.
+    /// The required fraction of operations succeeds.
     Availability,
 }
 

@@ -79,11 +79,13 @@ struct Run<'a> {
 /// Runs the test in virtual time.
 ///
 /// # Errors
-/// An override names an unknown setting, or has a wrong value.
+///
+/// Fails if an override names an unknown setting or has an invalid value.
 ///
 /// # Panics
-/// A node breaks its contract, which is a bug in this library: it wants two ticks at one time, or the core does not
-/// answer a command.
+///
+/// Panics on a bug in this library: a node requests two ticks at the same instant, or the core returns no
+/// result for a command.
 pub fn run(options: &Options) -> Result<Report, String> {
     let mut run = Run {
         options,

@@ -24,7 +24,8 @@ pub struct SetFull {
     pub stable_count: usize,
     /// The lost elements.
     pub lost: Vec<u64>,
-    /// The elements that are neither: no read shows them, or none was late enough to decide.
+    /// The elements that are neither stable nor lost: no read returned them, or none was late enough to
+    /// decide.
     pub never_read: Vec<u64>,
     /// The number of stable elements that a read missed after they were known.
     pub stale_count: usize,

@@ -41,8 +41,8 @@ impl Condition {
 /// The reports of all presets, with and without partitions.
 #[derive(Debug)]
 pub struct Table {
-    /// The reports in the order of [`Preset::ALL`]. Each preset runs without partitions, with them, and with
-    /// early and frequent ones under a latency that varies; for each of these the seeds are in order.
+    /// The reports in the order of [`Preset::ALL`], then by condition, then by seed. The conditions are: no
+    /// partitions, partitions, and early, frequent partitions with variable latency.
     pub reports: Vec<Report>,
     /// The number of seeds.
     pub seeds: usize,
@@ -52,13 +52,16 @@ impl Table {
     /// The number of runs for each seed.
     pub const RUNS: usize = Preset::ALL.len() * Condition::ALL.len();
 
-    /// Runs `base` under every preset and condition, with its seed and the `seeds` − 1 next ones, on `jobs`
-    /// threads. The number of threads does not change the result. `done` is called after each run.
+    /// Runs `base` with every preset and condition, for `seeds` consecutive seeds, on `jobs` threads.
+    ///
+    /// The number of threads does not affect the result. `done` is called after each run.
     ///
     /// # Errors
+    ///
     /// See [`run`].
     ///
     /// # Panics
+    ///
     /// See [`run`].
     pub fn run(base: &Options, seeds: usize, jobs: usize, done: impl Fn() + Sync) -> Result<Self, String> {
         let each = |preset| Condition::ALL.map(|condition| Options { preset, ..condition.options(base) });

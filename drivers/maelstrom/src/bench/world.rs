@@ -18,19 +18,19 @@ use crate::output::Output;
 use crate::settings::Settings;
 use crate::{message, overrides};
 
-/// The numbers of messages of one group.
+/// The message counts of one category.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Count {
     /// The number of messages sent.
     pub send_count: u64,
-    /// The number of messages received. It is smaller than the number sent if cuts dropped some.
+    /// The number of messages received. Partitions can make it lower than the number sent.
     pub recv_count: u64,
-    /// The number of different messages. In this bench each message is sent once.
+    /// The number of distinct messages. This bench sends each message once.
     pub msg_count: u64,
 }
 
-/// The numbers of messages, by their ends.
+/// The message counts, by type of endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct NetStats {
     /// All messages.

@@ -36,7 +36,7 @@ pub(crate) fn a_call_of_the_handle_within_a_read_panics_and_stops_nothing(kinds:
         catch_unwind(AssertUnwindSafe(|| a.read(|_| a.members()))).expect_err("it cannot be answered");
     let text = panic.downcast_ref::<String>().cloned().unwrap_or_default();
     let text = panic.downcast_ref::<&str>().map_or(text, |text| (*text).to_owned());
-    assert!(text.contains("a function that is given to `read`"), "{text}");
+    assert!(text.contains("the closure passed to `read`"), "{text}");
     assert_eq!(a.read(|_| b.members().len()), 3, "another handle may be used");
     assert_eq!((a.members().len(), c.members().len()), (3, 3), "the node goes on");
 }
@@ -66,7 +66,7 @@ pub(crate) fn views_show_the_present_then_each_change_and_then_the_end(kinds: [K
     b.set_tags([("role", "db")]).expect("accepted");
     see("the tags of another", &|view| view.member(b_id).is_some_and(|b| b.tags.get("role") == Some("db")));
     a.set_meta(b"mine").expect("accepted");
-    see("the own metadata", &|view| view.me().is_some_and(|me| *me.meta == *b"mine"));
+    see("this member's metadata", &|view| view.me().is_some_and(|me| *me.meta == *b"mine"));
     drop(c);
     see("a crash", &|view| view.member(c_id).map(|c| c.state) == Some(MemberState::Down));
     assert_eq!(live(&first), 3, "a view never changes");

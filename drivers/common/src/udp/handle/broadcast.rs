@@ -1,15 +1,20 @@
-//! The methods of the handle for broadcasts.
+//! The handle's broadcast methods.
 
-/// A part of [`handle_methods!`](crate::handle_methods).
+/// Defines the broadcast methods of a driver's handle.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! broadcast_methods {
     () => {
-        /// Sends a broadcast to every member, this one included, in the way that `broadcast.first` says.
+        /// Broadcasts a message to all members, including this one.
+        ///
+        /// The `broadcast.first` setting selects how the message first spreads. Anti-entropy repairs losses
+        /// afterwards.
         ///
         /// # Errors
-        /// The node refuses: it has not been in contact with a member yet, too much waits to be sent, the
-        /// payload or the topic is too long, or the topic is reserved.
+        ///
+        /// Fails if the node has not contacted another member yet, if the send queue is full, if the payload
+        /// or the topic is too long, or if the topic is reserved.
+        #[doc(alias = "anti-entropy", alias = "publish", alias = "gossip")]
         pub fn broadcast(
             &self,
             topic: impl Into<String>,
@@ -18,10 +23,12 @@ macro_rules! broadcast_methods {
             self.submit($crate::core::Broadcast::new(topic, payload))
         }
 
-        /// Sends a broadcast with options: delivery reports, or a first phase of its own.
+        /// Broadcasts a message with options, such as delivery reports or a different first phase.
         ///
         /// # Errors
-        /// The node refuses as for [`broadcast`](Self::broadcast), or because too many reports are open.
+        ///
+        /// Fails for the same reasons as [`broadcast`](Self::broadcast), or if too many delivery reports are
+        /// pending.
         pub fn submit(
             &self,
             broadcast: $crate::core::Broadcast,
@@ -32,15 +39,17 @@ macro_rules! broadcast_methods {
             }
         }
 
-        /// The broadcasts of a topic that this node still keeps, the newest first. It is for a reader that
-        /// has missed notices, or that comes late.
+        /// Returns the cached broadcasts of a topic, newest first. Use it to catch up after missing notices
+        /// or subscribing late.
         #[must_use]
         pub fn recent(&self, topic: &str) -> Vec<($crate::core::MessageId, Vec<u8>)> {
             self.read(|node| node.recent(topic).map(|(id, payload)| (id, payload.to_vec())).collect())
         }
 
-        /// The own broadcasts that wait to be sent. Above a limit, further ones are refused as
-        /// [`Rejected::Busy`](crate::Rejected::Busy). After `stop` it stays at what was left unsent.
+        /// Returns the size of this member's broadcast send queue.
+        ///
+        /// When the queue is full, broadcasts are rejected with [`Rejected::Busy`](crate::Rejected::Busy).
+        /// After `stop`, the result shows what was never sent.
         #[must_use]
         pub fn pending(&self) -> $crate::core::broadcast::Pending {
             self.read($crate::core::Node::pending)

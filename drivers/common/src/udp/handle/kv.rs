@@ -1,19 +1,20 @@
-//! The methods of the handle for the keys of the cluster.
+//! The methods of the KV store's handle.
 
-/// Defines the methods of a driver's `Kv` that need not wait. The type has a field `shared: Arc<Shared<_>>`, and a type `KvWatch` in scope is
-/// made of it.
+/// Defines the non-blocking methods of a driver's `Kv`. The type must have a field `shared: Arc<Shared<_>>`,
+/// and a type `KvWatch` must be in scope.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! kv_methods {
     () => {
-        /// Gives a key of the cluster a value, which every member has some milliseconds later, and which stays when this member goes. Returns
-        /// the version of the value.
+        /// Writes a key to the KV store and returns the value's version.
         ///
-        /// [`Bruit::put`](crate::Bruit::put) says something about this member and goes with it; this says something about the cluster and
-        /// stays.
+        /// The value replicates asynchronously, typically within milliseconds, and outlives this member. To
+        /// set a TTL, use [`write`](Self::write). [`Bruit::put`](crate::Bruit::put) writes to a different
+        /// store: this member's map.
         ///
         /// # Errors
-        /// The key or the value is too long, the keys of the cluster have no more room, or the node has stopped.
+        ///
+        /// Fails if the key or the value is too long, if the KV store is full, or if the node has stopped.
         pub fn put(
             &self,
             key: impl Into<String>,
@@ -22,23 +23,29 @@ macro_rules! kv_methods {
             self.write([$crate::core::Write::put(key, value)])
         }
 
-        /// Deletes a key of the cluster, whoever has written it. Returns whether it had a value here.
+        /// Deletes a key, regardless of which member wrote it. Returns whether the local replica had a value
+        /// for it.
         ///
         /// # Errors
-        /// The key is too long, or the node has stopped.
+        ///
+        /// Fails if the key is too long or the node has stopped.
         pub fn delete(&self, key: impl Into<String>) -> Result<bool, $crate::core::Rejected> {
             let (_, replaced) = self.written([$crate::core::Write::delete(key)])?;
             Ok(replaced > 0)
         }
 
-        /// Changes several keys of the cluster at once: all of them, or none. Returns the version that the first of them has now.
+        /// Applies several writes atomically, and returns the new version of the first key.
         ///
-        /// With [`Write::expect`]($crate::core::Write::expect) it compares with what *this* member has. So it keeps you from overwriting what
-        /// has reached you, and is no lock: two members that write at the same moment may both be told that they have written.
+        /// A write can have a TTL ([`Write::ttl`](crate::Write::ttl)) and a condition
+        /// ([`Write::expect`](crate::Write::expect)). Conditions are checked against the *local* replica
+        /// only. They prevent you from overwriting a value that has reached this member, but do not provide
+        /// mutual exclusion: concurrent writes on two members can both succeed.
         ///
         /// # Errors
-        /// As for [`put`](Self::put); a key has not what its change expects; or there is a condition, and this member has just started and may
-        /// lack keys: wait until its keys are [complete](Self::complete).
+        ///
+        /// Fails for the same reasons as [`put`](Self::put), or if a condition is not met. Conditional writes
+        /// also fail until the initial sync is [complete](Self::complete).
+        #[doc(alias = "TTL", alias = "compare-and-swap")]
         pub fn write(
             &self,
             writes: impl IntoIterator<Item = $crate::core::Write>,
@@ -56,10 +63,11 @@ macro_rules! kv_methods {
             }
         }
 
-        /// Gives a key of the cluster a value of a type of your own, written as JSON.
+        /// Serialises a value as JSON and writes it to the KV store.
         ///
         /// # Errors
-        /// The value cannot be written as JSON, or the node refuses as for [`put`](Self::put).
+        ///
+        /// Fails if the value cannot be serialised, or for the same reasons as [`put`](Self::put).
         pub fn put_json(
             &self,
             key: impl Into<String>,
@@ -68,16 +76,17 @@ macro_rules! kv_methods {
             Ok(self.put(key, $crate::to_json(value)?)?)
         }
 
-        /// The value of a key of the cluster, as far as it has reached this member.
+        /// Reads a key from the local replica. The value may be stale.
         #[must_use]
         pub fn get(&self, key: &str) -> Option<Vec<u8>> {
             self.shared.read(|node| node.kv().get(key).map(<[u8]>::to_vec))
         }
 
-        /// The value of a key of the cluster, read from JSON.
+        /// Reads a key from the local replica and deserialises it from JSON.
         ///
         /// # Errors
-        /// What the key has is no JSON of this type.
+        ///
+        /// Fails if the value is not valid JSON for `T`.
         pub fn get_json<T: $crate::DeserializeOwned>(
             &self,
             key: &str,
@@ -85,14 +94,16 @@ macro_rules! kv_methods {
             self.get(key).map(|bytes| $crate::from_json(&bytes)).transpose()
         }
 
-        /// The value of a key with its version, and how long it is still valid. Write it back with
-        /// `Write::put(key, new).expect(seen.into())`, and it is refused if somebody has changed the key meanwhile.
+        /// Returns a key's value, version and remaining TTL.
+        ///
+        /// Pass the result to `Write::put(key, new).expect(seen.into())` to reject the write if the local
+        /// replica of the key has changed since.
         #[must_use]
         pub fn entry(&self, key: &str) -> Option<$crate::core::kv::Entry<'static>> {
             self.shared.read(|node| node.kv().entry(key).map($crate::core::kv::Entry::into_owned))
         }
 
-        /// The keys of the cluster that begin with `prefix`, and their values.
+        /// Returns all keys that start with `prefix`, with their values.
         #[must_use]
         pub fn list(&self, prefix: &str) -> std::collections::BTreeMap<String, Vec<u8>> {
             let pair =
@@ -100,7 +111,7 @@ macro_rules! kv_methods {
             self.shared.read(|node| node.kv().list(prefix).map(pair).collect())
         }
 
-        /// The keys of the cluster that begin with `prefix`: the present values, and then each change.
+        /// Watches the keys that start with `prefix`: yields their current values, then each change.
         #[must_use]
         pub fn watch(&self, prefix: impl Into<String>) -> KvWatch {
             KvWatch::new(std::sync::Arc::clone(&self.shared), prefix.into())

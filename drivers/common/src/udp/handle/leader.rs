@@ -1,16 +1,24 @@
-//! The methods of the handle for the quorum and the leader.
+//! The handle's methods for quorum, leader election and locks.
 
-/// A part of [`handle_methods!`](crate::handle_methods).
+/// Defines the quorum, leader and lock methods of a driver's handle: all of them, or those of one topic.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! leader_methods {
     () => {
-        /// Changes the roster: the nodes of the group, and which of them vote. All members adopt the change.
-        /// Returns the new version.
+        $crate::leader_methods!(@leader);
+        $crate::leader_methods!(@locks);
+        $crate::leader_methods!(@candidacy);
+    };
+    (@leader) => {
+        /// Changes the roster, which lists the cluster's nodes and which of them vote. Returns the new roster
+        /// version.
+        ///
+        /// The change replicates to all members.
         ///
         /// # Errors
-        /// The roster cannot be as the change wants it; nothing has changed then. [`explain`](Self::explain) says
-        /// who can change it.
+        ///
+        /// Fails, without any effect, if the change is not allowed. If only the leader may make it,
+        /// [`explain`](Self::explain) names the leader.
         pub fn change_roster(
             &self,
             change: $crate::core::quorum::RosterChange,
@@ -23,61 +31,79 @@ macro_rules! leader_methods {
             }
         }
 
-        /// Why a command was refused, with the names of the members concerned. If only the leader can carry it
-        /// out, the text names that member.
+        /// Explains why a command was rejected, using member names. If only the leader can run the command,
+        /// the explanation names the leader.
         #[must_use]
         pub fn explain(&self, rejected: &$crate::core::Rejected) -> String {
             self.read(|node| node.explain(rejected))
         }
 
-        /// Whether this member is on the side of a cut that has the majority of the voters. `node.quorum()`
-        /// in [`read`](Self::read) tells why, and how each node of the roster is.
+        /// Returns the quorum state: whether this member sees a majority of the voters.
+        ///
+        /// Use it to detect that this member is on the minority side of a partition. The quorum state is
+        /// advisory: to rule out split brain, use [`token`](Self::token) or a [`lock`](Self::lock). For the
+        /// reason and the status of each roster node, call `node.quorum()` in [`read`](Self::read).
+        #[doc(alias = "partition", alias = "split brain")]
         #[must_use]
         pub fn standing(&self) -> $crate::core::quorum::Standing {
             self.read(|node| node.quorum().standing())
         }
 
-        /// The present leader, as this member knows it.
+        /// Returns the current leader, as known to this member.
+        #[doc(alias = "failover", alias = "leader election")]
         #[must_use]
         pub fn leadership(&self) -> $crate::core::election::Leadership {
             self.read(|node| node.election().leadership())
         }
 
-        /// The fencing token, if this member leads now; see [`ElectionConfig`](crate::core::ElectionConfig).
-        /// Ask before each step that only the leader may take, and pass the token on: whatever the leader
-        /// writes to must refuse smaller ones.
+        /// Returns the fencing token if this member is currently the leader. See
+        /// [`ElectionConfig`](crate::ElectionConfig).
         ///
-        /// The answer follows this machine's clock, which stands still while the host pauses a virtual machine. After
-        /// such a pause this method may return the token for the rest of the lease although another member leads. Only
-        /// the comparison of tokens protects against that.
+        /// Call this before each leader-only operation, and pass the token to the resource that you write to.
+        /// The resource must reject tokens lower than the highest that it has seen.
+        ///
+        /// The result depends on the local clock, which stops while a hypervisor pauses the virtual machine.
+        /// After such a pause, this method can return a token for the rest of the lease even though another
+        /// member is the leader. Only the resource's token check protects against this.
+        #[doc(alias = "fencing token", alias = "split brain", alias = "is_leader")]
         #[must_use]
         pub fn token(&self) -> Option<u64> {
             self.read(|node| node.election().token(self.clock().now()))
         }
-
-        /// Waits in line for the lock of this name, which one member at a time holds: a worker for each shard, one cron job, one migration.
-        /// It returns at once. Dropping the lock gives it up.
+    };
+    (@locks) => {
+        /// Requests the distributed lock with this name. At most one member holds a lock at a time.
         ///
-        /// The voters must [grant leases](crate::ElectionMode::Lease). This member need not vote.
+        /// This method queues the request and returns immediately. Use [`Lock::wait`](crate::Lock::wait) to
+        /// wait for the lock, and drop the [`Lock`](crate::Lock) to release it.
+        ///
+        /// The voters must [grant leases](crate::ElectionMode::Lease). This member does not have to be a
+        /// voter.
         ///
         /// # Errors
-        /// There are no such voters, the name is empty or too long, this member holds or wants too many locks, or it has not joined.
+        ///
+        /// Fails if there are no such voters yet, if the name is empty or too long, if this member holds or
+        /// has requested too many locks, or if it has not joined.
         pub fn lock(&self, name: impl Into<String>) -> Result<Lock, $crate::core::Rejected> {
             Lock::begin(std::sync::Arc::clone(&self.shared), name.into())
         }
-
-        /// Stops leading, and does not stand for election any more until [`stand`](Self::stand).
+    };
+    (@candidacy) => {
+        /// Steps down as leader, and withdraws from elections until [`stand`](Self::stand) is called.
         ///
         /// # Errors
-        /// Elections are off on this node, or it has stopped.
+        ///
+        /// Fails if elections are disabled on this node, or if it has stopped.
+        #[doc(alias = "failover", alias = "step down")]
         pub fn resign(&self) -> Result<(), $crate::core::Rejected> {
             self.command($crate::core::Command::Resign).map(drop)
         }
 
-        /// Stands for election again after [`resign`](Self::resign).
+        /// Makes this member a candidate again after [`resign`](Self::resign).
         ///
         /// # Errors
-        /// Elections are off on this node, or it has stopped.
+        ///
+        /// Fails if elections are disabled on this node, or if it has stopped.
         pub fn stand(&self) -> Result<(), $crate::core::Rejected> {
             self.command($crate::core::Command::Stand).map(drop)
         }

@@ -1,29 +1,45 @@
-//! The methods of the handle that give a reader with a queue of its own.
+//! The handle's methods that create subscriptions, each with a separate queue.
 
-/// Defines the methods of a driver's handle that give further readers. Types `Notices`, `Messages` and
-/// `Responses` in scope are made of those of this crate.
+/// Defines the subscription and query methods of a driver's handle: all of them, or those of one topic.
+///
+/// The types `Notices`, `Messages` and `Responses` must be in scope, and convertible from this crate's types.
+#[doc(hidden)]
 #[macro_export]
 macro_rules! reader_methods {
     () => {
-        /// A further reader of all notices, from now on. It has a queue of its own: a slow reader misses only
-        /// its own notices, and is told how many.
+        $crate::reader_methods!(@notices);
+        $crate::reader_methods!(@messages);
+        $crate::reader_methods!(@queries);
+    };
+    (@notices) => {
+        /// Subscribes to all future notices.
+        ///
+        /// Each subscriber has a separate queue, so a slow subscriber does not affect the others. If its
+        /// queue overflows, it receives [`DriverNotice::Lagged`](crate::DriverNotice::Lagged).
         #[must_use]
         pub fn notices(&self) -> Notices {
             Notices::from(self.shared.lock().notices())
         }
-
-        /// The broadcasts of one topic that are delivered from now on. Ask for them before you join, so that
-        /// you miss none. [`recent`](Self::recent) has those that came before.
+    };
+    (@messages) => {
+        /// Subscribes to future broadcasts on a topic.
+        ///
+        /// Subscribe before you join, so that you miss none. [`recent`](Self::recent) returns earlier
+        /// broadcasts.
+        #[doc(alias = "subscribe")]
         #[must_use]
         pub fn messages(&self, topic: impl Into<String>) -> Messages {
             Messages::from(self.shared.lock().messages(topic.into()))
         }
-
-        /// Asks all members something, or some of them, this one included. Their responses come as they are given.
+    };
+    (@queries) => {
+        /// Sends a query to all members or to a subset, including this one. Responses are yielded as they
+        /// arrive.
         ///
         /// # Errors
-        /// The node refuses as for [`broadcast`](Self::broadcast), the name or the payload is too long, or too many queries are
-        /// open.
+        ///
+        /// Fails for the same reasons as [`broadcast`](Self::broadcast), if the name or the payload is too
+        /// long, or if too many queries are open.
         pub fn query(&self, query: $crate::core::Query) -> Result<Responses, $crate::core::Rejected> {
             // It reads the responses before it asks, because the first one may come at once.
             let notices = self.shared.lock().responses();
@@ -35,11 +51,15 @@ macro_rules! reader_methods {
             }
         }
 
-        /// Responds to a query, which came as a [`Notice::Query`]($crate::core::Notice::Query): with bytes, with an `Option` of them, or
-        /// with a [`Reply`]($crate::core::Reply). Who has no response gives `None`, so that the asker does not wait.
+        /// Responds to a query that arrived as a [`Notice::Query`](crate::Notice::Query).
+        ///
+        /// The response can be bytes, an `Option` of bytes or a [`Reply`](crate::Reply). If you have no
+        /// response, pass `None` so that the sender does not wait for the timeout.
         ///
         /// # Errors
-        /// The response or the reason of a failure is too long, or the query has ended or has its response.
+        ///
+        /// Fails if the response or the failure reason is too long, if the query has expired, or if this
+        /// member has already responded.
         pub fn respond(
             &self,
             query: $crate::core::MessageId,

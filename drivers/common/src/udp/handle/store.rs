@@ -1,18 +1,19 @@
-//! The methods of the handle for the key-value store.
+//! The handle's methods for the member maps.
 
-/// A part of [`handle_methods!`](crate::handle_methods).
+/// Defines the member map methods of a driver's handle.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! store_methods {
     () => {
-        /// Gives a key of this member's map a value, which every member can read a little later. Returns the
-        /// new version of the map.
+        /// Writes a key to **this member's map** and returns the map's new version.
         ///
-        /// `put` says something about this member and goes with it; [`kv().put`](Self::kv) says something about
-        /// the cluster and stays.
+        /// The value replicates asynchronously, and is removed with this member. For data that must outlive
+        /// the member, use [`Kv::put`](crate::Kv::put), as in `bruit.kv().put(key, value)`.
         ///
         /// # Errors
-        /// The key or the value is too long, the map is full, or the node has stopped.
+        ///
+        /// Fails if the key or the value is too long, if the map is full, or if the node has stopped.
+        #[doc(alias = "member map")]
         pub fn put(
             &self,
             key: impl Into<String>,
@@ -21,10 +22,11 @@ macro_rules! store_methods {
             self.write([$crate::core::Write::put(key, value)])
         }
 
-        /// Deletes a key of this member's map.
+        /// Deletes a key from this member's map. For the KV store, use [`Kv::delete`](crate::Kv::delete).
         ///
         /// # Errors
-        /// The node has stopped.
+        ///
+        /// Fails if the node has stopped.
         pub fn delete(
             &self,
             key: impl Into<String>,
@@ -32,10 +34,14 @@ macro_rules! store_methods {
             self.write([$crate::core::Write::delete(key)])
         }
 
-        /// Changes several keys of this member's map at once: all of them, or none. Others see them together.
+        /// Applies several writes to this member's map atomically. Other members see all of them or none.
+        ///
+        /// A write can have a [TTL](crate::Write::ttl). For the KV store, use
+        /// [`Kv::write`](crate::Kv::write).
         ///
         /// # Errors
-        /// As for [`put`](Self::put), or a key has not what its change expects.
+        ///
+        /// Fails for the same reasons as [`put`](Self::put), or if a condition is not met.
         pub fn write(
             &self,
             writes: impl IntoIterator<Item = $crate::core::Write>,
@@ -46,10 +52,11 @@ macro_rules! store_methods {
             }
         }
 
-        /// Gives a key of this member's map a value of a type of your own, written as JSON.
+        /// Serialises a value as JSON and writes it to this member's map.
         ///
         /// # Errors
-        /// The value cannot be written as JSON, or the node refuses as for [`put`](Self::put).
+        ///
+        /// Fails if the value cannot be serialised, or for the same reasons as [`put`](Self::put).
         pub fn put_json(
             &self,
             key: impl Into<String>,
@@ -58,17 +65,20 @@ macro_rules! store_methods {
             Ok(self.put(key, $crate::to_json(value)?)?)
         }
 
-        /// The value that one member has for a key; see [`latest`](Self::latest) for that of whichever
-        /// member.
+        /// Reads a key from the map of the member `owner`.
+        ///
+        /// To read across all maps, use [`latest`](Self::latest). For the KV store, use
+        /// [`Kv::get`](crate::Kv::get).
         #[must_use]
         pub fn get(&self, owner: $crate::core::NodeId, key: &str) -> Option<Vec<u8>> {
             self.read(|node| node.store().get(owner, key).map(|value| value.bytes.into_owned()))
         }
 
-        /// The value that one member has for a key, read from JSON.
+        /// Reads a key from the map of the member `owner` and deserialises it from JSON.
         ///
         /// # Errors
-        /// What the member has written is no JSON of this type.
+        ///
+        /// Fails if the value is not valid JSON for `T`.
         pub fn get_json<T: $crate::DeserializeOwned>(
             &self,
             owner: $crate::core::NodeId,
@@ -77,15 +87,18 @@ macro_rules! store_methods {
             self.get(owner, key).map(|bytes| $crate::from_json(&bytes)).transpose()
         }
 
-        /// The value of a key that was written last, whoever has written it. Who has seen a value writes a
-        /// later one, whatever the time of day.
+        /// Returns the most recently written value of a key across all member maps.
+        ///
+        /// A write is always ordered after the values that its writer had seen, regardless of wall clocks.
         #[must_use]
         pub fn latest(&self, key: &str) -> Option<$crate::core::store::Value<'static>> {
             self.read(|node| node.store().latest(key).map($crate::core::store::Value::into_owned))
         }
 
-        /// The value of each member for a key, with the state of the member, ordered by id. A member whose
-        /// map is empty appears without a value, and one that has only other keys does not appear.
+        /// Returns each member's value for a key, with the member's state, ordered by id.
+        ///
+        /// A member with an empty map is listed without a value. A member that has only other keys is
+        /// omitted.
         #[must_use]
         pub fn get_all(&self, key: &str) -> Vec<$crate::core::store::Holding<'static>> {
             self.read(|node| {
@@ -93,19 +106,20 @@ macro_rules! store_methods {
             })
         }
 
-        /// The keys that begin with `prefix` and have a value at any member, in alphabetical order.
+        /// Returns the keys that start with `prefix` in any member map, sorted.
         #[must_use]
         pub fn keys(&self, prefix: &str) -> Vec<String> {
             self.read(|node| node.store().keys(prefix).into_iter().map(str::to_owned).collect())
         }
 
-        /// A copy of the maps of all members, by the id of their owner.
+        /// Returns a copy of all member maps, indexed by member id.
         #[must_use]
         pub fn snapshot(&self) -> $crate::core::store::Snapshot {
             self.read(|node| node.store().snapshot())
         }
 
-        /// The values of all members whose keys begin with `prefix`: the present ones, and then each change.
+        /// Watches the keys that start with `prefix` in all member maps: yields their current values, then
+        /// each change. For the KV store, use [`Kv::watch`](crate::Kv::watch).
         #[must_use]
         pub fn follow(&self, prefix: impl Into<String>) -> Follow {
             Follow::new(std::sync::Arc::clone(&self.shared), prefix.into())
