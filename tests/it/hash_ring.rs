@@ -1,4 +1,4 @@
-//! A hash ring over the live members. The README shows what follows the tests.
+//! A hash ring over the live members, like the one in `drivers/udp/examples/hash_ring.rs`.
 
 use core::time::Duration;
 
@@ -28,7 +28,7 @@ fn owners_change_only_with_the_members_that_go_and_return() -> Checked {
         let shares = (1..=6).map(|id| whole.iter().filter(|owner| owner.0 == id).count());
         assert!(shares.min() > Some(KEYS / 20), "each has a share");
 
-        // The sides of a cut share the keys anew, each among its own members.
+        // Each side of a partition redistributes the keys among its members.
         let cut = sim.cut(&Cut::Split { groups: vec![vec![Index(4), Index(5)]] })?;
         sim.run_for(Duration::from_secs(60))?;
         let sides: [(&[u32], &[u64]); 2] = [(&[0, 1, 2, 3], &[1, 2, 3, 4]), (&[4, 5], &[5, 6])];

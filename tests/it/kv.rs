@@ -1,5 +1,5 @@
-//! The keys of the cluster: how soon a write is known, what a newcomer costs, restarts, cuts, clocks and lives; and a feature-flag service
-//! that the examples of the drivers share.
+//! The KV store: replication latency, the cost of a join, restarts, partitions, clocks and generations. Also
+//! tests the feature-flag service that the drivers' examples share.
 
 #[path = "../../drivers/common/examples/flags/service.rs"]
 mod flags;

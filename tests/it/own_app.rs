@@ -1,4 +1,4 @@
-//! An application of one's own in the simulator. The README shows what follows.
+//! A custom application in the simulator: it counts votes across a partition.
 
 use core::time::Duration;
 

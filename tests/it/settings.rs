@@ -1,7 +1,7 @@
 //! `docs/settings.md` lists every setting with its defaults and limits, as the code has them.
 //!
 //! The list is made here: names and defaults from the presets, limits from what `Config::validate` refuses, and the meaning
-//! from the first sentence of each field's documentation. `BRUIT_WRITE=1` writes it anew.
+//! from the first sentence of each field's documentation. `BRUIT_WRITE=1` regenerates it.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "only some kinds of values and errors occur in settings")]
 
@@ -41,14 +41,14 @@ fn the_page_of_settings_lists_what_the_code_has() {
     }
     assert!(
         std::fs::read_to_string(&example).is_ok_and(|found| found == meanings),
-        "{} differs from the code; write it anew as below",
+        "{} differs from the code; regenerate it as shown below",
         example.display()
     );
     let differs = made.lines().zip(list.lines()).find(|(made, found)| made != found);
     assert!(
         made == list,
         "docs/settings.md differs from the code: {differs:?}. \
-         BRUIT_WRITE=1 cargo test -p bruit-tests --test it -- settings writes it anew."
+         BRUIT_WRITE=1 cargo test -p bruit-tests --test it -- settings regenerates it."
     );
 }
 

@@ -66,7 +66,7 @@ fn restart_all(sim: &mut Sim<Node>) {
     sim.run_for(Duration::from_secs(60)).expect("no check");
 }
 
-/// The same with keys of the cluster, of which a settled member has some.
+/// The same with the KV store, which holds some keys in the steady state.
 pub(super) fn measure_cluster(members: usize) -> Figures {
     let mut sim = cluster(members);
     let put = |key: usize| Write::put(format!("key-{key}"), value(0, key));

@@ -1,5 +1,6 @@
-//! bruit's key-value store beside chitchat on the same work, in simulated time: the maps of members, and the keys of the cluster. In chitchat
-//! each member writes its own keys, so that a key of the cluster is the latest of their values. It prints the table of the documents:
+//! Compares bruit's member maps and KV store with chitchat on the same workload, in simulated time. In
+//! chitchat each member writes only its own keys, so a shared key is modelled as the latest of their values.
+//! Prints the table for the documentation:
 //! `cargo run --release --manifest-path tests/chitchat/Cargo.toml -- [MEMBERS]`.
 //!
 //! chitchat runs on its own in-process transport, which delivers at once; bruit on the simulator, with links of 1 ms. Both have
@@ -17,7 +18,7 @@ const OWNERS: usize = 16;
 
 /// The results of one kind of keys.
 struct Figures {
-    /// The bytes that a settled member sends in a second. With keys of the cluster it has some.
+    /// The bytes per second that a member sends in the steady state. The KV store variant holds some keys.
     settled: f64,
     /// The time until all members have a changed value.
     change: Duration,
@@ -34,7 +35,7 @@ fn main() {
     let row = |what: String, of: fn(&Figures) -> String| {
         println!("| {what} | {} |", figures.each_ref().map(of).join(" | "));
     };
-    println!("| | bruit, keys of the cluster | bruit, maps | chitchat |\n|---|---:|---:|---:|");
+    println!("| | bruit, KV store | bruit, maps | chitchat |\n|---|---:|---:|---:|");
     row(format!("bytes a second from each of {members} settled members"), |of| format!("{:.0}", of.settled));
     row(format!("a changed value is known to all {members}"), |of| seconds(of.change));
     row(format!("a newcomer has {KEYS} keys of {OWNERS} members"), |of| {

@@ -63,8 +63,8 @@ fn a_member_without_elections_does_not_change_the_roster_of_a_leader() -> Checke
     lan.sim.run_for(secs(15))
 }
 
-/// One of three voters is cut off, and the disk of another one takes no writes. The leader lets a fourth and a fifth node vote. Then the two are on one
-/// side of a cut with the first roster.
+/// One of three voters is isolated, and a second voter's disk rejects writes. The leader adds a fourth and a
+/// fifth voter. A partition then puts the two faulty voters on the same side, with the first roster.
 // Rule E2.
 #[test]
 fn a_voter_whose_disk_fails_does_not_count_as_one_that_holds_the_roster() -> Checked {

@@ -128,7 +128,7 @@ fn a_silent_node_that_leaves_and_joins_returns_with_its_zone() -> Checked {
     assert_eq!(lan.node(2).phase(), Phase::Left, "its zone is still inactive");
     lan.change_roster(0, zone(1, true))?;
     lan.until_all_stand(secs(30), 2..3, Up)?;
-    assert_eq!(lan.node(3).phase(), Phase::Left, "it has left for good");
+    assert_eq!(lan.node(3).phase(), Phase::Left, "it has left permanently");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Voters that leave for good (rule E18), and voters that only leave.
+//! Voters that leave temporarily, and voters that leave permanently (rule E18).
 
 use bruit_core::{ElectionMode, Node};
 use bruit_sim::Violation;

@@ -104,7 +104,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         ),
     },
     Mutant {
-        name: "voters-answer-whoever-has-another-lease",
+        name: "voters-answer-a-candidate-with-another-lease",
         checks: &["CE1", "E3"],
         patches: &[(
             ELECTION,

@@ -1,4 +1,4 @@
-//! Bugs in the rules of the own id (A1 to A3).
+//! Bugs in the rules for claiming a node id (A1 to A3).
 
 use super::{By, IDENTITY, Mutant, OWN};
 

@@ -1,4 +1,4 @@
-//! Bugs of the keys of the cluster: simpler designs, each of which loses or revives a value.
+//! Bugs in the KV store: simpler designs, each of which loses or revives a value.
 
 use super::{By, Mutant};
 

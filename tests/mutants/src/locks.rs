@@ -26,7 +26,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: MODEL,
     },
     Mutant {
-        name: "an-answer-to-an-earlier-wish-counts",
+        name: "an-answer-to-an-earlier-request-counts",
         checks: &["CE4"],
         patches: &[(OWN, "if self.wish.as_nanos() != word.wish {", "if false {")],
         by: MODEL,

@@ -38,7 +38,7 @@ enum By {
     LivesSweep,
     /// The same with plans of roads: members that others reach elsewhere, or not at all.
     RoadsSweep,
-    /// The same with plans of ordinary operation that has lost keys of the cluster.
+    /// The same with plans of ordinary operations that can lose KV keys.
     StoreSweep,
     /// The same with plans of elections in which members hold named locks.
     LocksSweep,

@@ -98,7 +98,7 @@ impl Subject {
         let now = Time::ZERO;
         let mut out = Outbox::new();
         node.handle_into(Event::Command(Command::Join { seeds: Vec::new() }), now, &mut out);
-        // The peer joins, so its record and the own one travel as fresh news; all others come by reconciliation.
+        // The peer joins, so its record and this node's travel as new updates; all others come by anti-entropy.
         let peer = record(PEER, 0);
         let record_of_peer = Record::read(&peer).expect("just written");
         let mut cookie = 0;
@@ -227,7 +227,7 @@ fn sealed(n: u32, rounds: usize) -> Hear {
     let keyring = Keyring::of(Key::new([1; 32]).expect("a key"));
     let Subject { node, out, now } = &mut subject;
     node.handle_into(Event::Command(Command::SetKeyring(keyring.clone())), *now, out);
-    // The own record has changed because of the key.
+    // Writing the key has changed this node's record.
     subject.drain_by(|ping, boot| keyring.seal(&ping, boot));
     let ping: Message<'_> = Ping { seq: 7, roots: subject.node.roots(), kv: None }.into();
     let senders = senders(n);
