@@ -123,8 +123,7 @@ impl fmt::Display for StateError {
             Self::ForeignOwner { path, .. } => write!(
                 f,
                 "the state file {} was written with a different id. Start with the previous --id, or \
-                 without --id if none \
-                 was given",
+                 without --id if none was given",
                 path.display()
             ),
             Self::UnknownSlot(slot) => write!(f, "slot {slot:?} has no file in this version"),
@@ -135,8 +134,7 @@ impl fmt::Display for StateError {
             Self::OtherMember { dir, owner: Some(owner), name } => write!(
                 f,
                 "the directory {} belongs to the member {owner}, not to {name}. Start with --name {owner}, \
-                 or \
-                 use a separate directory for {name}",
+                 or use a separate directory for {name}",
                 dir.display()
             ),
             Self::OtherMember { dir, owner: None, name } => write!(

@@ -80,7 +80,7 @@ fn every_command_answers() {
     assert_eq!(a.ask(&["why", "b"]).status.code(), Some(1));
     assert_eq!(a.ask(&["join", "nonsense"]).status.code(), Some(1));
 
-    assert_eq!(b.ask_ok(&["leave"]), "left; the others have acknowledged it\n");
+    assert_eq!(b.ask_ok(&["leave"]), "left; acknowledged by the other members\n");
     assert_eq!(b.end(), Some(0));
     a.wait_member("left", "b");
     assert_eq!(b.ask(&["members"]).status.code(), Some(2));

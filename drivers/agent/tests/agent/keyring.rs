@@ -142,7 +142,7 @@ fn an_agent_without_a_usable_key_file_does_not_start_and_one_that_runs_keeps_its
     let text = told["text"].as_str().expect("a text");
     assert!(
         text.ends_with(
-            "line 1: a key has 44 characters of base64, this one has 9; the former keys stay in use"
+            "line 1: a key has 44 characters of base64, this one has 9; the previous keys stay in use"
         ),
         "{text}"
     );

@@ -332,7 +332,7 @@ fn a_file_in_place_of_a_directory_is_told_in_words() {
         let mut agent = bruit();
         agent.args(["agent", "--cluster", "test", "--bind", "127.0.0.1:0", option]).arg(file.path());
         let refused = agent.output().expect("it runs");
-        assert!(stderr(&refused).contains("it is a file, and a directory is needed"), "{}", stderr(&refused));
+        assert!(stderr(&refused).contains("it is a file, not a directory"), "{}", stderr(&refused));
     }
 }
 

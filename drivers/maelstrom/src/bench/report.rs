@@ -178,8 +178,7 @@ impl fmt::Display for Report {
             writeln!(
                 f,
                 "elements    {attempt_count} attempted, {stable_count} stable, {stale_count} stale, {} \
-                 lost, {} \
-                 never read",
+                 lost, {} never read",
                 lost.len(),
                 never_read.len()
             )?;
