@@ -188,9 +188,9 @@ fn voters_that_have_left_are_named_and_so_is_the_way_out() {
     std::fs::write(&file, "a\n").expect("written");
     let refused = stderr(&a.ask(&set));
     assert!(
-        refused.contains(
-            "nobody leads: 1 of 3 voters are up, and 2 must be; b and c have left. Start one of them"
-        ) && refused.contains("--force"),
+        refused
+            .contains("no leader: 1 of 3 voters are up, and 2 must be; b and c have left. Start one of them")
+            && refused.contains("--force"),
         "{refused}"
     );
     a.ask_ok(&[&set[..], &["--force"]].concat());
@@ -332,7 +332,7 @@ fn a_file_in_place_of_a_directory_is_told_in_words() {
         let mut agent = bruit();
         agent.args(["agent", "--cluster", "test", "--bind", "127.0.0.1:0", option]).arg(file.path());
         let refused = agent.output().expect("it runs");
-        assert!(stderr(&refused).contains("it is a file, and a directory is needed"), "{}", stderr(&refused));
+        assert!(stderr(&refused).contains("it is a file, not a directory"), "{}", stderr(&refused));
     }
 }
 
