@@ -13,6 +13,7 @@
 mod audit;
 mod bounds;
 mod broadcast;
+mod changes;
 pub mod costs;
 mod election;
 #[cfg(test)]

@@ -5,7 +5,6 @@ use core::fmt;
 
 use super::codec::{Body, Put, Reader};
 use super::error::DecodeError;
-use super::kind::Message;
 use crate::base::id::NodeId;
 
 /// Asks the receiver to pass a message on to another member, as a [`Forwarded`].
@@ -28,23 +27,6 @@ pub struct Forwarded<'a> {
     pub message: &'a [u8],
 }
 
-/// Decodes the message of an envelope. Returns `None` unless it is exactly one message of a kind that may be
-/// forwarded: those of queries, rosters, the election and locks.
-pub(crate) fn forwardable(bytes: &[u8]) -> Option<Message<'_>> {
-    let mut reader = Reader::new(bytes);
-    let (tag, body) = reader.message().ok().filter(|_| reader.remaining() == 0)?;
-    let message = Message::decode(tag, body).ok()?;
-    let may = matches!(
-        message,
-        Message::Queries(_) | Message::Quorum(_) | Message::Election(_) | Message::Locks(_)
-    );
-    may.then_some(message)
-}
-
-fn print_content(message: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    forwardable(message).map_or(Ok(()), |message| write!(f, ": {message}"))
-}
-
 impl<'a> Body<'a> for Forward<'a> {
     fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
         Ok(Self { to: body.id()?, message: body.rest() })
@@ -56,8 +38,7 @@ impl<'a> Body<'a> for Forward<'a> {
     }
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{name} to {}", self.to)?;
-        print_content(self.message, f)
+        write!(f, "{name} to {}", self.to)
     }
 }
 
@@ -72,7 +53,6 @@ impl<'a> Body<'a> for Forwarded<'a> {
     }
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{name} from {}", self.from)?;
-        print_content(self.message, f)
+        write!(f, "{name} from {}", self.from)
     }
 }

@@ -278,6 +278,7 @@ impl Driver {
     }
 
     /// Takes the addresses whose datagrams since the last call may be sent in batches.
+    #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers call it"))]
     pub(crate) fn take_batch_receivers(&mut self) -> Vec<SocketAddr> {
         std::mem::take(&mut self.batch_receivers)
     }

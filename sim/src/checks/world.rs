@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::{Admission, Command, Node, NodeId, Notice, Phase, Time};
 
+use super::changes::Changes;
 use super::nodes::Nodes;
-use super::steady::Changes;
 use crate::base::Index;
 use crate::kernel::{Happening, Memory};
 use admissions::Admissions;

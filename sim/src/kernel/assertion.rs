@@ -1,24 +1,20 @@
-//! Assertions about KV keys, locks and the leader, for [`Op::Expect`].
+//! Assertions about KV keys, locks and the leader, for [`Op::Expect`](crate::Op::Expect).
 
 use core::fmt;
-use core::time::Duration;
 
 use bruit_core::{Node, Phase};
 use serde::{Deserialize, Serialize};
 
-use super::{Cluster, Op, Sim, Violation};
+use super::cluster::Cluster;
 use crate::base::Index;
 use crate::process::Process;
 
-/// The time between two evaluations of an assertion that is not true yet.
-const POLL: Duration = Duration::from_millis(10);
-
-/// A statement about a cluster that [`Op::Expect`] waits for.
+/// A statement about a cluster that [`Op::Expect`](crate::Op::Expect) waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Assertion {
-    /// All running members have the same value for the KV key with this number (see [`Op::Kv`]).
+    /// All running members have the same value for the KV key with this number (see [`Op::Kv`](crate::Op::Kv)).
     KvPresent(u32),
     /// No running member has a value for the KV key with this number.
     KvAbsent(u32),
@@ -45,7 +41,7 @@ impl Assertion {
         if let Self::Holds { node, .. } | Self::Leads(node) = self { Some(*node) } else { None }
     }
 
-    fn is_true<P: Process>(&self, cluster: &Cluster<P>) -> bool {
+    pub(super) fn is_true<P: Process>(&self, cluster: &Cluster<P>) -> bool {
         let versions = |key: u32| {
             let nodes = cluster.running().filter_map(|index| cluster.node(index));
             let version = move |node: &Node| node.kv().entry(&format!("c{key}")).map(|entry| entry.version);
@@ -82,23 +78,5 @@ impl fmt::Display for Assertion {
             Self::Leads(node) => write!(f, "{node} is the leader"),
             Self::Leaders(count) => write!(f, "the number of leaders is {count}"),
         }
-    }
-}
-
-impl<P: Process> Sim<P> {
-    pub(super) fn expect(&mut self, that: Assertion, within: Duration) -> Result<(), Violation> {
-        if that.subject().is_none_or(|node| node.get() < self.cluster.len()) && that.is_true(&self.cluster) {
-            return Ok(());
-        }
-        if within.is_zero() {
-            return Err(Violation::new(
-                "expect",
-                self.cluster.now,
-                format!("expectation not met in time: {that}"),
-            ));
-        }
-        let wait = within.min(POLL);
-        self.schedule(self.cluster.now + wait, Op::Expect { that, within: within - wait });
-        Ok(())
     }
 }

@@ -1,13 +1,16 @@
-//! Sustained load: operations that repeat, and clients that contend for locks.
+//! Sustained load: operations that repeat, clients that contend for locks, and assertions that are polled.
 
 use core::time::Duration;
 
 use bruit_core::locks::LockState;
 use bruit_core::{Command, Time};
 
-use super::{Op, Sim, Violation};
+use super::{Assertion, Op, Sim, Violation};
 use crate::base::Index;
 use crate::process::Process;
+
+/// The time between two evaluations of an assertion that is not true yet.
+const POLL: Duration = Duration::from_millis(10);
 
 impl Op {
     /// The shortest period of [`Op::Every`].
@@ -37,5 +40,21 @@ impl<P: Process> Sim<P> {
             Some(_) => self.command(node, Command::Unlock(name)),
             None => self.command(node, Command::Lock(name)),
         }
+    }
+
+    pub(super) fn expect(&mut self, that: Assertion, within: Duration) -> Result<(), Violation> {
+        if that.subject().is_none_or(|node| node.get() < self.cluster.len()) && that.is_true(&self.cluster) {
+            return Ok(());
+        }
+        if within.is_zero() {
+            return Err(Violation::new(
+                "expect",
+                self.cluster.now,
+                format!("expectation not met in time: {that}"),
+            ));
+        }
+        let wait = within.min(POLL);
+        self.schedule(self.cluster.now + wait, Op::Expect { that, within: within - wait });
+        Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! The first datagram from another process of the cluster since this node started (rules A2b and C4).
 
 use crate::api::boot::Phase;
+use crate::base::id::Incarnation;
 use crate::context::{Ctx, Signal};
 use crate::membership::Membership;
 use crate::wire::{Datagram, JoinEcho, Message, NameState, Swim};
@@ -19,6 +20,10 @@ impl Membership {
         let (header, own) = (&datagram.header, &self.members.own);
         // A node receives its own Joins through a multicast group, or if it is among its seeds.
         if (header.sender, header.boot) == (own.id, own.boot()) {
+            return;
+        }
+        // A replayed datagram names no incarnation, and must change nothing (rule F5).
+        if cx.link.seal.is_some() && header.incarnation == Incarnation::NONE {
             return;
         }
         self.contacts.has_contact = true;

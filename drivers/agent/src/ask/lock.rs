@@ -15,6 +15,7 @@
 
 #[cfg(target_os = "linux")]
 mod descendants;
+mod dispatch;
 mod group;
 mod internal;
 mod job;
@@ -48,7 +49,7 @@ use crate::base::label::harmless;
 use crate::base::output::{end_output, print};
 use crate::cli::{LOCK_REFUSED, LockArgs};
 use crate::protocol::locks::LockRequest;
-pub(crate) use internal::run_internal;
+pub(crate) use dispatch::run_internal;
 use session::Session;
 use signals::{InitSignals, SignalPipe, not_ignored};
 use timer::Timer;

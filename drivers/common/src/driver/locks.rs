@@ -66,6 +66,7 @@ impl Driver {
     }
 
     /// Queues a user again if it [needs that](Self::needs_lock_request). Its former work must have stopped.
+    #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers call it"))]
     pub(crate) fn request_lock_again(
         &mut self,
         name: &str,

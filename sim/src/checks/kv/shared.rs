@@ -4,13 +4,17 @@ use core::time::Duration;
 
 use bruit_core::kv::{Entry, Keys};
 
+use crate::base::Index;
 use crate::checks::scene::Scene;
-use crate::kernel::{Check, Violation};
+use crate::kernel::{Check, Violation, have_equal_keys};
 
 /// A value that ends as soon as this may have ended at another member already.
 const SOON: Duration = Duration::from_millis(500);
 
-/// CK4: judged once, at the end, if nothing has changed for the agreement bound.
+/// The time after a restart in which a member hides restored values with a TTL.
+const SETTLE: Duration = Duration::from_secs(5);
+
+/// CK4: checked at the end, if nothing has changed for the agreement bound or the members have converged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shared;
 
@@ -26,8 +30,12 @@ fn missing<'a>(of: Keys<'a>, at: Keys<'a>) -> Option<Entry<'a>> {
 impl Check<Scene<'_>> for Shared {
     fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
         let calm = scene.world.calm().is_some_and(|calm| calm + scene.bounds.agreement <= scene.at);
-        let Some(sides) = scene.world.sides().filter(|_| calm) else { return Ok(()) };
-        for side in sides {
+        // Members that report equal fingerprints have converged, however recently.
+        let has_converged =
+            |side: &Vec<Index>| have_equal_keys(side.iter().filter_map(|node| scene.node(*node)));
+        let is_steady = scene.steady_since(scene.at).is_some_and(|steady| steady.since + SETTLE <= scene.at);
+        let sides = scene.world.sides().into_iter().flatten();
+        for side in sides.filter(|side| calm || is_steady && has_converged(side)) {
             let members = side.into_iter().filter(|node| scene.nodes.is_member(*node));
             let keys = members.filter_map(|node| Some((node, scene.node(node)?.kv())));
             let mut keys = keys.filter(|(_, kv)| kv.is_kept());

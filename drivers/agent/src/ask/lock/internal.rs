@@ -3,24 +3,18 @@
 
 use std::env;
 use std::fs::{self, File};
-use std::io::{self, stdin};
-use std::os::fd::{AsFd as _, RawFd};
-use std::os::unix::net::UnixStream;
+use std::io;
+use std::os::fd::RawFd;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command};
-
-#[cfg(target_os = "linux")]
-use super::witness;
-use super::{job, supervisor};
-use crate::base::failure::Failure;
 
 /// The names do not contain "bruit", so that `pkill bruit` misses these processes.
 pub(super) const SUPERVISOR: &str = "lock-supervisor";
 #[cfg(target_os = "linux")]
 pub(super) const WITNESS: &str = "lock-witness";
 pub(super) const JOB: &str = "lock-job";
-const MARKER: &str = "--internal";
+pub(super) const MARKER: &str = "--internal";
 const OWN_EXECUTABLE: &str = "/proc/self/exe";
 
 /// Returns a command that starts the internal process with this name.
@@ -43,23 +37,6 @@ pub(super) fn spawn(command: impl Fn() -> io::Result<Command>) -> io::Result<Chi
     // Naming the group makes std use `fork`. The `posix_spawn` of glibc leaves two signals ignored. A user
     // namespace without a mapping for the group rejects it.
     command()?.gid(rustix::process::getegid().as_raw()).spawn().or_else(|_| command()?.spawn())
-}
-
-/// Runs an internal process, if the arguments name one.
-pub(crate) fn run_internal() -> Option<Result<(), Failure>> {
-    let mut args = env::args_os().skip(1);
-    let name = args.next().filter(|marker| marker == MARKER).and(args.next())?.into_string().ok()?;
-    let run = match name.as_str() {
-        JOB => return Some(job::exec(args)),
-        SUPERVISOR => supervisor::run,
-        #[cfg(target_os = "linux")]
-        WITNESS => witness::run,
-        _ => return None,
-    };
-    let _ = fs::write("/proc/self/comm", &name);
-    let inherited = Inherited::list().unwrap_or_default();
-    let wrapper = stdin().as_fd().try_clone_to_owned().map(UnixStream::from);
-    Some(wrapper.and_then(|wrapper| run(wrapper, inherited)).map_err(Failure::refused))
 }
 
 /// The descriptors above standard error that this process has inherited. Only the job should keep them, so that

@@ -1,0 +1,58 @@
+//! The changes that interrupt a steady period: late ticks, failing disks, and changes of membership, voters or keys.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use bruit_core::{Command, MemberChange, Node, Notice, Time};
+
+use super::nodes::Nodes;
+use crate::base::Index;
+use crate::kernel::Happening;
+
+/// A tick that is later than this counts as a fault of its process.
+const LATE: Duration = Duration::from_millis(50);
+
+/// The changes that interrupt progress, in addition to those that `World` records.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Changes {
+    pub(super) latest: Time,
+    pub(super) failing_disks: BTreeSet<Index>,
+}
+
+impl Changes {
+    pub(super) fn observe(&mut self, at: Time, happening: &Happening<'_>, nodes: &dyn Nodes) {
+        match *happening {
+            Happening::DiskChanged { node, fails: true } => _ = self.failing_disks.insert(node),
+            Happening::DiskChanged { node, fails: false } => _ = self.failing_disks.remove(&node),
+            Happening::Ticked { node } if is_late(node, nodes) => {}
+            Happening::Notice { notice: Notice::Member { change, .. }, .. }
+                if *change != MemberChange::Updated => {}
+            Happening::Forged { .. }
+            | Happening::Command {
+                command:
+                    Command::SetKeyring(_)
+                    | Command::SetPriority(_)
+                    | Command::Resign
+                    | Command::Stand
+                    | Command::GiveUpVote
+                    | Command::ChangeRoster(_),
+                ..
+            }
+            | Happening::Notice {
+                notice:
+                    Notice::Roster { .. }
+                    | Notice::NoSharedKey { .. }
+                    | Notice::UnknownKey { .. }
+                    | Notice::Unsealed { .. },
+                ..
+            } => {}
+            _ => return,
+        }
+        self.latest = at;
+    }
+}
+
+/// Returns whether a timer of a process is overdue.
+pub(super) fn is_late(index: Index, nodes: &dyn Nodes) -> bool {
+    nodes.node(index).and_then(Node::next_wake).is_some_and(|wake| wake + LATE < nodes.local_now(index))
+}
