@@ -34,10 +34,10 @@ fn main() -> Result<(), Box<dyn core::error::Error>> {
     loop {
         for action in out.iter() {
             match action {
-                Action::Send { to, bytes } => drop(socket.send_to(&bytes, to)), // UDP loses some; so may we
+                Action::Send { to, bytes } => drop(socket.send_to(&bytes, to)), // the node retransmits
                 Action::Notify(notice) => println!("{} {notice:?}", now()),
                 Action::Answer(_) | Action::Store { .. } | Action::WakeAt(_) => {}
-                // Nothing else runs from this node's state; a driver gives `Event::Seed` here.
+                // This node is never cloned. A full driver would send `Event::Seed` here.
                 Action::Reseed => {}
             }
         }

@@ -1,23 +1,28 @@
-//! Broadcast: every message reaches every member, in two phases, each a choice (part C of `docs/internals/rules.md`;
-//! bimodal multicast, Birman et al., TOCS 17(2), 1999).
+//! Reliable broadcast: a fast first phase, followed by anti-entropy repair.
+//!
+//! Send a message with [`Command::Broadcast`](crate::Command::Broadcast), and choose both phases in
+//! [`BroadcastConfig`]. The design follows bimodal multicast (Birman et al.,
+//! TOCS 17(2), 1999) and is specified in part C of `docs/internals/rules.md`.
 //!
 //! ```text
-//! submit ─► first phase: relay, push, collect, multicast, or none ─► taken ─► delivered
+//! submit ─► first phase: relay, push, collect, multicast, or none ─► received ─► delivered
 //!                │                                                    ▲
 //!                └─ lost ─► missing ─► repair: requested ─────────────┤
-//!                                                 └─► nobody has it ─► Lost
+//!                                                 └─► no member has it ─► Lost
 //! ```
 //!
-//! A message is named by its origin, the origin's epoch and a number. The numbers have no gaps, so a missing message is
-//! known as soon as a later one is.
+//! A message is identified by its origin, the origin's epoch and a sequence number. Sequence numbers have no
+//! gaps, so a receiver detects a missing message as soon as it learns of a later one.
 //!
-//! Three parts are tools of all others: `log` (what has been seen of every origin, and the payloads that are kept; it sends
-//! nothing), `queue` (what waits to be sent to each member) and `relay/links` (what is known of the way to each member). All
-//! three find what belongs to a member in a `by_member`. The machines work with them: `relay`, `push` and `collect` are first
-//! phases, `repair` finds and fetches what they miss, `reports` tells how far own messages have spread, and `unattributed` keeps
-//! messages whose origin is not known yet. How they work together is in `submit` (the command), `delivery` (taking a message and
-//! handing it to the application), `parcel` (what is relayed for other machines), `question` (the broadcasts that are queries)
-//! and `read` (what a node shows of its broadcasts).
+//! # Source layout
+//!
+//! - Shared state, indexed through `by_member`: `log` (messages seen and cached payloads; it sends nothing),
+//!   `queue` (outgoing messages) and `relay/links` (link statistics).
+//! - First phases: `relay`, `push` and `collect`.
+//! - `repair` fetches missed messages, `reports` tracks delivery, and `unattributed` buffers messages from
+//!   unknown origins.
+//! - Coordination: `submit` (the command), `delivery` (receiving and delivering), `parcel` (store payloads),
+//!   `question` (queries) and `read` (public views).
 
 mod by_member;
 mod collect;

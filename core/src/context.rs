@@ -21,7 +21,7 @@ pub(crate) struct Ctx<'a> {
     pub(crate) config: &'a Config,
     /// The roots of all tables that are reconciled, as they were when the call began.
     pub(crate) roots: [u64; TABLES],
-    /// What this node tells of its keys of the cluster, at that time.
+    /// The KV summary that this node advertises at that time.
     pub(crate) kv: KvTold,
     pub(crate) out: &'a mut Outbox,
     pub(crate) stats: &'a mut Stats,
@@ -92,7 +92,7 @@ pub(crate) enum Signal {
     MemberExpired(NodeId),
     /// A member does not answer, so it is to be probed next.
     MemberSilent(NodeId),
-    /// Another process runs under the own id, so this one may have gone on from a snapshot (rule A2c).
+    /// Another process uses this node's id, so this process may have been resumed from a snapshot (rule A2c).
     Duplicate,
     /// Others have messages of this node that this process has not sent, in its own epoch or a later one (rule A1).
     EpochUsed(u64),
@@ -102,9 +102,9 @@ pub(crate) enum Signal {
     RosterSeen(NodeId),
     /// The roster of this node has given way to that of another life.
     LifeLeft,
-    /// The own record must show this part in elections.
+    /// The local record must show this election role.
     Candidacy(Candidacy),
-    /// The own record must show whether this node gives up its vote.
+    /// The local record must show whether this node is giving up its vote.
     GivesUpVote(bool),
     /// It is to be found out whether this node answers at this address.
     AskAlive { id: NodeId, addr: SocketAddr },

@@ -29,7 +29,8 @@ impl Node {
     /// let roster = Roster::of_voters(["db-1", "db-2", "db-3"]);
     /// node.handle(Event::Command(Command::ChangeRoster(RosterChange::Replace(roster))), Time::ZERO);
     /// let words = node.explain(&Rejected::NotLeader);
-    /// assert!(words.starts_with("nobody leads: 1 of 3 voters are up, and 2 must be; db-2 and db-3 are missing"));
+    /// let expected = "no leader: 1 of 3 voters are up, and 2 must be; db-2 and db-3 are missing";
+    /// assert!(words.starts_with(expected));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[must_use]
@@ -50,16 +51,16 @@ impl Node {
     fn explain_not_leader(&self) -> String {
         if let Leadership::Following { leader, .. } = self.election().leadership() {
             return format!(
-                "only the leader changes the roster: give the command to {}",
+                "only the leader can change the roster: send the command to {}",
                 self.name_of(leader)
             );
         }
         self.missing_votes().map_or_else(
             || {
-                "only the leader changes the roster, and nobody leads yet; try again in some seconds"
+                "only the leader can change the roster, and there is no leader yet; retry in a few seconds"
                     .to_owned()
             },
-            |missing| format!("nobody leads: {missing}. If they are gone for good, force another roster"),
+            |missing| format!("no leader: {missing}. If they are permanently lost, force a new roster"),
         )
     }
 

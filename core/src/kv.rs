@@ -1,20 +1,25 @@
-//! The keys of the cluster: one table that every member holds, writes and deletes from, and that stays when a writer goes (part D
-//! of `docs/internals/rules.md`, rules D9 to D13).
+//! The KV store: a replicated, eventually consistent key-value store in which the last write wins.
+//!
+//! Every member has a full replica and can write any key, and keys outlive their writer. Write with
+//! [`Command::Kv`](crate::Command::Kv) and read with [`Node::kv`](crate::Node::kv). For data that belongs to
+//! one member, see the [member maps](crate::store).
 //!
 //! ```text
-//! write ─► table ─► fresh entries ─► relay to all ─► the later write of each key stays ─► visible, and a change for watchers
+//! write ─► table ─► unsent writes ─► relay to all ─► last write wins ─► visible, and reported to watchers
 //!            ▲                            └─ lost                                  ▲
-//!            └─ disk           fourth roots differ ─► exchange ─► missing entries ─┘
+//!            └─ disk     root hashes differ ─► anti-entropy ─► missing entries ────┘
 //! ```
 //!
-//! No member has a duty of its own: no failure detector, quorum or leader takes part, so nothing happens when a member leaves,
-//! fails or returns. The table is the fourth one of the reconciliation, and what it finds missing travels in
-//! parcels of the relay, as fresh writes do.
+//! The store does not depend on the failure detector, a quorum or a leader, so nothing fails over when a
+//! member leaves, fails or returns. Anti-entropy compares the replicas, and missing entries are relayed like
+//! new writes. See `docs/internals/rules.md`, rules D9 to D13.
 //!
-//! Files: `entry` (the last write of a key, and which of two is the later one), `table` (all entries), `compare` (the
-//! comparison with other members), `complete` (whether this member knows all keys), `hand_over` (what a member does before
-//! it leaves), `remembered` (which keys without a value are kept), `write` (the command), `send` (parcels), `disk` (the slots), `unsaved` (what the larger slots lack), `read` (what
-//! the application sees).
+//! # Source layout
+//!
+//! Files: `entry` (a key's last write, and conflict resolution), `table` (all entries), `compare`
+//! (anti-entropy), `complete` (initial sync), `hand_over` (replication before a leave), `remembered`
+//! (tombstones), `write` (the command), `send` (store payloads), `disk` (persistence), `unsaved` (dirty
+//! keys), `read` (public views).
 
 mod compare;
 mod complete;
@@ -73,7 +78,7 @@ const FULL_PAUSE: Duration = Duration::from_secs(30);
 /// The least time between two notices that deletes are forgotten early.
 const FORGETFUL_PAUSE: Duration = Duration::from_secs(24 * 3_600);
 
-/// The deadlines of the keys of the cluster. Those that are due together fire in this order.
+/// The timers of the KV store. Timers that are due together fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Timer {
     /// Fresh writes must be sent.
@@ -100,7 +105,7 @@ enum Timer {
     Forgetful,
 }
 
-/// The keys of the cluster, as one node has them.
+/// One node's replica of the KV store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Kv {
     me: NodeId,
@@ -416,7 +421,7 @@ impl Kv {
         }
     }
 
-    /// Takes an entry of another member, if it is later than the own one. Returns whether it is.
+    /// Merges another member's entry if it is newer than the local one, and returns whether it was.
     fn take(&mut self, key: &Key, entry: entry::Entry, purpose: KvPurpose, cx: &mut Ctx<'_>) -> bool {
         if !self.table.has_room(key, &entry, cx.config.store.quota_bytes as usize) {
             cx.stats.kv_refused += 1;

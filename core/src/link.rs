@@ -50,12 +50,12 @@ impl Link {
         Self { cluster, id, boot, prefix, sequence: 0, mtu, seal: None }
     }
 
-    /// The random number of the own process.
+    /// Returns the boot number of this process.
     pub(crate) const fn boot(&self) -> u64 {
         self.boot
     }
 
-    /// The tag of the own cluster.
+    /// Returns the tag of this node's cluster.
     pub(crate) const fn cluster(&self) -> u64 {
         self.cluster
     }
@@ -102,7 +102,7 @@ impl Link {
             stats.count_misbehavior(Misbehavior::Incarnation);
             return None;
         }
-        // A datagram under this node's own id reveals another process of the id, whoever its receiver is.
+        // A datagram sent under this node's id reveals a duplicate process, regardless of its receiver.
         if ![NodeId::NOBODY, self.id].contains(&header.receiver) && header.sender != self.id {
             stats.dropped_wrong_receiver += 1;
             return None;

@@ -15,8 +15,8 @@
 //! sum of the fingerprints of its items. No message needs memory of an earlier one, so a lost message costs a
 //! repetition and nothing else.
 //!
-//! This code does not know what an item is: members, the frontiers of the store, the marks of the broadcast and the
-//! keys of the cluster are tables of one mechanism. A machine that has a table implements [`Table`] and holds a
+//! This code does not know what an item is: members, the frontiers of the store, the marks of the broadcast
+//! and the KV store are tables of one mechanism. A machine that has a table implements [`Table`] and holds a
 //! [`Comparison`]. Membership has fingerprints of its own, and holds a [`Sync`].
 //!
 //! Files: [`tree`] (fingerprints), [`exchange`] (what the messages carry, and how much a partner gets), [`sync`] (when

@@ -1,20 +1,25 @@
-//! The key-value store: every member owns a map that all others read (part D of `docs/internals/rules.md`; Scuttlebutt,
-//! van Renesse et al., LADIS 2008).
+//! Member maps: each member owns a key-value map, which is replicated to all other members.
+//!
+//! Replication is eventually consistent. Write to this node's map with
+//! [`Command::Write`](crate::Command::Write), and read all maps with [`Node::store`](crate::Node::store). For
+//! keys that outlive their writer, see the [KV store](crate::kv). The protocol is based on Scuttlebutt (van
+//! Renesse et al., LADIS 2008) and is specified in part D of `docs/internals/rules.md`.
 //!
 //! ```text
-//! write ─► own map ─► segment ─► relay to all ─► joins the copy's version ─► visible, and a change for watchers
-//!                                     │                    ▲
-//!                                     └─ lost, too early ──┤
-//!          frontiers differ ─► pull ─► segments ───────────┘
+//! write ─► local map ─► segment ─► relay to all ─► extends the replica ─► visible, and reported to watchers
+//!                                       │                    ▲
+//!                                       └─ lost, too early ──┤
+//!         map versions differ ─► pull ─► segments ───────────┘
 //! ```
 //!
-//! Each write raises the version of the map by one. A segment is all that a map has between two versions, so a copy that joins
-//! it to its own version misses nothing. Only the owner forgets deleted keys, by a floor in its own stream, so that a deleted key
-//! never comes back.
+//! Each write increments the map's version. A segment contains all changes between two versions, so a replica
+//! that applies it on top of its current version misses nothing. Only the owner discards tombstones, by
+//! raising a floor that replicates with the map, so a deleted key never reappears.
 //!
-//! Files: `map` (one map at one version), `replica` (its copy, and what has come of a newer
-//! version), `frontiers` (which maps differ), `pulls` (what to ask for), `own` (the commands, and the own map), `read` (what
-//! the application sees).
+//! # Source layout
+//!
+//! Files: `map` (one map at one version), `replica` (a copy, and partly received updates), `frontiers` (which
+//! maps differ), `pulls` (what to request), `own` (commands and the local map), `read` (public views).
 
 mod entries;
 mod frontiers;
@@ -84,7 +89,7 @@ enum Timer {
     Former(NodeId),
     /// Own deleted keys may be forgotten.
     Purge,
-    /// The own map must be written to disk.
+    /// The local map must be written to disk.
     Persist,
 }
 
@@ -92,7 +97,7 @@ enum Timer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Store {
     me: NodeId,
-    /// The copies of all maps, the own map among them.
+    /// The replicas of all maps, including the local map.
     maps: BTreeMap<NodeId, Replica>,
     /// The key of the hashes of all maps.
     secret: u64,
@@ -314,7 +319,7 @@ impl Store {
         }
     }
 
-    /// Hides the values that have ended. Those of the own map are deleted (rule D5).
+    /// Hides expired values, and deletes those in the local map (rule D5).
     fn on_end(&mut self, owner: NodeId, cx: &Ctx<'_>) {
         let Some(replica) = self.maps.get_mut(&owner) else { return };
         let ended: Vec<Key> = core::iter::from_fn(|| replica.map.pop_ended(cx.now)).collect();
@@ -358,7 +363,7 @@ impl Store {
             if map.version <= from || map.version == 0 {
                 continue;
             }
-            // Below the floor something was deleted of which nothing is left: the reader begins anew (rule D1).
+            // Tombstones below the floor are gone, so the reader must start from the beginning (rule D1).
             let from = if from >= map.floor || floor == map.floor { from } else { 0 };
             let bytes = map.cut(from, share, cx.now);
             let id = StoreWrite::new(owner, epoch, self.rng.next_u64());
@@ -367,7 +372,7 @@ impl Store {
         }
     }
 
-    /// Compares the map of a member anew, because the member is in another epoch now.
+    /// Compares a member's map again, because the member has moved to a new epoch.
     pub(crate) fn on_member_epoch(&mut self, id: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) {
         let Some(replica) = self.maps.get_mut(&id).filter(|_| id != self.me) else { return };
         if peers.writes_in(id).is_some_and(|epoch| epoch > replica.map.epoch)

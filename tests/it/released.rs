@@ -22,6 +22,7 @@ fn hidden_items_of_the_core_still_exist() {
     let _: fn(Node, usize) -> Node = Node::remembering;
     let _: fn(&Node) -> bool = Node::doubts_nobody;
     let _: fn(Keys<'static>) -> bool = Keys::is_kept;
+    let _: fn(bruit_core::wire::Kind) -> bruit_core::wire::Standing = bruit_core::wire::Kind::standing;
 }
 
 #[test]
@@ -58,4 +59,19 @@ mod driver_internals {
 /// Hidden re-exports. All drivers take them from `bruit_driver::udp::exports`.
 mod driver_exports {
     use bruit::{Field, Follower, Hearsay, KvFollower, Ratio, Rounds, bruit_core};
+}
+
+/// The message codecs and text helpers of the core, which only the drivers, the simulator and tests need.
+mod core_internals {
+    use bruit_core::text::{decode, decode_lossy, duration};
+    use bruit_core::wire::{
+        Accused, Ack, Alive, Ask, Candidacy, Claim, Compare, Content, Datagram, Delta, ENVELOPE_BYTES_MAX,
+        Election, Errand, Forward, Forwarded, Forwarding, Fragment, Frontier, Frontiers, Gossip, HeldRoster,
+        Holder, Item, Items, Join, JoinAnswer, JoinEcho, KeyRange, KvChanges, KvEntries, KvItem, KvPurpose,
+        KvState, KvWriter, LeaseAsk, LeaseVote, Lock, LockSays, LockWord, LockWords, Locks, Messages, Nack,
+        NameState, NewKey, Part, Ping, PingReq, Position, Progress, Publish, PublishAck, Pull, Purpose,
+        Queries, Quorum, RangeItems, Reconcile, Record, RecordFields, RelayedAck, Request, Response, RingArc,
+        RosterAsk, RosterPart, Run, Runs, Says, Scuttle, Segment, SegmentWriter, Standing, State, States,
+        Step, Swim, Tally, Verdict, Want, compose, fragments, open,
+    };
 }

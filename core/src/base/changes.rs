@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::limits::CHANGES_MAX;
 
-/// A place in the changes that a node has seen. It means nothing to another node, and nothing to this one after a restart.
+/// A position in a node's change log. It is valid only for the process that returned it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cursor {
     /// A random number of the process.
@@ -15,13 +15,14 @@ pub struct Cursor {
     pub(crate) at: u64,
 }
 
-/// Not all changes behind a cursor are known any more: read all that is of interest, and go on from the present cursor.
+/// The error for a cursor whose changes are no longer available. Read the current state again, and continue
+/// from a new cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resync;
 
 impl core::fmt::Display for Resync {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str("not all changes behind the cursor are known any more; read the maps anew")
+        f.write_str("the changes since this cursor are no longer available; read the current state again")
     }
 }
 

@@ -6,18 +6,20 @@ use core::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
-/// The permanent id of a member, chosen by the user and unique in the cluster.
+/// A member's permanent id, chosen by the user and unique in the cluster.
 ///
-/// Zero means "nobody" on the wire and is refused by [`Node::new`](crate::Node::new).
+/// Zero is reserved, and [`Node::new`](crate::Node::new) rejects it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
 impl NodeId {
-    /// The id that no member has. As the receiver of a datagram it stands for an unknown member, or for a group.
+    /// The reserved id. As a datagram's receiver, it means an unknown member or a multicast group.
     pub const NOBODY: Self = Self(0);
 
-    /// Computes the id of a member from its name. A name has the same id in every release: SipHash-2-4 of its UTF-8
-    /// bytes under the all-zero key, and one if that is zero.
+    /// Derives a member id from a name.
+    ///
+    /// The result is the same in every release: SipHash-2-4 of the UTF-8 bytes with an all-zero key, or 1 if
+    /// that hash is zero.
     #[must_use]
     pub fn from_name(name: &str) -> Self {
         Self(hash64(name.as_bytes()).max(1))
@@ -39,25 +41,28 @@ pub(crate) fn hash64(bytes: &[u8]) -> u64 {
 /// The [`hash64`] of no bytes.
 pub(crate) const HASH_OF_NOTHING: u64 = 0x1e92_4b9d_7377_00d7;
 
-/// The version of a member's record: the epoch of its boot, and a counter within the epoch. Ordered as a pair.
+/// The version of a member's record, ordered by epoch and then by counter.
 ///
-/// The driver picks `epoch` at each boot, above all earlier ones. Only the member itself raises `counter`: to
-/// refute a suspicion, or to announce a change of its record (SWIM §4.2, rules A1 and A3). The upper part of the counter is
-/// the number of the record, and the lower 16 bits count the refutations since it was published. So a refutation does not
-/// change the record, and the record need not be sent again (rule B2). It is printed as epoch, record and refutations,
-/// such as `7.2+1`, without the refutations if there are none.
+/// At each boot, the driver picks an `epoch` above all earlier ones. Only the member itself increases
+/// `counter`, to refute a suspicion or to announce a changed record (SWIM §4.2, rules A1 and A3).
+///
+/// The counter's upper bits number the record, and its lower 16 bits count refutations since that record was
+/// published. A refutation therefore does not require resending the record (rule B2).
+///
+/// It is displayed as `epoch.record+refutations`, such as `7.2+1`, or `7.2` without refutations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Incarnation {
-    /// The number of the boot, below 2⁶³. A driver without a disk uses the clock in nanoseconds.
+    /// The epoch of the boot, below 2⁶³. A driver without a disk uses the wall clock in nanoseconds.
     pub epoch: u64,
-    /// The number of the announcement within the epoch, below 2³¹: the record in the upper bits, refutations in the lower 16.
+    /// The counter within the epoch, below 2³¹: the record number in the upper bits, and refutations in the
+    /// lower 16.
     pub counter: u32,
 }
 
 impl Incarnation {
-    /// The first epoch that is out of range; no correct member uses it (rule A3).
+    /// The exclusive upper bound for epochs. Larger values are protocol violations (rule A3).
     pub const EPOCH_END: u64 = 1 << 63;
-    /// The first counter that is out of range; no correct member uses it (rule A3).
+    /// The exclusive upper bound for counters. Larger values are protocol violations (rule A3).
     pub const COUNTER_END: u32 = 1 << 31;
 
     /// The incarnation in the header of a process that waits for its id: it publishes none.
@@ -66,37 +71,38 @@ impl Incarnation {
     /// The bits of the counter that count refutations.
     const REFUTATIONS: u32 = 0xffff;
 
-    /// The first incarnation of an epoch, with counter 0.
+    /// Returns the first incarnation of an epoch, with counter 0.
     #[must_use]
     pub const fn first(epoch: u64) -> Self {
         Self { epoch, counter: 0 }
     }
 
-    /// Whether both numbers are in their range, so that a correct member can have this incarnation (rule A3).
+    /// Returns whether the epoch and the counter are in range, as they are for any correct member (rule A3).
     #[must_use]
     pub const fn is_sane(self) -> bool {
         self.epoch < Self::EPOCH_END && self.counter < Self::COUNTER_END
     }
 
-    /// The incarnation at which the record was published: this one without its refutations.
+    /// Returns the incarnation at which the record was published, that is, without refutations.
     #[must_use]
     pub const fn published(self) -> Self {
         Self { epoch: self.epoch, counter: self.counter & !Self::REFUTATIONS }
     }
 
-    /// The number of the record within the epoch.
+    /// Returns the record number within the epoch.
     #[must_use]
     pub const fn record(self) -> u32 {
         self.counter >> Self::REFUTATIONS.count_ones()
     }
 
-    /// The number of refutations since the record was published.
+    /// Returns the number of refutations since the record was published.
     #[must_use]
     pub const fn refutations(self) -> u32 {
         self.counter & Self::REFUTATIONS
     }
 
-    /// The next incarnation with a changed record: in this epoch, or in the next one if the counter is at its end (rule A1).
+    /// Returns the incarnation for a changed record. It moves to the next epoch if the counter is exhausted
+    /// (rule A1).
     #[must_use]
     pub const fn next(self) -> Self {
         let counter = (self.counter | Self::REFUTATIONS) + 1;
@@ -107,7 +113,8 @@ impl Incarnation {
         }
     }
 
-    /// The next incarnation with the same record, or with the next record if too many refutations were counted.
+    /// Returns the incarnation for a refutation. It moves to the next record number if the refutation count
+    /// is exhausted.
     #[must_use]
     pub const fn refuted(self) -> Self {
         if self.refutations() < Self::REFUTATIONS {
@@ -125,42 +132,48 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// The rank of a process among all processes that use its id. Of two that run, the one with the *smaller* rank stays
-/// (rule A2). Ordered as a triple; after the process's first contact it changes only with the boot number.
+/// The precedence of a process among those that use the same id.
+///
+/// If two are running, the one with the *smaller* rank survives (rule A2). Ranks compare field by field. Once
+/// a process has reached a member, its rank changes only with its boot number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Rank {
-    /// The smaller, the longer this process or its predecessors have held the id: one less than the seniority of the
-    /// process that it took the id over from, or its first epoch if it found the id unused. A process that took the id
-    /// without any contact adds the time until its first contact.
+    /// A smaller value means that this process or its predecessors have had the id for longer.
+    ///
+    /// It is the predecessor's seniority minus one, or the process's first epoch if the id was unused. A
+    /// process that claimed the id without reaching a member adds the time until its first contact.
     pub seniority: u64,
-    /// How often the process has drawn a new boot number because it found a copy of itself.
+    /// How many times the process has picked a new boot number after detecting a clone of itself.
     pub draws: u16,
-    /// The boot: the random number of the process.
+    /// The process's random boot number.
     pub boot: u64,
 }
 
-/// The state of a member in the local view. The variants are ordered as verdicts about one incarnation override
-/// each other: the greater one wins (SWIM §4.2; a graceful leave wins over a presumed failure).
+/// The state of a member in the local view.
+///
+/// The variants are ordered by precedence: for the same incarnation, the greater state wins (SWIM §4.2). A
+/// graceful leave therefore overrides a presumed failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum MemberState {
-    /// The member answers, or nobody has suspected it.
+    /// The member responds to probes, or has not been suspected.
     Alive,
-    /// A member got no answer from it. It still counts as a member and has time to refute.
+    /// A probe of the member has failed. It still counts as a member, and has time to refute the suspicion.
     Suspect,
-    /// The suspicion was not refuted in time: the member is taken to have failed.
+    /// The suspicion was not refuted in time, so the member is considered failed.
+    #[doc(alias("dead", "failed"))]
     Down,
     /// The member has left, or an operator has removed it.
     Left,
 }
 
 impl MemberState {
-    /// Whether the member can be used: it is Alive or Suspect. A suspect still counts as a member.
+    /// Returns whether the member is usable, that is, Alive or Suspect.
     #[must_use]
     pub const fn is_live(self) -> bool {
         matches!(self, Self::Alive | Self::Suspect)
     }
 
-    /// The name in lower case, as traces and commands spell it.
+    /// Returns the lower-case name used in traces and commands.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -172,15 +185,15 @@ impl MemberState {
     }
 }
 
-/// The id of a broadcast, the same on every member: its origin, the epoch in which the origin sent it, and its
-/// number within that epoch. Ordered as a triple.
+/// The cluster-wide id of a broadcast, ordered by origin, epoch and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MessageId {
     /// The member that sent the broadcast.
     pub origin: NodeId,
-    /// The epoch of the origin's incarnation when it sent the broadcast (rule A1).
+    /// The origin's epoch when it sent the broadcast. Each restart uses a new epoch, so ids are not reused
+    /// (rule A1).
     pub epoch: u64,
-    /// The number of the broadcast in that epoch, from 1 without gaps.
+    /// The sequence number within the epoch. It starts at 1 and has no gaps.
     pub seq: u64,
 }
 
@@ -190,12 +203,15 @@ impl fmt::Display for MessageId {
     }
 }
 
-/// A version of a member's map in the store. Of two versions of one map the greater one is the later.
+/// A version of a member map or of a KV value. The greater version is the newer.
+///
+/// The fields are described for member maps. For the KV store, see
+/// [`Entry::version`](crate::kv::Entry::version).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
-    /// The epoch of the owner in which it was written.
+    /// The owner's epoch at the time of the write.
     pub epoch: u64,
-    /// The number of the write in that epoch.
+    /// The sequence number of the write within that epoch.
     pub number: u64,
 }
 
@@ -205,36 +221,39 @@ impl fmt::Display for Version {
     }
 }
 
-/// A named piece of durable state. A driver keeps the latest bytes of each slot and hands them back at the next
-/// start, in [`Boot::restored`](crate::Boot::restored) (rule G2).
+/// A named piece of durable state.
+///
+/// The driver stores the latest bytes of each slot, and passes them back in
+/// [`Boot::restored`](crate::Boot::restored) at the next start (rule G2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Slot {
     /// The highest epoch that this member has used: 8 bytes, little-endian.
     Epoch,
-    /// The set of broadcasts that this member has delivered; written if `broadcast.persist_seen` says so.
+    /// The set of broadcasts that this member has delivered. It is written as `broadcast.persist_seen`
+    /// specifies.
     SeenSet,
-    /// The own map of the store, written `store.persist_after` a change.
+    /// This member's map. It is written `store.persist_after` after a change.
     Map,
-    /// The version of the roster, and its bytes.
+    /// The roster and its version.
     Roster,
-    /// A bound of the rounds that this voter has promised itself to: 8 bytes, little-endian; written if
-    /// `election.durable` says so (rule E5).
+    /// An upper bound on the ballots that this voter has promised: 8 bytes, little-endian. It is written only
+    /// with `election.durable` (rule E5).
     Ballot,
-    /// To which cluster, member and lives the other slots belong: [`Lives`](crate::Lives).
+    /// The cluster, member and generations that wrote the other slots. See [`Lives`](crate::Lives).
     Life,
-    /// All keys of the cluster.
+    /// A full snapshot of the KV store.
     Kv,
-    /// The keys of the cluster that have changed since [`Slot::Kv`] was written: about 1 MiB.
+    /// The KV keys that have changed since [`Slot::Kv`] was written, up to about 1 MiB.
     KvRecent,
-    /// Those that have changed since [`Slot::KvRecent`] was written: at most 64 KiB.
+    /// The KV keys that have changed since [`Slot::KvRecent`] was written, up to 64 KiB.
     KvLatest,
     /// The ids and addresses of some members, which the next start tries in addition to its seeds (rule B25).
     Members,
 }
 
 impl Slot {
-    /// All slots. New ones come last, so that the place of a slot can be its number.
+    /// All slots. New slots are appended, so an index into this list is stable.
     pub const ALL: &[Self] = &[
         Self::Epoch,
         Self::SeenSet,
@@ -248,7 +267,8 @@ impl Slot {
         Self::Members,
     ];
 
-    /// The name of the file in which the drivers of this repository keep the slot.
+    /// Returns the file name that bruit's drivers use for this slot. Those files contain a header before the
+    /// slot's bytes.
     #[must_use]
     pub const fn file_name(self) -> &'static str {
         match self {
@@ -266,12 +286,16 @@ impl Slot {
     }
 }
 
-/// The id of one [`Command::Ping`](crate::Command::Ping), unique within a boot. Its notice carries it.
+/// Identifies one [`Command::Ping`](crate::Command::Ping) in the resulting notice. It is unique within a
+/// boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PingId(pub u64);
 
-/// Makes an address for a node that has none of its own (Maelstrom's `n0`, a node behind HTTP): `number` inside the
-/// unique-local block `fdb7:7569::/32`, port 1. Different numbers give different addresses.
+/// Returns a synthetic address for a node that has no socket address, such as Maelstrom's `n0` or a node
+/// behind HTTP.
+///
+/// The address embeds `number` in the unique-local block `fdb7:7569::/32`, with port 1. Different numbers
+/// give different addresses.
 #[must_use]
 pub fn virtual_addr(number: u64) -> SocketAddr {
     let low = number.to_be_bytes();

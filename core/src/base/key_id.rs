@@ -4,12 +4,12 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The id of a key, which follows from the key and says nothing about it.
+/// The id of an encryption key. It is derived from the key and reveals nothing about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyId(pub u32);
 
 impl KeyId {
-    /// The id that no key has. It stands for datagrams that are not encrypted.
+    /// The reserved id that represents unencrypted datagrams.
     pub const UNSEALED: Self = Self(0);
 }
 

@@ -13,8 +13,9 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use crate::base::limits::{TAG_BYTES_MAX, TAGS_BYTES_MAX};
 
-/// The tags of a member, sorted by key. Each counts the bytes of its key and its value, and 2 more; they count at most
-/// `limits::TAGS_BYTES_MAX` (192) together.
+/// A member's tags, sorted by key.
+///
+/// Their keys and values, plus 2 bytes per tag, must not exceed `limits::TAGS_BYTES_MAX` (192) bytes.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Tags<'a> {
     /// For each tag the length of the key, the key, the length of the value and the value.
@@ -37,30 +38,30 @@ pub(crate) enum TagError {
 }
 
 impl<'a> Tags<'a> {
-    /// The value of the tag with this key.
+    /// Returns the value of the tag with this key.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
         self.iter().find(|(other, _)| *other == key).map(|(_, value)| value)
     }
 
-    /// The tags as key and value, in the order of the keys.
+    /// Iterates over the keys and values, in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         pairs(&self.bytes).flatten()
     }
 
-    /// Whether there is no tag.
+    /// Returns whether there are no tags.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// These tags as a map, to change them and to set them again.
+    /// Copies the tags into a map, which can be edited and set again.
     #[must_use]
     pub fn to_map(&self) -> BTreeMap<String, String> {
         self.iter().map(|(key, value)| (key.into(), value.into())).collect()
     }
 
-    /// These tags with their bytes copied, so that they borrow nothing.
+    /// Copies any borrowed data and returns owned tags.
     #[must_use]
     pub fn into_owned(self) -> Tags<'static> {
         Tags { bytes: Cow::Owned(self.bytes.into_owned()) }
@@ -126,7 +127,7 @@ fn text<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
     core::str::from_utf8(text).ok()
 }
 
-/// Writes the tags as `key=value`, with a comma between two.
+/// Formats the tags as comma-separated `key=value` pairs.
 impl fmt::Display for Tags<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (place, (key, value)) in self.iter().enumerate() {
@@ -142,7 +143,7 @@ impl fmt::Debug for Tags<'_> {
     }
 }
 
-/// Tags serialise as a map of texts.
+/// Serialises the tags as a map of strings.
 impl Serialize for Tags<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(Some(self.iter().count()))?;

@@ -1,5 +1,4 @@
-//! Text files as people save them: in UTF-8 or UTF-16, with a byte-order mark, or with the line ends of other
-//! systems; and durations as they write them. Also escapes text for terminals.
+//! Text helpers for the drivers: decoding files, parsing durations and escaping terminal output.
 
 mod escape;
 
@@ -10,11 +9,12 @@ use core::time::Duration;
 
 pub use escape::{abridged, escaped, escaped_lines, needs_escape, quoted};
 
-/// The text of a file or of standard input, without a byte-order mark and with `\n` at the ends of its lines.
-/// UTF-16 is read if the file says so by its mark, as PowerShell and editors of Windows write it.
+/// Decodes a text file, removes its byte-order mark and normalises line endings to `\n`.
+///
+/// UTF-16, as written by PowerShell and Windows editors, is accepted if it has a byte-order mark.
 ///
 /// # Errors
-/// It is in another encoding; the error says how to mend that.
+/// Fails on any encoding other than that or UTF-8. The message explains how to fix the file.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     if let Some(text) = utf16(bytes) {
         return text;
@@ -28,10 +28,11 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
     }
 }
 
-/// The same for a file in which a wrong line harms no other one: what is not UTF-8 is replaced by `U+FFFD`.
+/// Decodes like [`decode`], but replaces invalid UTF-8 with `U+FFFD`. Use it for files whose lines are
+/// independent.
 ///
 /// # Errors
-/// It begins like UTF-16 and is damaged, or looks like UTF-16 without a mark.
+/// Fails on corrupt UTF-16, and on UTF-16 without a byte-order mark.
 pub fn decode_lossy(bytes: &[u8]) -> Result<String, String> {
     utf16(bytes).unwrap_or_else(|| Ok(plain(&String::from_utf8_lossy(bytes))))
 }
@@ -70,10 +71,10 @@ const UNITS: [(&str, u64); 7] = [
     ("d", 86_400_000_000_000),
 ];
 
-/// Reads a duration: a number and a unit, which is ns, us, ms, s, m, h or d.
+/// Parses a duration: a number followed by ns, us, ms, s, m, h or d.
 ///
 /// # Errors
-/// It is something else, or longer than 584 years.
+/// Fails on any other format, and on durations above 584 years.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let wrong =
         || format!("{text:?} is not a duration: give a number and ns, us, ms, s, m, h or d, such as 500ms");

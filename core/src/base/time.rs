@@ -9,48 +9,50 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A moment: nanoseconds since an origin that the driver picks, such as its start or the boot of the machine. It is
-/// printed as `1.250s`.
+/// A monotonic instant, in nanoseconds since an origin that the driver picks, such as process start or host
+/// boot.
+///
+/// It is displayed as `1.250s`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Time(u64);
 
 impl Time {
-    /// The origin itself.
+    /// The origin.
     pub const ZERO: Self = Self(0);
-    /// The last moment, 584 years after the origin. Arithmetic stops here.
+    /// The latest representable time, 584 years after the origin. Arithmetic saturates here.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// The moment `nanos` nanoseconds after the origin.
+    /// Returns the time `nanos` nanoseconds after the origin.
     #[must_use]
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
-    /// The moment `millis` milliseconds after the origin, or [`Time::MAX`].
+    /// Returns the time `millis` milliseconds after the origin, saturating at [`Time::MAX`].
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis.saturating_mul(1_000_000))
     }
 
-    /// The moment `secs` seconds after the origin, or [`Time::MAX`].
+    /// Returns the time `secs` seconds after the origin, saturating at [`Time::MAX`].
     #[must_use]
     pub const fn from_secs(secs: u64) -> Self {
         Self(secs.saturating_mul(1_000_000_000))
     }
 
-    /// Nanoseconds since the origin.
+    /// Returns the nanoseconds since the origin.
     #[must_use]
     pub const fn as_nanos(self) -> u64 {
         self.0
     }
 
-    /// Whole milliseconds since the origin.
+    /// Returns the whole milliseconds since the origin.
     #[must_use]
     pub const fn as_millis(self) -> u64 {
         self.0 / 1_000_000
     }
 
-    /// The time from `earlier` to this moment; zero if `earlier` is the later one.
+    /// Returns the duration since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))

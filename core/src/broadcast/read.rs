@@ -11,7 +11,7 @@ use crate::base::limits::REASSEMBLIES_MAX;
 use crate::base::time::Time;
 use crate::config::Config;
 
-/// The own broadcasts whose first phase has not ended.
+/// This node's broadcasts whose first phase has not completed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pending {
     /// The number of messages.
@@ -20,53 +20,54 @@ pub struct Pending {
     pub bytes: usize,
 }
 
-/// The progress of an own broadcast for which a report was requested (rule C6).
+/// The delivery progress of a broadcast that requested reports (rule C6).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// The id of the broadcast.
     pub id: MessageId,
     /// The number of members alive when it was submitted, this node included.
     pub of: usize,
-    /// The number of them that have it.
+    /// How many of those members have received it.
     pub have: usize,
-    /// The members that have not acknowledged it yet, in the order of ids.
+    /// The members that have not acknowledged it yet, ordered by id.
     pub missing: Vec<NodeId>,
 }
 
-/// The state in which this node knows the broadcasts of one origin in one epoch.
+/// The high-water mark for one epoch of an origin: which of its broadcasts this node has received.
+#[doc(alias = "high-water mark")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// The member that sent the broadcasts.
     pub origin: NodeId,
     /// The epoch in which it sent them.
     pub epoch: u64,
-    /// The number up to which every message has been received or given up. Messages below the base of a late joiner
-    /// (rule C4) count as given up.
+    /// The sequence number up to which every message was received or declared lost. Messages skipped because
+    /// they predate this node's join count as lost (rule C4).
     pub contiguous: u64,
-    /// The highest number that is known to exist.
+    /// The highest sequence number known to exist.
     pub highest: u64,
-    /// The ranges below `highest` that are missing and not given up, in ascending order.
+    /// The ranges below `highest` that are missing and not yet declared lost, in ascending order.
     pub gaps: Vec<(u64, u64)>,
 }
 
-/// The memory that the broadcast uses at present, to compare with its limits.
+/// The current memory use of the broadcast subsystem, for comparison with its limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// The number of payloads kept.
+    /// The number of cached payloads.
     pub cached: usize,
     /// The bytes of cached broadcasts; at most `broadcast.cache_bytes_max`.
     pub cached_bytes: usize,
-    /// The number of messages that are held back for the order of their origin, or for the disk.
+    /// The number of messages waiting for in-order delivery or for a disk write.
     pub held_back: usize,
-    /// The number of epochs of which missing messages are requested.
+    /// The number of epochs for which missing messages are being requested.
     pub wanted: usize,
-    /// The number of ranges of missing messages of all origins.
+    /// The number of gaps across all origins.
     pub gaps: usize,
-    /// The number of errands, pushes and batches with messages that have not ended or are still remembered.
+    /// The number of forward tasks, pushes and batches that are in progress or still tracked.
     pub errands: usize,
-    /// The number of transmissions that wait for their turn.
+    /// The number of queued transmissions.
     pub queued: usize,
-    /// The number of messages of which some pieces were received, but not all.
+    /// The number of partially received messages.
     pub reassemblies: usize,
 }
 

@@ -8,9 +8,10 @@
 //!    d     e     f      each part again           which the origin compares with its own view.
 //! ```
 //!
-//! A delegate that is silent is asked again after the measured round trip. After three times its part is split anew *around* it,
-//! so that one sleeper keeps nobody else waiting, and it goes on being asked for itself alone. Whoever is silent to the end is
-//! told to the failure detector and gets no parts until it is heard (rules C9 to C13).
+//! An unresponsive delegate is retried after the measured round-trip time. After three attempts its part is
+//! split again without it, so that it delays no other member, and retries continue for the delegate alone. A
+//! delegate that never responds is reported to the failure detector, and gets no parts until it sends
+//! something (rules C9 to C13).
 //!
 //! Files: [`ring`] (positions and splits), [`children`] (the parts that were given away), [`links`] (round trips and losses),
 //! [`window`] (how much is in flight), [`stall`] (whether the store replicates).
@@ -46,9 +47,10 @@ use window::{AWAITED_FOR, Window};
 
 /// The number of parts of an arc, if the settings name none.
 const FAN_OUT: u8 = 12;
-/// After so many sends without an answer a part is split anew.
+/// The number of unacknowledged sends after which a part is split again.
 const SPLIT_AFTER: u8 = 3;
-/// After so many questions without an end a part whose delegate has the message is split anew.
+/// The number of status requests after which an unfinished part is split again, if its delegate has the
+/// message.
 const SPLIT_HELD_AFTER: u8 = 6;
 /// The number of parts into which it is split then.
 const SPLIT_PARTS: usize = 3;
@@ -89,7 +91,7 @@ pub(super) struct Relay {
     /// The number of store payloads among them.
     parcels_waiting: usize,
     events: VecDeque<Event>,
-    /// The own parcels that are in their first phase, by task, with the times at which they were sent.
+    /// This node's store payloads that are in their first phase, with their send times, by task.
     parcels: BTreeMap<u32, Time>,
     /// How long that phase of the last one took.
     took: Duration,
@@ -211,7 +213,8 @@ impl Relay {
         self.start_waiting(false, tools);
     }
 
-    /// How the members keep up with the parcels of this node. Whoever has dropped off is late soon, and holds up nobody (rule D3).
+    /// Returns how well members keep up with this node's store payloads. An unreachable member soon counts as
+    /// late, and does not block the others (rule D3).
     pub(super) fn flow(&self, now: Time) -> Flow {
         Flow {
             is_full: self.parcels_waiting > 0,
@@ -227,7 +230,7 @@ impl Relay {
         stuck.chain(self.stall.since(now)).min().map(|since| now.since(since))
     }
 
-    /// Starts the own messages for which there is room, or `all`.
+    /// Starts as many of this node's waiting messages as there is room for, or `all`.
     pub(super) fn start_waiting(&mut self, all: bool, tools: &mut Tools<'_, '_>) {
         self.start_in_window(all, tools);
         // One store payload at a time bypasses the window, so that writes do not wait behind a flood (rule C13).
@@ -314,9 +317,8 @@ impl Relay {
         handle: Handle,
         tools: &mut Tools<'_, '_>,
     ) {
-        // A process that goes on from a snapshot draws the same numbers again, for other messages.
-        // Whoever has relayed a message for nobody has no task with it. A parcel may have been dropped and
-        // have come again.
+        // A process resumed from a snapshot generates the same numbers for different messages. A leaf of the
+        // relay tree keeps no task for the message. A store payload may have been dropped and received again.
         let is_first =
             id.is_broadcast() && tools.log.cache.get(handle).is_some_and(|cached| cached.relays == 0);
         let place = if is_first { None } else { self.given.get(&key) };
@@ -334,7 +336,7 @@ impl Relay {
         // A node that does not know the group yet would leave most of the arc out.
         let knows_all = tools.peers.is_settled();
         if knows_all && !awaits_disk && self.ring.is_empty(arc, tools.peers, me) {
-            // Whoever has nobody to bring it to remembers nothing.
+            // A leaf of the relay tree keeps no state.
             return self.tell_end(key, Tally::one(tools.queue.own()), false, tools);
         }
         cached.relays = cached.relays.saturating_add(1);
@@ -352,8 +354,9 @@ impl Relay {
 
     /// Splits an arc among delegates. This node gets no part, and neither does the member `around` which it is split (rule B17).
     ///
-    /// A part that this node reaches only through another member is given to that one, after all others, so that it has the
-    /// message already and an offer is enough. Whoever gets such a part is not on its arc, and gives it to no third one.
+    /// A part that this node can only reach through another member is delegated to that member last, so that
+    /// it already has the message and an offer suffices. That member is not on the part's arc, and does not
+    /// delegate it again.
     fn split(
         &mut self,
         place: u32,

@@ -136,7 +136,7 @@ impl Reports {
         }
     }
 
-    /// Notes that an errand with a message has ended: whoever is missing is asked next.
+    /// Handles the completion of a forward task. Members that are still missing are contacted next.
     pub(super) fn on_ended(&mut self, id: MessageId, tools: &mut Tools<'_, '_>) {
         let Some(report) = self.open.get_mut(&id) else { return };
         report.asks = tools.cx.now + tools.settings().request_delay * report.turns.min(10);

@@ -10,12 +10,13 @@ use super::{at_most, ms, range};
 use crate::base::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX, TOPIC_BYTES_MAX};
 use crate::error::ConfigError;
 
-/// The settings of the broadcast.
+/// Settings for broadcasts.
 ///
-/// A broadcast travels in two phases, and each is a choice (`docs/internals/rules.md`, part C). The **first phase** sends a
-/// message to all members soon. The **repair** finds the members that have missed it. The presets combine them:
+/// A broadcast spreads in two configurable phases. The **first phase** sends it to all members quickly.
+/// **Repair** (anti-entropy) then finds the members that missed it. Each preset combines one of each:
 /// [`relay`](Self::relay) (the default), [`collected`](Self::collected), [`bimodal`](Self::bimodal),
-/// [`push_ack`](Self::push_ack) and [`pull`](Self::pull).
+/// [`push_ack`](Self::push_ack) and [`pull`](Self::pull). Part C of `docs/internals/rules.md` describes the
+/// protocols.
 ///
 /// ```
 /// use std::time::Duration;
@@ -24,9 +25,9 @@ use crate::error::ConfigError;
 ///
 /// let mut config = Config::lan("shop");
 /// config.broadcast = BroadcastConfig {
-///     order: Order::Origin,                                     // each origin's messages in its order
-///     persist_seen: PersistSeen::Every(Duration::from_secs(1)), // repeat little after a restart; needs a disk
-///     lost_after: Duration::from_secs(120),                     // wait longer for members that are cut off
+///     order: Order::Origin,                                     // FIFO for each origin
+///     persist_seen: PersistSeen::Every(Duration::from_secs(1)), // fewer duplicates after a restart
+///     lost_after: Duration::from_secs(120),                     // tolerate longer partitions
 ///     ..BroadcastConfig::relay()
 /// };
 /// assert!(config.validate().is_ok());
@@ -36,189 +37,224 @@ use crate::error::ConfigError;
 /// assert!(error.to_string().starts_with("broadcast.pending_bytes_max is 4194304"));
 /// ```
 ///
-/// Members may choose differently, except for the setting marked **Shared**: a message says how it came and is
-/// passed on in that way, and a member serves whoever asks, whatever its own phases are. Durations must lie between
-/// 1 ms and one day, except `batch`. Where only one value is given, it is that of every preset.
+/// Members may use different values, except for the setting marked **Shared**. Each message is forwarded in
+/// the mode that its origin chose, and every member serves repair requests whatever its own settings are.
+///
+/// Durations other than `batch` must be between 1 ms and one day. A single default applies to all presets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BroadcastConfig {
-    /// How an own message first goes out. [`Broadcast::first`](crate::Broadcast) overrides it for one message.
+    /// How this node first sends its broadcasts. [`Broadcast::first`](crate::Broadcast) overrides it for one
+    /// message.
     ///
-    /// `relay` has `Relay { fanout: 12 }` (measured: 8 needs one step more in a group of 1 000, 16 gains nothing),
-    /// `collected` has `Collect { every: 100 ms }` (a guess), `bimodal` has `Multicast { group: None }` (pbcast),
-    /// `push_ack` has `Push { fanout: 3 }` (gogossip's number), `pull` has `None`.
+    /// | Preset | Value | Source |
+    /// |---|---|---|
+    /// | `relay` | `Relay { fanout: 12 }` | measured with 1,000 members: 8 needs one more hop, 16 gains nothing |
+    /// | `collected` | `Collect { every: 100 ms }` | untuned |
+    /// | `bimodal` | `Multicast { group: None }` | pbcast |
+    /// | `push_ack` | `Push { fanout: 3 }` | gogossip |
+    /// | `pull` | `None` | |
     pub first: FirstPhase,
-    /// How a member that has missed a message finds it. The comparison of marks, which travels on every ping, comes on top of it
-    /// (rule C3).
+    /// The anti-entropy rounds through which members find missed messages. They supplement the comparison of
+    /// high-water marks that every ping carries (rule C3).
     ///
-    /// `relay` and `collected` have `None`: what the relay does not bring is rare, and the marks find it. `bimodal` has pbcast's
-    /// rounds (`Tell`), `push_ack` shorter ones, and `pull` asks (`Ask`).
+    /// `relay` and `collected` use `None`, because the relay rarely misses a member and the high-water marks
+    /// reveal the gaps. `bimodal` uses pbcast's push rounds (`Tell`), `push_ack` uses fewer of them, and
+    /// `pull` uses `Ask`.
     pub repair: Repair,
-    /// In which order this node delivers messages.
+    /// The order in which this node delivers messages.
     ///
-    /// Default `Arrival`. `Origin` keeps each origin's own order and delays messages behind a missing one, at the longest
-    /// until that is `Lost`. There is no order between origins.
+    /// Default `Arrival`. `Origin` delivers each origin's messages in FIFO order, so a missing message delays
+    /// later ones until it arrives or is `Lost`. There is no order across origins.
     pub order: Order,
-    /// Whether this node delivers messages that were sent before it joined (rule C4).
+    /// Whether this node delivers messages that were sent before it joined. Only messages that other members
+    /// still cache can be recovered (rule C4).
     ///
-    /// Default `SinceJoin`. Choose `Cached` where a member that joins, or returns after a restart, must catch up on what the others
-    /// still cache, and where two groups that merge must end with one history.
+    /// Default `SinceJoin`. Choose `Cached` if a new or restarted member must catch up, or if two clusters
+    /// that merge must end up with the same history.
     pub history: History,
-    /// Whether the set of delivered messages survives a restart (rule C2).
+    /// Whether the set of delivered messages is persisted, to prevent duplicates after a restart. Without it,
+    /// deduplication covers only the current process (rule C2).
     ///
-    /// Default `Never`: with `History::Cached` a restarted member may receive again what the others still cache. The other
-    /// choices need a driver with a state directory.
+    /// Default `Never`. With `History::Cached`, a restarted member may then deliver cached messages again.
+    /// The other values need a driver with a state directory.
     pub persist_seen: PersistSeen,
-    /// Cross the border between two zones ([`Boot::zone`](crate::Boot::zone)) once for each message, if possible.
+    /// Whether to send each message across a zone boundary only once, where possible. See
+    /// [`Boot::zone`](crate::Boot::zone).
     ///
-    /// Default `false`. Switch it on where links between zones are slow or cost money. Messages then may take one step more.
+    /// Default `false`. Enable it if links between zones are slow or metered. It may add one hop.
     pub prefer_zone: bool,
-    /// How long the first phase collects messages for one receiver before it sends them, at most one second.
+    /// How long the first phase batches messages for one receiver before sending them. At most one second.
     ///
-    /// Default 0: send at once, but no more than one datagram a millisecond to the same member while messages are short. Raise it where many small messages make too many datagrams. Each step of the relay adds it to the
-    /// delay.
+    /// Default 0, which sends immediately, but limits small messages to one datagram per millisecond and
+    /// member. Raise it if many small messages produce too many datagrams. Each relay hop adds this delay.
     pub batch: Duration,
-    /// How long `Push` waits for acknowledgements before it offers the message to more members, and how long an origin waits,
-    /// beyond the time of a batch, for its message to come back from the hub of `Collect`.
+    /// How long `Push` and `Collect` wait for confirmation before sending a message again.
     ///
-    /// Default 300 ms (gogossip's `AckTimeout`). Set it above two round trips plus `batch`. Too low: needless offers, or messages
-    /// that are sent twice. Too high: a push that reached too few members, or a hub that has failed, costs that much delay.
+    /// `Push` then offers the message to more members. With `Collect`, the origin waits this long, in
+    /// addition to the batch interval, for its message to come back from the hub.
+    ///
+    /// Default 300 ms (gogossip's `AckTimeout`). Set it above two round trips plus `batch`. If it is too low,
+    /// offers or messages are sent needlessly. If it is too high, recovery from an incomplete push or a
+    /// failed hub is slow.
     pub ack_timeout: Duration,
-    /// How long a message must have been missing before this node asks for it: it may come by itself (rule C7).
+    /// How long a message must be missing before this node requests it. The message may still be in flight
+    /// (rule C7).
     ///
-    /// Default 150 ms (a guess: the relay reaches 1 000 simulated members in 40 ms); [`Config::local`](crate::Config::local) has
-    /// 100 ms, `pull` 1 ms, because it has no first phase. Raise it on slow links and with `batch`. Too low: messages come twice.
-    /// Too high: a lost message comes late.
+    /// Default 150 ms (untuned; the relay reaches 1,000 simulated members in 40 ms), 100 ms in
+    /// [`Config::local`](crate::Config::local), and 1 ms in `pull`, which has no first phase. Raise it on
+    /// slow links or if you use `batch`. If it is too low, messages arrive twice. If it is too high, lost
+    /// messages are recovered late.
     pub request_delay: Duration,
-    /// How long this node waits for the answer to a request before it asks the next member (rule C7).
+    /// How long this node waits for a requested message before trying the next member. Requests go to one
+    /// member at a time (rule C7).
     ///
-    /// Default 300 ms (a guess); [`Config::local`](crate::Config::local) has 150 ms. Set it above the slowest round
-    /// trip. Too low: messages are served twice. Too high: a lost answer costs that much delay.
+    /// Default 300 ms (untuned), or 150 ms in [`Config::local`](crate::Config::local). Set it above the
+    /// slowest round trip. If it is too low, messages are served twice. If it is too high, a lost response
+    /// delays recovery.
     pub request_timeout: Duration,
-    /// How long an origin must be silent before its highest number takes part in the comparison of marks, which
-    /// finds the last message of an origin that then falls silent (rule C3).
+    /// How long an origin must be idle before anti-entropy compares its high-water mark. This comparison
+    /// detects the loss of an origin's last message (rule C3).
     ///
-    /// Default 2 s (a guess). Too low: members compare while messages are still on their way, and differences mean
-    /// nothing. Too high: a member that missed the last message learns of it late.
+    /// Default 2 s (untuned). If it is too low, messages in flight cause spurious differences. If it is too
+    /// high, a member that missed the last message finds out late.
     pub quiet_after: Duration,
-    /// A message that has been missing for this time is given up, and told as [`Notice::Lost`](crate::Notice::Lost), if after
-    /// that `lost_peers` members say that they do not hold it (rule C1).
+    /// How long a message must be missing before it can be declared lost. It is reported as
+    /// [`Notice::Lost`](crate::Notice::Lost) once `lost_peers` members have then responded that they do not
+    /// have it (rule C1).
     ///
-    /// Default 30 s (a guess). Raise it above the longest partition after which a message should still arrive. Too
-    /// low: messages are given up while a member that holds them is out of reach. Too high: `Order::Origin` holds
-    /// messages back for that long.
+    /// Default 30 s (untuned). Set it above the longest partition that messages should survive. If it is too
+    /// low, a message can be declared lost while the member that has it is unreachable. If it is too high,
+    /// `Order::Origin` blocks later messages for that long.
     pub lost_after: Duration,
-    /// How many members must have said that they do not hold a message before it is given up (see `lost_after`), or
-    /// all members, if there are fewer. 1 to 255.
+    /// The number of members that must report not having a message before it is declared lost. If there are
+    /// fewer members, all must report it. 1 to 255. See also `lost_after`.
     ///
-    /// Default 64: in a group of up to 65 nothing is given up that a reachable member holds. Raise it in larger groups where a
-    /// message may survive in few caches only. Lower it to be told sooner, and at the risk that it is wrong.
+    /// Default 64, so a cluster of up to 65 members never gives up on a message that a reachable member has.
+    /// Raise it in larger clusters if a message may survive in only a few caches. Lower values report losses
+    /// sooner, but may be wrong.
     pub lost_peers: u8,
-    /// How many bytes of payloads are kept to serve others, 256 KiB to 1 GiB. When it is full, the origin that
-    /// holds most gives up its oldest payload (rule C5). Store updates in transit have a separate budget of the
-    /// same size.
+    /// The size in bytes of the payload cache that serves repair requests. 256 KiB to 1 GiB.
     ///
-    /// Default 4 MiB (a guess). This is how much can be made up after a partition, so set it to the rate of
-    /// broadcasts times the longest partition that should cost nothing. Each member needs the memory.
+    /// When the cache is full, it evicts the oldest payload of the origin that uses the most space (rule C5).
+    /// Store updates in transit have a separate budget of the same size.
+    ///
+    /// Default 4 MiB (untuned). The cache limits how much can be recovered after a partition, so set it to
+    /// the broadcast rate times the longest partition that must lose nothing. Every member needs this memory.
     pub cache_bytes_max: u32,
-    /// How many bytes of own broadcasts may be under way, or wait to be sent, 1 to half of `cache_bytes_max`. A broadcast beyond
-    /// it is refused with [`Rejected::Busy`](crate::Rejected::Busy), unless no other one is under way.
+    /// The maximum bytes of this node's broadcasts that may be queued or in flight. 1 to half of
+    /// `cache_bytes_max`.
     ///
-    /// Default 1 MiB (a guess). Low values refuse bursts; high values let the delay of the last message of a burst
-    /// grow.
+    /// A broadcast that would exceed it fails with [`Rejected::Busy`](crate::Rejected::Busy), unless it is
+    /// the only one pending.
+    ///
+    /// Default 1 MiB (untuned). Low values reject bursts. High values increase the latency at the end of a
+    /// burst.
     pub pending_bytes_max: u32,
-    /// How many bytes a second this node may send in datagrams that carry broadcasts only, 64 KiB at least; at most
-    /// an eighth of it at once. Messages beyond it wait, unless they fit into a datagram that is sent anyway. One member is sent
-    /// at most a quarter of it at its request.
+    /// The maximum bytes per second that this node sends in broadcast-only datagrams, including relayed
+    /// messages. At least 64 KiB.
     ///
-    /// Default [`u32::MAX`], with which the rate follows the receivers: it begins at 16 MiB (a guess), and what arrives is not counted
-    /// while no member lags.
-    /// Set it where the network carries less. It counts what this node sends, relayed messages included.
+    /// A burst may use an eighth of the limit, and one member's repair requests a quarter. Messages above the
+    /// limit wait, unless they fit into a datagram that is being sent anyway.
+    ///
+    /// Default [`u32::MAX`], which adapts the rate to the receivers. It starts at 16 MiB (untuned), and
+    /// delivered bytes do not count against it while no member lags. Set a limit if the network has less
+    /// capacity.
     pub rate_bytes_max: u32,
-    /// **Shared.** The longest payload in bytes, 1 to 73 600 (what the fragments of one message carry beside a topic).
+    /// **Shared.** The maximum size of a broadcast payload in bytes. 1 to 73,600, which is what the fragments
+    /// of one message can carry in addition to a topic.
     ///
-    /// Default 65 536 (a guess). A member drops a longer one and counts it as misbehaviour
-    /// ([`Stats::misbehavior_oversized`](crate::Stats)). Long payloads are sent in pieces of 1 024 bytes.
+    /// Default 65,536 (untuned). A receiver drops larger payloads and counts them in
+    /// [`Stats::misbehavior_oversized`](crate::Stats). Large payloads are sent in fragments of 1,024 bytes.
     pub payload_bytes_max: u32,
 }
 
-/// How a message first goes out.
+/// How a broadcast is first sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FirstPhase {
-    /// The message is not sent unasked. The repair spreads it.
+    /// Send nothing. Only repair spreads the message.
     None,
-    /// The message is relayed: each receiver answers for an arc of the ring of members, and gives parts of it to others
-    /// (rule C9). Every member gets one copy, and the origin learns how many have it.
+    /// Relay the message along a tree. Each receiver is responsible for an arc of the member ring, and
+    /// delegates parts of it to other members (rule C9).
+    ///
+    /// Every member receives one copy, and the origin learns how many members have the message.
     Relay {
-        /// Into how many parts an arc is split at most, 2 to 32. Higher values take fewer steps, and each relaying member sends more
-        /// copies.
+        /// The maximum number of parts per arc, 2 to 32. Higher values need fewer hops, but each relay sends
+        /// more copies.
         fanout: u8,
     },
-    /// The message goes to one member, the hub, which sends all that it gets within a time to every member, in one datagram
-    /// each. For many origins that say little each. A long message is relayed.
+    /// Send the message to one member, the hub, which batches messages and sends each batch to every member
+    /// in one datagram.
+    ///
+    /// This suits many origins with little traffic each. Large messages are relayed instead.
     Collect {
-        /// For how long the hub collects, 1 ms to one day.
+        /// The batch interval of the hub, 1 ms to one day.
         every: Duration,
     },
-    /// The origin sends the message once to every member, and no member passes it on (pbcast's first phase).
+    /// Send the message directly to every member, without forwarding (pbcast's first phase).
     ///
-    /// Least delay and no relays. Without a group it costs the origin a datagram a member.
+    /// This has the lowest latency. Without a multicast group, the origin sends one datagram per member.
     Multicast {
-        /// The multicast group that all drivers have joined; `None` sends a datagram to each member.
+        /// The multicast group that all drivers have joined. `None` sends a datagram to each member.
         group: Option<SocketAddr>,
     },
-    /// Each member that learns the message sends it to `fanout` random members. A receiver acknowledges it if it is
-    /// new. If no majority does in `ack_timeout`, it is offered to twice as many others (gogossip).
+    /// Have each member push a new message to `fanout` random members, as gogossip does.
+    ///
+    /// Receivers acknowledge a message that is new to them. If no majority does so within `ack_timeout`, the
+    /// message is offered to twice as many other members.
     Push {
-        /// How many members receive it, 1 to 32.
+        /// The number of receivers, 1 to 32.
         fanout: u8,
     },
 }
 
-/// How a missed message is found, beside the comparison of marks (rule C3).
+/// The anti-entropy protocol that finds missed broadcasts, in addition to the comparison of high-water marks
+/// (rule C3).
+#[doc(alias = "anti-entropy")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Repair {
-    /// By the comparison of marks alone.
+    /// Only compare high-water marks.
     None,
-    /// By pbcast's anti-entropy: in each round, as long as there is something to tell, this node states what it has to random
-    /// members, who ask for what they lack.
+    /// Push digests, as in pbcast. While there are recent messages, each round announces them to random
+    /// members, which request those that they are missing.
     Tell(Rounds),
-    /// By asking: in each round this node asks random members what they have that it lacks.
+    /// Pull. Each round asks random members for messages that this node is missing.
     Ask(Rounds),
 }
 
-/// The rounds of the repair (pbcast §4). The values of the presets are those of `bimodal`, where no other is named.
+/// The parameters of repair rounds (pbcast §4). Values are those of `bimodal` unless another preset is named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rounds {
-    /// How many members are told or asked in each round, 1 to 32; see also `beta`.
+    /// The base number of members contacted per round, 1 to 32. See also `beta`.
     ///
-    /// 1 (pbcast), in `pull` 2 (a guess).
+    /// Default 1 (pbcast), or 2 in `pull` (untuned).
     pub fanout: u8,
-    /// The share of the other members that is told or asked beside these: `fanout` + ⌊β · others⌋ members in all.
+    /// The fraction of the other members contacted in addition, for a total of `fanout` + ⌊β · others⌋.
     ///
-    /// 1/1 000: one member up to a group of 1 000, as in pbcast. A greater share repairs sooner and costs traffic
-    /// in proportion.
+    /// Default 1/1,000, so a round contacts one member in clusters of up to 1,000, as in pbcast. A larger
+    /// fraction repairs sooner, and traffic grows linearly.
     pub beta: Ratio,
-    /// The greatest number of members in a round, whatever `beta` says.
+    /// The maximum number of members contacted per round, regardless of `beta`.
     ///
-    /// 8 (a guess). It bounds the traffic of large groups.
+    /// Default 8 (untuned). It bounds the traffic in large clusters.
     pub fanout_max: u8,
-    /// The time between two rounds, 1 ms to one day, varied by a tenth.
+    /// The interval between rounds, with 10% jitter. 1 ms to one day.
     ///
-    /// `bimodal` 100 ms (pbcast §4), `push_ack` 500 ms (a guess: its first phase misses less), `pull` 200 ms (gogossip). Lower
-    /// values repair sooner; below the round trip, members ask for what is already on its way.
+    /// Default 100 ms in `bimodal` (pbcast §4), 500 ms in `push_ack` (untuned; its first phase misses fewer
+    /// members), 200 ms in `pull` (gogossip). Lower values repair sooner. Below the round-trip time, members
+    /// request messages that are already in flight.
     pub period: Duration,
-    /// For how many rounds after its last message an origin is listed, at most until it has been silent for `quiet_after`. 1 to
-    /// 255.
+    /// The number of rounds in which an origin is announced after its last message, 1 to 255. Announcements
+    /// stop earlier if the origin has been idle for `quiet_after`.
     ///
-    /// 10 (pbcast §4), `push_ack` 2 (a guess: the comparison of marks finds what they miss).
+    /// Default 10 (pbcast §4), or 2 in `push_ack` (untuned; the high-water marks reveal any remaining gaps).
     pub rounds: u8,
 }
 
-/// A ratio of two integers. The core has no floats.
+/// A ratio of two integers, used because the core avoids floating point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ratio {
     /// The numerator.
@@ -227,26 +263,28 @@ pub struct Ratio {
     pub out_of: u32,
 }
 
-/// In which order messages are delivered.
+/// The delivery order of broadcasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Order {
     /// Messages are delivered as they arrive.
     Arrival,
-    /// The messages of one origin are delivered in the order in which it sent them. A message behind a missing one is held
-    /// back until that has come or is `Lost`. When held messages take a quarter of the cache, further ones are not taken, and are
-    /// asked for later.
+    /// Each origin's messages are delivered in the order in which it sent them.
+    ///
+    /// Messages after a gap are buffered until the missing message arrives or is `Lost`. Once buffered
+    /// messages fill a quarter of the cache, further ones are dropped and requested again later.
+    #[doc(alias = "FIFO")]
     Origin,
 }
 
-/// Whether messages are delivered that were sent before this node joined.
+/// Whether a node delivers messages that were sent before it joined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum History {
-    /// Only messages are delivered that were sent since this node joined. Clocks run at different speeds, so a message may be
-    /// older by an eighth of the time since then.
+    /// Deliver only messages sent since this node joined. To allow for clock drift, a message may predate the
+    /// join by up to an eighth of the time since the join.
     SinceJoin,
-    /// Messages that the other members still cache are delivered, too.
+    /// Also deliver earlier messages that other members still cache.
     Cached,
 }
 
@@ -254,34 +292,37 @@ pub enum History {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PersistSeen {
-    /// Never. A restarted member may deliver again what others still cache.
+    /// Never. A restarted member may deliver messages again if other members still cache them.
     Never,
-    /// At this interval (1 ms at least), while the set changes. A restart repeats nothing that the last written set
-    /// contains.
+    /// At this interval (at least 1 ms) while the set changes. Messages in the last persisted set are not
+    /// delivered again after a restart.
     Every(Duration),
-    /// Before each delivery. No message is ever delivered twice, at the cost of a write before each delivery; a
-    /// crash between the write and the delivery loses the message for this member.
+    /// Before each delivery. This guarantees at-most-once delivery across restarts, at the cost of a disk
+    /// write. After a crash between the write and the delivery, this member never delivers the message.
+    #[doc(alias = "at-most-once")]
     BeforeDelivery,
 }
 
 impl BroadcastConfig {
-    /// Every message is relayed along arcs of the ring of members: the default, and right for almost everything.
+    /// Returns the default preset, which relays each message along a tree. It suits almost all applications.
     #[must_use]
     pub const fn relay() -> Self {
         Self { first: FirstPhase::Relay { fanout: 12 }, ..Self::common() }
     }
 
-    /// Small messages of many origins travel together: one member collects them and sends them to all in batches.
+    /// Returns a preset in which one member collects small messages from many origins and sends them in
+    /// batches.
     ///
-    /// For groups of up to some hundred members in which the number of datagrams matters more than a tenth of a second.
+    /// Use it in clusters of up to a few hundred members, if fewer datagrams are worth 100 ms of latency.
     #[must_use]
     pub const fn collected() -> Self {
         Self { first: FirstPhase::Collect { every: ms(100) }, ..Self::common() }
     }
 
-    /// pbcast (Birman et al., TOCS 17(2), 1999): an unreliable multicast, then anti-entropy rounds.
+    /// Returns the pbcast preset: an unreliable multicast followed by anti-entropy rounds.
     ///
-    /// For one network with multicast (name the group), or few members and least delay.
+    /// Use it on a network with multicast (set the group), or for the lowest latency in a small cluster. See
+    /// Birman et al., TOCS 17(2), 1999.
     #[must_use]
     pub const fn bimodal() -> Self {
         Self {
@@ -291,9 +332,9 @@ impl BroadcastConfig {
         }
     }
 
-    /// gogossip: each member pushes a new message to three others, who acknowledge it.
+    /// Returns the gogossip preset: each member pushes a new message to three others, which acknowledge it.
     ///
-    /// For an early sign that a message spreads ([`Notice::Pushed`](crate::Notice::Pushed)).
+    /// Use it for early confirmation that a message is spreading ([`Notice::Pushed`](crate::Notice::Pushed)).
     #[must_use]
     pub const fn push_ack() -> Self {
         Self {
@@ -303,9 +344,9 @@ impl BroadcastConfig {
         }
     }
 
-    /// Sends no message unasked: every 200 ms each node asks two others what is new (gogossip's later design).
+    /// Returns a pull-only preset: every 200 ms, each node asks two others for new messages.
     ///
-    /// For a constant load where delay does not matter.
+    /// Use it for a constant load when latency does not matter. It follows gogossip's later design.
     #[must_use]
     pub const fn pull() -> Self {
         Self {
@@ -349,7 +390,7 @@ impl BroadcastConfig {
         if self.follows_receivers() { 16 << 20 } else { self.rate_bytes_max }
     }
 
-    /// How many bytes a second one member is sent at its request.
+    /// Returns the maximum bytes per second sent to one member in response to its repair requests.
     #[must_use]
     pub const fn served_rate(&self) -> u32 {
         self.steady_rate() / 4

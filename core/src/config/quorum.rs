@@ -7,18 +7,21 @@ use serde::{Deserialize, Serialize};
 use super::at_most;
 use crate::error::ConfigError;
 
-/// The settings of the quorum. Who votes is in the [`Roster`](crate::quorum::Roster), which all members share.
+/// Settings for the quorum. The voters are listed in the [`Roster`](crate::quorum::Roster), which all members
+/// share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct QuorumConfig {
-    /// For how long a node that has lost the quorum is only suspected to be without it. Above zero, at most one day.
+    /// The grace period after a node loses its quorum, before its state becomes `NotInQuorum`. Above zero, at
+    /// most one day.
     ///
-    /// Default 1 minute (libopenstorage/gossip). Set it above the longest cut that the application can sit out; short cuts then change nothing.
+    /// Default 1 minute, as in libopenstorage/gossip. Set it above the longest partition that the application
+    /// can tolerate, so that shorter partitions have no effect.
     pub timeout: Duration,
-    /// For how long a node whose whole domain is silent is only suspected to be down. It begins anew as long as this node has no quorum. Above
-    /// zero, at most one day.
+    /// The domain timeout: how long nodes in an unreachable domain stay suspected before they count as down.
+    /// The timeout restarts while this node has no quorum. Above zero, at most one day.
     ///
-    /// Default 1 minute (libopenstorage/gossip).
+    /// Default 1 minute, as in libopenstorage/gossip.
     pub probation: Duration,
 }
 

@@ -10,38 +10,43 @@ use crate::error::ConfigError;
 /// The seconds of a day.
 const DAY: u64 = 24 * 3_600;
 
-/// The settings of the store. How fast it spreads and repairs follows from those of the broadcast and of membership.
+/// Settings for the KV store and the member maps. Replication speed depends on the broadcast and membership
+/// settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoreConfig {
-    /// The most bytes of one member's map: keys, values, and 32 bytes for each key. Deleted keys count until they are forgotten.
-    /// The keys of the cluster may have as much again, once for all members; there deleted ones do not count.
-    /// 1 KiB to 1 GiB. **Shared.**
+    /// The size limit in bytes for each member map, and separately for the KV store. 1 KiB to 1 GiB.
+    /// **Shared.**
     ///
-    /// Default 16 MiB (a guess). Every member keeps the maps of all members, so the memory that the store can take is this times the
-    /// number of members. A write that exceeds it is refused.
+    /// Keys, values and 32 bytes per key count towards it. Tombstones count in a member map, but not in the
+    /// KV store. A write that would exceed the limit is rejected.
+    ///
+    /// Default 16 MiB (untuned). Every member replicates all member maps, so they can use this much memory
+    /// times the number of members.
     pub quota_bytes: u32,
-    /// For how long the owner of a map remembers at least which keys it has deleted. One second to 40 days. **Shared.**
+    /// The minimum time for which a member map keeps tombstones of deleted keys. One second to 40 days.
+    /// **Shared.**
     ///
-    /// Default 1 hour (a guess). A member that was away for longer gets the whole map instead of what has changed; a deleted key never
-    /// comes back, however short it is.
+    /// Default 1 hour (untuned). A member that was away for longer receives the whole map instead of a delta.
+    /// Deleted keys never reappear, however short this is.
     pub grace: Duration,
-    /// The own map is written to the slot [`Slot::Map`](crate::Slot) at this time after a change, and the keys of the cluster to
-    /// [`Slot::Kv`](crate::Slot), so that they are there again after a restart. Zero writes nothing.
+    /// The delay between a change to the local member map or the KV store and its write to disk. Zero
+    /// disables persistence. The data goes to [`Slot::Map`](crate::Slot) and [`Slot::Kv`](crate::Slot).
     ///
-    /// Default 1 second (a guess). Each write contains the whole member map. Changes since the last write to disk are
-    /// lost if the process fails before they have replicated.
+    /// Default 1 second (untuned). Each write contains the whole member map. Changes since the last write to
+    /// disk are lost if the process fails before they have replicated.
     pub persist_after: Duration,
-    /// For how long it is remembered that a key of the cluster was deleted, or that its value has ended. One second to 400 days. It
-    /// counts where the key is deleted, and only while members run.
+    /// How long the KV store keeps tombstones of deleted and expired keys. One second to 400 days. The value
+    /// on the member that deletes the key applies, and time counts only while members are running.
     ///
-    /// Default 30 days (a guess). A member that was stopped or cut off for longer, and still has the value, brings it back to all;
-    /// [`Notice::KvReturned`](crate::Notice::KvReturned) tells that.
+    /// Default 30 days (untuned). A member that was stopped or partitioned for longer and still has the value
+    /// resurrects it on all members. [`Notice::KvReturned`](crate::Notice::KvReturned) reports this.
     #[serde(default = "kv_grace")]
     pub kv_grace: Duration,
-    /// Whether the map of a member that has left stays readable until the member is forgotten, like that of a member that has failed.
+    /// Whether the map of a member that has left stays readable until the member is forgotten. The map of a
+    /// failed member always does.
     ///
-    /// Default `false`: a member that leaves takes its map with it.
+    /// Default `false`, so a member's map is removed when the member leaves.
     pub keep_left: bool,
 }
 

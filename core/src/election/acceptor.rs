@@ -1,7 +1,7 @@
 //! A voter: it grants one process at a time a lease, and needs no disk for that (PaxosLease, the acceptor).
 //!
-//! It refuses whoever else asks while a lease that it has granted lasts, and never lowers its promise. After a start it votes for nobody until
-//! every lease has ended that it may have granted before.
+//! While a lease that it has granted lasts, it rejects all other proposers. It never lowers its promise.
+//! After a start it abstains until every lease that it may have granted earlier has expired.
 
 use core::time::Duration;
 

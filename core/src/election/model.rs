@@ -291,7 +291,7 @@ impl Model for World {
             }
             Action::Restart(voter) => {
                 state.restarts += 1;
-                // Its epoch, which the calendar gives it, is above all earlier rounds.
+                // Its epoch comes from the wall clock, and is above all earlier rounds.
                 let epoch = state.nodes.iter().map(|node| node.heard + 1).max().unwrap_or(1);
                 state.voters[voter] = Acceptor::new(epoch, NOW + TICK * self.silence);
             }

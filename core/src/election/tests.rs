@@ -260,11 +260,7 @@ fn the_leader_changes_one_voter_at_a_time_and_stays() {
     let change = |ids: core::ops::RangeInclusive<u64>| Command::ChangeRoster(voters(ids));
     assert_eq!(lan.refused(1, change(2..=4)), Rejected::NotLeader);
     assert_eq!(lan.refused(4, change(3..=4)), Rejected::VotersAtOnce);
-    assert_eq!(
-        lan.refused(4, change(2..=4)),
-        Rejected::RosterUnsettled,
-        "it publishes the roster anew first"
-    );
+    assert_eq!(lan.refused(4, change(2..=4)), Rejected::RosterUnsettled, "it republishes the roster first");
     lan.run(6_000);
     lan.command(4, change(2..=4));
     lan.run(1_000);

@@ -1,4 +1,4 @@
-//! The keys of the cluster as a table of the reconciliation (rule D9).
+//! The KV store as a reconciliation table (rule D9).
 
 use alloc::vec::Vec;
 use core::cell::RefCell;

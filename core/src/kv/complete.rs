@@ -1,4 +1,4 @@
-//! Whether a member knows all keys of the cluster (rule D12).
+//! Initial sync: whether a member has a complete replica of the KV store (rule D12).
 //!
 //! A member that has just started asks others whether they have more than it. Their tables take part as a whole, with the keys that
 //! have changed a moment ago, which no other comparison has.

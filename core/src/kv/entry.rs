@@ -97,8 +97,9 @@ impl Entry {
         Version { epoch: self.stamp, number: self.hash }
     }
 
-    /// Whether an earlier value must not return although this entry has none: it is a delete, or the value has replaced one that would have
-    /// stayed. Whoever writes a value with a time to live says so in the lowest bit of its stamp.
+    /// Returns whether this entry must block older values although it has no value itself. That holds for a
+    /// delete, and for an expired value that replaced a longer-lived one. The writer of a value with a TTL
+    /// records this in the lowest bit of its timestamp.
     pub(super) const fn lasts(&self) -> bool {
         self.hash & MORTAL == 0 || self.stamp & 1 == 1
     }

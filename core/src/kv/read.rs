@@ -1,4 +1,4 @@
-//! Reading the keys of the cluster.
+//! Read access to the KV store.
 
 use alloc::borrow::Cow;
 use alloc::collections::BTreeSet;
@@ -14,7 +14,8 @@ use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::membership::Membership;
 
-/// The keys of the cluster, as [`Node::kv`](crate::Node::kv) shows them. Deleted keys and values that have ended are left out.
+/// A read-only view of the KV store, returned by [`Node::kv`](crate::Node::kv). Deleted and expired keys are
+/// omitted.
 #[derive(Clone, Copy, Debug)]
 pub struct Keys<'a> {
     kv: &'a Kv,
@@ -22,21 +23,23 @@ pub struct Keys<'a> {
     now: Time,
 }
 
-/// A key of the cluster with its value.
+/// A key and its value in the KV store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry<'a> {
     /// The key, at most 255 bytes.
     pub key: Cow<'a, str>,
-    /// The bytes of the value.
+    /// The value.
     pub bytes: Cow<'a, [u8]>,
-    /// The version of the value: the time of its write in nanoseconds since 1970, and a hash. Who has seen a value writes a greater one.
+    /// The version of the value: its write timestamp in nanoseconds since 1970, and a hash. A member that has
+    /// seen a value always writes a greater version.
     pub version: Version,
-    /// For how long the value is still valid; `None` if it does not end.
+    /// The remaining TTL, or `None` if the value does not expire.
+    #[doc(alias = "TTL")]
     pub life: Option<Duration>,
 }
 
 impl Entry<'_> {
-    /// This entry with its bytes copied, so that it borrows nothing.
+    /// Copies any borrowed data and returns an owned entry.
     #[must_use]
     pub fn into_owned(self) -> Entry<'static> {
         let Self { key, bytes, version, life } = self;
@@ -44,24 +47,24 @@ impl Entry<'_> {
     }
 }
 
-/// Expects what was read: that value, or none.
+/// Creates the precondition that the key is unchanged since it was read.
 impl From<Option<Entry<'_>>> for Expect {
     fn from(seen: Option<Entry<'_>>) -> Self {
         seen.map_or(Self::Nothing, |entry| Self::Version(entry.version))
     }
 }
 
-/// A key that has changed, and what it has now.
+/// A changed key and its current value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change<'a> {
     /// The key.
     pub key: Cow<'a, str>,
-    /// The present value; `None` if the key was deleted, or its value has ended.
+    /// The current value, or `None` if the key was deleted or has expired.
     pub value: Option<Entry<'a>>,
 }
 
 impl Change<'_> {
-    /// This change with its texts and bytes copied, so that it borrows nothing.
+    /// Copies any borrowed data and returns an owned change.
     #[must_use]
     pub fn into_owned(self) -> Change<'static> {
         let Self { key, value } = self;
@@ -69,7 +72,7 @@ impl Change<'_> {
     }
 }
 
-/// The memory that the keys of the cluster use.
+/// The memory use of the KV store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Usage {
@@ -77,10 +80,10 @@ pub struct Usage {
     pub values: usize,
     /// The bytes of their keys and values, as they count against `store.quota_bytes`.
     pub bytes: usize,
-    /// The number of keys of which is remembered that they were deleted, or that their value has ended.
+    /// The number of tombstones for deleted and expired keys.
     pub remembered: usize,
-    /// For how long a delete holds, if so much is deleted that it is less than `store.kv_grace`: a member that was away for longer may bring
-    /// the value back.
+    /// The effective tombstone retention, if many deletes have shortened it below `store.kv_grace`. A member
+    /// that was away for longer may resurrect deleted values.
     pub forgets_after: Option<Duration>,
 }
 
@@ -100,36 +103,39 @@ impl<'a> Keys<'a> {
         })
     }
 
-    /// The value of a key.
+    /// Returns the value of a key from the local replica.
     #[must_use]
     pub fn get(self, key: &str) -> Option<&'a [u8]> {
         self.kv.table.get(key)?.value(self.now)
     }
 
-    /// The value of a key, with its version and how long it is still valid.
+    /// Returns the value of a key with its version and remaining TTL.
     #[must_use]
     pub fn entry(self, key: &str) -> Option<Entry<'a>> {
         let (key, entry) = self.kv.table.find(key)?;
         self.show(key, entry)
     }
 
-    /// The keys that begin with `prefix`, in their order, with their values.
+    /// Returns the entries whose keys start with `prefix`, in key order.
     pub fn list(self, prefix: &str) -> impl Iterator<Item = Entry<'a>> {
         self.kv.table.range(prefix).filter_map(move |(key, entry)| self.show(key, entry))
     }
 
-    /// The place behind the last change that this node has seen.
+    /// Returns a cursor positioned after the latest change.
     #[must_use]
     pub fn cursor(self) -> Cursor {
         self.kv.changes.end()
     }
 
-    /// The keys beginning with `prefix` that have changed since a cursor, each with what it has now and in the order of its last change.
-    /// Ask again from [`cursor`](Self::cursor), as it was before this call, whenever
-    /// [`Notice::KvChanged`](crate::Notice::KvChanged) comes.
+    /// Returns the keys with this prefix that have changed since a cursor, with their current values.
+    ///
+    /// The keys are ordered by their last change. To watch for changes, save [`cursor`](Self::cursor) before
+    /// each call, and pass it to the next call when [`Notice::KvChanged`](crate::Notice::KvChanged) arrives.
     ///
     /// # Errors
-    /// [`Resync`] if more has changed since than is kept (`limits::CHANGES_MAX`), or if the cursor is of another process.
+    /// Returns [`Resync`] if the cursor is more than `limits::CHANGES_MAX` changes behind or comes from a
+    /// different process.
+    #[doc(alias = "watch")]
     pub fn changes(self, prefix: &str, since: Cursor) -> Result<Vec<Change<'a>>, Resync> {
         let mut seen = BTreeSet::new();
         let changes = self.kv.changes.since(since)?.rev().map(Key::as_str);
@@ -140,8 +146,10 @@ impl<'a> Keys<'a> {
         Ok(latest)
     }
 
-    /// Whether this member knows all keys of the cluster. One that has started some seconds ago may lack some, and refuses writes with a
-    /// condition until then (rule D12).
+    /// Returns whether the initial sync has completed.
+    ///
+    /// For the first few seconds after a start, a member may be missing keys, so it rejects conditional
+    /// writes (rule D12).
     #[must_use]
     pub const fn is_complete(self) -> bool {
         self.kv.completeness.is_complete()
@@ -152,28 +160,28 @@ impl<'a> Keys<'a> {
         self.kv.has_met_nobody()
     }
 
-    /// How many of the other members keep no keys of the cluster, because they are of an earlier version.
+    /// Returns the number of other members whose release has no KV store.
     #[must_use]
     pub fn members_without(self) -> usize {
         let peers = self.membership.peers();
         peers.receivers().filter(|id| !peers.keeps_kv(*id)).count()
     }
 
-    /// Whether this node keeps keys of the cluster. Only one that plays a member of an earlier version does not.
+    /// Returns whether this node has a KV store. It is false only when emulating an older release.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_kept(self) -> bool {
         self.kv.is_kept
     }
 
-    /// A hash of all keys, as the members compare them; 0 if there are none. Members whose keys are equal have the same one, some seconds
-    /// after the last write.
+    /// Returns the anti-entropy hash of all keys, or 0 if there are none. Members with equal contents have
+    /// equal hashes a few seconds after the last write.
     #[must_use]
     pub const fn fingerprint(self) -> u64 {
         self.kv.comparison.root()
     }
 
-    /// The memory that the keys use at present.
+    /// Returns the current memory use of the KV store.
     #[must_use]
     pub fn usage(self) -> Usage {
         let (table, remembered) = (&self.kv.table, self.kv.table.remembered_len());

@@ -59,7 +59,7 @@ impl Kv {
             return;
         }
         if peers.receivers().next().is_none() {
-            // Whoever joins later finds that its table differs.
+            // A member that joins later gets the entries through anti-entropy.
             self.fresh.order.clear();
             return self.fresh.keys.clear();
         }
@@ -135,8 +135,8 @@ impl Kv {
         writers
     }
 
-    /// A parcel names the member that sends it, whoever has written its entries, so that nobody waits for the record of a writer that is
-    /// gone.
+    /// Sends a store payload under this node's id, regardless of who wrote its entries, so that receivers do
+    /// not wait for the record of a departed writer.
     fn post(&mut self, writer: KvWriter, to: Option<NodeId>) {
         let id = StoreWrite::new(self.me, self.epoch, self.rng.next_u64());
         self.parcels.push_back(Parcel { id, to, bytes: writer.finish() });

@@ -12,7 +12,8 @@ use crate::base::id::{NodeId, hash64};
 use crate::base::key::Key;
 use crate::base::time::Time;
 
-/// The sides of a cut may have more than the quota together: a member takes so many times as much.
+/// The multiple of the quota that a member accepts from peers. The two sides of a partition can exceed the
+/// quota together.
 const QUOTAS: usize = 4;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -31,11 +32,11 @@ pub(super) struct Table {
 /// What has become of an entry of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Taken {
-    /// The own one is later.
+    /// The local entry is newer.
     Older,
     /// Both are of one write, and have the earlier end now.
     Same,
-    /// It has replaced the own one.
+    /// The entry replaced the local one.
     Newer,
 }
 
@@ -141,7 +142,7 @@ impl Table {
         }
     }
 
-    /// Whether an entry of another member may be taken. Whoever deletes is never refused.
+    /// Returns whether there is room for another member's entry. Deletes are always accepted.
     pub(super) fn has_room(&self, key: &Key, entry: &Entry, quota: usize) -> bool {
         let before = self.entries.get(key).map_or(0, |own| own.bytes(key));
         let new = entry.bytes(key);

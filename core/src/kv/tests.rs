@@ -1,4 +1,4 @@
-//! The keys of the cluster among a few nodes on a network without loss, and the pure rules of their table.
+//! Tests of the KV store on a few nodes without packet loss, and of its table's pure rules.
 
 use core::time::Duration;
 use std::string::{String, ToString as _};
@@ -57,7 +57,7 @@ impl Lan {
         self.values(key).iter().all(|held| held.as_deref() == value)
     }
 
-    /// Starts a process of the member anew, with what its disk has.
+    /// Restarts the member with the contents of its disk.
     fn start_anew(&mut self, id: u64, with_disk: bool, config: &Config) {
         let mut boot = boot(id, self.now.as_nanos() + SECOND);
         if with_disk {

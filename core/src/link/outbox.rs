@@ -14,9 +14,9 @@ use crate::base::id::{Incarnation, MemberState, MessageId, NodeId, Slot};
 use crate::error::Rejected;
 use crate::wire::{Record, RecordParts};
 
-/// The actions of one or more calls of [`Node::handle_into`](crate::Node::handle_into), in order.
+/// A reusable buffer for the actions of one or more calls to [`Node::handle_into`](crate::Node::handle_into).
 ///
-/// A driver carries them out and clears the outbox, which keeps its memory for the next call:
+/// The driver performs the actions in order and then clears the outbox, which keeps its allocation:
 ///
 /// ```
 /// use bruit_core::{Action, Boot, Command, Config, Event, Node, NodeId, Outbox, Time};
@@ -41,7 +41,8 @@ use crate::wire::{Record, RecordParts};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// A handler that needs `&mut self` while it walks its outbox takes it out first, with [`core::mem::take`].
+/// If a handler needs `&mut self` while it iterates over its outbox, move the outbox out first with
+/// [`core::mem::take`].
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     pub(super) entries: Vec<Entry>,
@@ -82,25 +83,25 @@ pub(super) enum Entry {
 }
 
 impl Outbox {
-    /// Makes an empty outbox.
+    /// Creates an empty outbox.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Removes all actions, and keeps the memory.
+    /// Removes all actions and keeps the allocation.
     pub fn clear(&mut self) {
         self.entries.clear();
         self.arena.clear();
     }
 
-    /// Whether the outbox holds no actions.
+    /// Returns whether the outbox is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// The number of actions.
+    /// Returns the number of actions.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()

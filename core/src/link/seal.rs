@@ -133,8 +133,8 @@ impl Seal {
         self.keyring.unlock(keys)
     }
 
-    /// Opens a datagram, unless this node must not read it. Nothing may look at its content before. `boot` is the number of the own
-    /// process.
+    /// Opens a datagram, unless this node must not read it. Nothing may look at its content before. `boot` is
+    /// this process's boot number.
     pub(crate) fn open(&mut self, bytes: &[u8], boot: u64, now: Time) -> Result<Opened, DecodeError> {
         let key = match wire::protection(bytes)? {
             Protection::Checksum if self.keyring.reads_unsealed() => KeyId::UNSEALED,
@@ -159,7 +159,8 @@ impl Seal {
         Ok(opened)
     }
 
-    /// How old a datagram is whose tag is right. `is_for_process` says whether it was sealed for the own process.
+    /// Classifies the age of an authenticated datagram. `is_for_process` is true if it was sealed for this
+    /// process.
     fn judge(
         &mut self,
         bytes: &[u8],
@@ -300,12 +301,13 @@ impl Outbox {
     }
 }
 
-/// For tools and tests, which see datagrams as they are on the network.
+/// Encryption of raw datagrams, for tools and tests.
 impl Keyring {
-    /// Opens a sealed datagram under its key: returns what an unsealed group would have sent. An unsealed one comes back as it is.
+    /// Decrypts a datagram and returns its unencrypted form. An unencrypted datagram is returned unchanged.
     ///
     /// # Errors
-    /// This keyring lacks the key, or the datagram is forged.
+    /// Fails if the key is not in this keyring, or if authentication fails.
+    #[doc(alias = "decrypt")]
     pub fn open(&self, datagram: &[u8]) -> Result<Vec<u8>, DecodeError> {
         let Protection::Seal(id) = wire::protection(datagram)? else { return Ok(datagram.to_vec()) };
         let mut plain = Vec::new();
@@ -314,7 +316,9 @@ impl Keyring {
         Ok(plain)
     }
 
-    /// Seals an unsealed datagram under the first key, for the process `boot` of its receiver. Without a key it stays as it is.
+    /// Encrypts a datagram with the first key, for the receiver process with boot number `boot`. If the
+    /// keyring has no key, the datagram is returned unchanged.
+    #[doc(alias = "encrypt")]
     #[must_use]
     pub fn seal(&self, datagram: &[u8], boot: u64) -> Vec<u8> {
         let mut bytes = datagram.to_vec();

@@ -20,14 +20,14 @@ const NAME: &str = "x";
 const MEMBERS: usize = 2;
 /// The search goes through so many states, the nearest ones first.
 const STATES: usize = 150_000;
-/// None of them is behind so many leases, wishes of each member, and leaders.
+/// The depth bounds of the model: leases, lock requests per member, and leaders.
 const TICKS: u32 = 6;
 const WISHES: [u8; MEMBERS] = [2, 1];
 const LEADERS: u64 = 2;
 /// So many datagrams are under way, and the oldest are lost.
 const WIRES: usize = 4;
 
-/// What a question or an answer says: the kind, the wish and the number.
+/// The content of a request or response: operation, request time and number.
 type Says = (LockSays, u64, u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

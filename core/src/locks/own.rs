@@ -36,7 +36,7 @@ pub(super) enum Heard {
 }
 
 impl Own {
-    /// A wish for a name. It is later than all before it in this process: `last` is the latest one.
+    /// Creates a lock request whose time is after `last`, the latest request time in this process.
     pub(super) fn new(last: &mut Time, now: Time) -> Self {
         *last = now.max(*last + Duration::from_nanos(1));
         let state = Some(LockState::Waiting { holder: None });
@@ -75,8 +75,8 @@ impl Own {
         LockWord { says, wish: self.wish.as_nanos(), number, age: 0, name }
     }
 
-    /// Takes what the leader says to a question of the time `sent`. It counts for the present wish only (rule E20), and a lock lasts from the
-    /// question on (rule E19).
+    /// Handles the leader's response to a request sent at `sent`. It applies only to the current lock request
+    /// (rule E20), and the lock's validity counts from `sent` (rule E19).
     pub(super) fn hear(&mut self, word: LockWord<'_>, sent: Time, lasts: Duration, now: Time) -> Heard {
         if self.wish.as_nanos() != word.wish {
             return Heard::Nothing;

@@ -5,7 +5,7 @@ use core::time::Duration;
 use super::{LockState, Locks};
 use crate::base::time::Time;
 
-/// The locks as [`Node::locks`](crate::Node::locks) shows them.
+/// A read-only view of this node's locks, returned by [`Node::locks`](crate::Node::locks).
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     pub(crate) locks: &'a Locks,
@@ -19,33 +19,37 @@ impl<'a> View<'a> {
         self.locks.places.limits.names < crate::base::limits::LOCKS_MAX
     }
 
-    /// The fencing token under which this node holds a name at the time `now` of its clock. Ask before each step of the work: the answer is right
-    /// also after a pause in which the node handled nothing.
+    /// Returns the fencing token if this node holds the lock at `now`.
+    ///
+    /// Call this before each protected operation. The result is correct even after a pause in which the node
+    /// handled no events.
+    #[doc(alias = "fencing token")]
     #[must_use]
     pub fn token(self, name: &str, now: Time) -> Option<u64> {
         self.locks.own.get(name)?.token(now)
     }
 
-    /// For how long this node holds a name if no leader confirms it again.
+    /// Returns how much longer this node holds the lock unless the leader renews it.
     #[must_use]
     pub fn left(self, name: &str, now: Time) -> Option<Duration> {
         self.token(name, now)?;
         Some(self.locks.own.get(name)?.until.since(now))
     }
 
-    /// What this node has to do with a name; `None` if that is nothing.
+    /// Returns this node's state for a lock, or `None` if it neither holds nor wants the lock.
     #[must_use]
     pub fn state(self, name: &str) -> Option<LockState> {
         self.locks.own.get(name).filter(|own| !own.is_stopping())?.state
     }
 
-    /// Whether the present leader has answered for a name. One of an earlier version does not.
+    /// Returns whether the current leader has responded to the request for a lock. A leader whose release has
+    /// no locks never responds.
     #[must_use]
     pub fn is_answered(self, name: &str) -> bool {
         self.locks.own.get(name).is_some_and(|own| own.answered != Time::ZERO)
     }
 
-    /// The names that this node holds or waits for.
+    /// Returns the locks that this node holds or is waiting for.
     pub fn own(self) -> impl Iterator<Item = (&'a str, LockState)> {
         self.locks
             .own

@@ -71,8 +71,8 @@ impl Members {
         }
     }
 
-    /// Announces the members of which the application was not told before the node stopped, or asks about them again. Probations
-    /// begin anew (rule B12).
+    /// Announces the members that were not reported before the node stopped, or requests their admission
+    /// again. Flap damping restarts (rule B12).
     pub(super) fn announce_new(&mut self, cx: &mut Ctx<'_>) {
         let is_new = |entry: &Entry<'_>| {
             let is_untold = matches!(entry.visibility(), Visibility::New | Visibility::Admitted);

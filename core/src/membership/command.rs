@@ -95,7 +95,7 @@ impl Members {
         }
     }
 
-    /// Publishes a change of the own record, unless this node has not published the record yet.
+    /// Publishes a change to the local record, unless the record has never been published.
     pub(super) fn publish_change(&mut self, cx: &mut Ctx<'_>) {
         if self.phase == Phase::Running {
             self.bump_incarnation(cx);

@@ -55,7 +55,7 @@ const KEPT_MAX: Duration = Duration::from_secs(600);
 pub(super) struct Sights {
     by: Vec<NodeId>,
     at: Option<SocketAddr>,
-    /// The time until which the own address stays, and for how long it stayed the last time.
+    /// Until when this node keeps its address, and how long it kept the previous one.
     until: Time,
     pause: Duration,
 }
@@ -76,7 +76,7 @@ impl Sights {
         self.at.filter(|_| self.by.len() >= others.clamp(1, WITNESSES))
     }
 
-    /// Begins anew, because a member sees this node where it is said to be.
+    /// Resets the observations, because a member sees this node at its advertised address.
     pub(super) fn contradict(&mut self, id: NodeId) {
         if !self.by.is_empty() && !self.by.contains(&id) {
             (self.at, self.by) = (None, Vec::new());
@@ -129,7 +129,7 @@ impl Members {
         true
     }
 
-    /// Notes that a member has answered a ping, whoever had asked for that.
+    /// Records a member's ack, regardless of who requested the ping.
     pub(super) fn note_ack(&mut self, source: &Source, cx: &Ctx<'_>) {
         self.table.note_ack(source.sender, source.from);
         if let Some(suspicion) = self.suspicions.get_mut(&source.sender) {

@@ -32,7 +32,7 @@ pub(super) enum Witness {
     Nothing,
     /// This node suspects the member itself, and has done so for long enough (rule B1).
     Silence,
-    /// The settings say that a Down is believed, whoever tells it (`Hearsay::Believe`).
+    /// The settings accept a Down from any member (`Hearsay::Believe`).
     Hearsay,
     /// The member uses no protocol version of this node, so this node does not judge it and accepts the verdicts of
     /// others (rule B5).

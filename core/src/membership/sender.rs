@@ -85,8 +85,8 @@ impl Members {
         if live { Standing::Member } else { Standing::Unknown }
     }
 
-    /// Sends the own record to a member whose ack says that it does not hold this node alive, or not at its
-    /// address. It goes where the member has proven to be.
+    /// Sends the local record to a member whose ack shows that it does not have this node alive at its
+    /// current address. The record goes to the member's validated address.
     pub(super) fn introduce(&mut self, source: &Source, cx: &mut Ctx<'_>) {
         let held = self.table.get(source.sender);
         let is_there = held.is_some_and(|entry| entry.is_at(source.from));
@@ -194,7 +194,7 @@ impl Membership {
         // An accusation for which a short datagram leaves no room is made with the next one.
         let has_room = validated || answer_room(len) >= wire::MESSAGE_BYTES + wire::ACCUSED_BYTES;
         let accused = reply.accused.filter(|_| has_room && self.may_accuse(source.sender, cx));
-        // Whoever is heard from elsewhere, and sends no ping, is called to introduce itself now and then.
+        // A sender at an unexpected address that sends no ping is periodically asked to introduce itself.
         let fits = answer_room(len) >= wire::MESSAGE_BYTES + wire::SHORT_ACK_BYTES;
         let is_called = fits && ack.is_none() && accused.is_none() && self.members.wants_path(&source);
         let ack = ack.or_else(|| (is_called && self.may_call(source.sender, cx)).then_some(0));

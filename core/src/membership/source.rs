@@ -66,8 +66,9 @@ pub(super) struct Reply {
     pub(super) accused: Option<Accused>,
     /// What the sender is to learn of this node itself.
     pub(super) own: Option<Update>,
-    /// The number that the sender must send back from the address in its record, before its record is taken (rule B10). It is
-    /// sent only if the sender is owed no ack: an ack that shows that it is not known here makes it introduce itself anew.
+    /// The number that the sender must send back from the address in its record, before its record is taken
+    /// (rule B10). It is sent only if the sender is owed no ack: an ack that shows that it is not known here
+    /// makes it introduce itself again.
     pub(super) challenge: Option<Challenge>,
     /// Whether this node requests the sender's record.
     pub(super) wants_record: bool,

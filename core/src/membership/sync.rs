@@ -20,10 +20,10 @@ struct Items<'a> {
 }
 
 impl reconcile::Table for Items<'_> {
-    /// The verdict on a member that is gone is placed before its record: a receiver that learns both must not hold the subject
-    /// Alive in between. What a living member has refuted, and that it is suspected, is placed behind its
-    /// record, which may be new to the receiver: whoever joins while a member is suspected would take it for
-    /// alive longer than the others.
+    /// The verdict on a member that is gone is placed before its record: a receiver that learns both must not
+    /// hold the subject Alive in between. What a living member has refuted, and that it is suspected, is
+    /// placed behind its record, which may be new to the receiver: otherwise a node that joins during a
+    /// suspicion would consider the suspect alive for longer than its peers do.
     fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> ItemFate {
         let entry = self.table.get(id).filter(|entry| !entry.is_held_back());
         let Some(entry) = entry else { return ItemFate::Empty };
@@ -38,7 +38,7 @@ impl reconcile::Table for Items<'_> {
 }
 
 impl Members {
-    /// Compares the own table with the sender's by the root that its ping or ack has brought.
+    /// Compares the local table with the sender's, using the root from its ping or ack.
     pub(super) fn compare_root(&mut self, source: &Source, roots: [u64; TABLES], cx: &mut Ctx<'_>) {
         if source.standing == Standing::Validated && roots[usize::from(MEMBERS)] == self.root() {
             self.table.note_agreement();

@@ -311,7 +311,7 @@ impl Table {
         if incarnation.counter <= head.counter {
             return Renewal::Known;
         }
-        // Others are told of a roster that is not the own one each time that its member changes.
+        // Other subsystems are notified on every change to a member whose roster differs from the local one.
         if if own.is_some() { Held::of(profile).seen_by(own) != own } else { profile.roster() != 0 } {
             return Renewal::Differs;
         }
@@ -476,7 +476,7 @@ impl Table {
         }
     }
 
-    /// Notes that a member has answered a ping from this address, whoever had asked for the ping.
+    /// Records a member's ack from this address, regardless of who requested the ping.
     pub(super) fn note_ack(&mut self, id: NodeId, from: SocketAddr) {
         let Some(reach) = self.get(id).map(Entry::reach) else { return };
         if reach.uses_path && reach.silent > 0 && reach.path == Some(from) {
@@ -701,7 +701,7 @@ impl Table {
         self.line.check(&self.rows);
         self.by_id.check(&self.rows);
         let own_at = self.by_id.search(self.own, &self.rows);
-        assert!(self.own_at.is_none_or(|known| known == own_at), "the own place is known");
+        assert!(self.own_at.is_none_or(|known| known == own_at), "the local row is known");
         let mut counts = Counts::default();
         self.iter().for_each(|entry| counts.replace(Counts::default(), Counts::of(entry.head)));
         assert_eq!(counts, self.counts, "tombstones, guards and shown members are counted");
@@ -728,7 +728,7 @@ impl Table {
         assert!(head.has(Marks::KNOWN) || !entry.is_live(), "{id} is known if it is live");
         assert!(!entry.is_removed() || state == MemberState::Left, "{id} has left if it was removed");
         let announced = entry.visibility() == Visibility::Announced;
-        assert!(!entry.is_held_back() || !announced, "{id} is announced anew if it is held back");
+        assert!(!entry.is_held_back() || !announced, "{id} is announced again if it is held back");
         assert!(!entry.is_on_probation() || entry.is_live(), "{id} is live if it is on probation");
     }
 }

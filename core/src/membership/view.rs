@@ -149,7 +149,7 @@ impl Membership {
         }
         if self.members.is_running() {
             let mine = self.members.table.get(self.members.own.id).expect("this node is in the table");
-            assert_eq!(mine.incarnation(), self.members.own.incarnation(), "the own entry is current");
+            assert_eq!(mine.incarnation(), self.members.own.incarnation(), "the local entry is current");
         } else if self.members.phase != Phase::Waiting {
             assert_eq!(self.next_wake(), None, "a stopped node sleeps");
         }

@@ -135,7 +135,7 @@ fn a_lost_response_is_sent_again_and_counts_once() {
     lan.lost = std::vec![Kind::Response, Kind::Forward];
     ask(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(10)));
     respond(&mut lan, 3_000);
-    assert_eq!(responses(&lan, 1), [(1, std::vec![1].into())], "only the own one needs no datagram");
+    assert_eq!(responses(&lan, 1), [(1, std::vec![1].into())], "only the local response needs no datagram");
     lan.lost.clear();
     // The pauses double, so a further try comes before this time has passed once more.
     lan.run(4_000);

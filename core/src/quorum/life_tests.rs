@@ -129,7 +129,7 @@ fn a_roster_that_sleeps_waits_for_voters_that_hold_it_too() {
     assert_eq!(quorum.reason(), Reason::RosterSleeps(Tally { up: 1, voters: 2 }));
     assert_eq!(
         quorum.reason().to_string(),
-        "the roster of the disk waits for its voters: 1 of 2 are back, and 2 must be"
+        "the stored roster is unverified: 1 of 2 voters are reachable, and 2 must be"
     );
     let missing = |notice: &Notice<'_>| {
         if let Notice::RosterSleeps { missing, .. } = notice { Some(missing.clone()) } else { None }
@@ -353,7 +353,7 @@ fn with_leases_a_node_that_holds_another_roster_gets_no_vote() {
     assert_eq!(lan.refused(1, change()), Rejected::OtherRoster(NodeId(2)));
     lan.lost.clear();
     lan.run(60_000);
-    // A leader first publishes the roster that it holds anew.
+    // A new leader first republishes its roster.
     assert_eq!(lan.refused(1, change()), Rejected::RosterUnsettled);
     lan.run(20_000);
     lan.command(1, change());

@@ -7,25 +7,28 @@ use super::{Roster, RosterChange, Seat, View};
 use crate::base::collections::one_by_one;
 use crate::base::id::NodeId;
 
-/// Who makes the first roster of the voters that all machines name.
+/// Which member should create the first roster, when all members are configured with the same list of voters.
+#[doc(alias = "bootstrap")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FirstRoster {
-    /// There is a roster already. It counts, and not the list.
+    /// A roster already exists, and takes precedence over the list.
     Exists,
-    /// No majority of the list runs yet: these are missing. A smaller part must not begin, because the others may have a roster.
+    /// No majority of the listed voters is running yet, and these voters are missing. A minority must not
+    /// create a roster, because the others may already have one.
     Waits(Vec<String>),
-    /// This member makes it: of those in the list that run it stands first.
+    /// This member should submit this change, because it is the first running voter in the list.
     Own(RosterChange),
-    /// This member makes it, which stands before the own one.
+    /// The given member will create the roster, because it precedes this node in the list.
     Other(NodeId),
 }
 
 impl View<'_> {
-    /// Who makes the first roster, if all machines name these voters.
+    /// Determines which member should create the first roster, given the list of voters that all members
+    /// share.
     ///
-    /// Whoever finds that it is [`Own`](FirstRoster::Own) should give itself the change only if that stays so for some probe intervals: a member that has
-    /// just started may not know all others.
+    /// Submit the change in [`Own`](FirstRoster::Own) only after the result has been stable for a few probe
+    /// intervals (bruit's drivers wait three). A member that has just started may not know all members yet.
     #[must_use]
     pub fn first_roster(self, voters: &[String]) -> FirstRoster {
         let ids: Vec<NodeId> = voters.iter().map(|name| NodeId::from_name(name)).collect();
@@ -39,7 +42,8 @@ impl View<'_> {
         }
     }
 
-    /// The same for members whose ids do not follow from their names.
+    /// Works like [`first_roster`](Self::first_roster), for members whose ids are not derived from their
+    /// names.
     #[must_use]
     pub fn first_roster_of(self, voters: &[NodeId]) -> FirstRoster {
         let (peers, own) = (self.membership.peers(), &self.quorum.rosters.own);

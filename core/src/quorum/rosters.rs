@@ -62,7 +62,7 @@ pub(crate) enum News {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Rosters {
     pub(crate) own: OwnRoster,
-    /// What the own record names.
+    /// The roster that the local record advertises.
     named: Held,
     pub(crate) news: Option<News>,
     /// Whether the quorum must look at the roster again.

@@ -104,7 +104,7 @@ fn of_two_changes_at_a_time_one_wins_everywhere() {
         if let Notice::Roster { overruled, .. } = notice { Some(*overruled) } else { None }
     };
     let told = [1, 4].iter().filter(|id| lan.notices_of(**id, overruled).contains(&true)).count();
-    assert_eq!(told, 1, "whoever has made the other one is told");
+    assert_eq!(told, 1, "the author of the overruled roster is notified");
 }
 
 /// The table of the quorum providers of libopenstorage/gossip: which nodes see a quorum when zones are inactive and nodes are down.

@@ -1,5 +1,5 @@
-//! The comparison of a table whose items change all the time: the marks of the broadcast, the frontiers of the store,
-//! the keys of the cluster (rule C3).
+//! The comparison of a table whose items change all the time: the marks of the broadcast, the frontiers of
+//! the store, the KV store (rule C3).
 //!
 //! The machine tells when an item [changes](Comparison::touch), and [sets](Comparison::set) its fingerprint once it has
 //! been [quiet](Comparison::pop_quiet) for `quiet_after`. Until then the item takes part as it was before, or not at

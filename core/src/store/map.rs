@@ -101,8 +101,7 @@ impl Map {
         Some(before)
     }
 
-    /// Builds the order anew, with full nodes. Versions are added at its end, which leaves each node half
-    /// empty.
+    /// Rebuilds the version index with full nodes. Appending versions leaves each node half empty.
     fn pack_order(&mut self) {
         self.order = core::mem::take(&mut self.order).into_iter().collect();
     }

@@ -1,4 +1,4 @@
-//! The own map: the writes of the application, how they are sent, and how they survive a restart.
+//! The local member map: applying, sending and persisting the application's writes.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -26,7 +26,7 @@ const SEGMENT_BYTES: usize = 16 * 1_024;
 /// So many keys are deleted in one version: a version travels in one piece, and that must not be too long.
 const DELETED_MAX: usize = WRITE_BYTES_MAX / (KEY_BYTES_MAX + ENTRY_BYTES);
 
-/// The state of the own map beside its content.
+/// The state of the local map, apart from its contents.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Own {
     /// The epoch in which this process writes.
@@ -64,7 +64,7 @@ impl Own {
 }
 
 impl Store {
-    /// Writes to the own map: all of it, or nothing (rule D8).
+    /// Writes atomically to the local map (rule D8).
     pub(crate) fn write(
         &mut self,
         writes: &[Write],
@@ -120,7 +120,7 @@ impl Store {
         self.on_own_changed(keys, cx);
     }
 
-    /// Sets the deadlines that follow from a change of the own map.
+    /// Sets the timers that a change to the local map requires.
     pub(super) fn arm_own(&mut self, cx: &Ctx<'_>) {
         let Some(replica) = self.maps.get(&self.me) else { return };
         let settings = &cx.config.store;
@@ -143,7 +143,7 @@ impl Store {
             return;
         }
         if peers.receivers().next().is_none() {
-            // Whoever joins later finds that its table differs.
+            // A member that joins later gets the changes through anti-entropy.
             (self.own.sent, self.own.unsent) = (replica.map.version, false);
             return;
         }
@@ -196,7 +196,7 @@ impl Store {
         self.arm_own(cx);
     }
 
-    /// Writes the own map to disk, if it has changed.
+    /// Writes the local map to disk, if it has changed.
     pub(super) fn persist(&mut self, cx: &mut Ctx<'_>) {
         let Some(replica) = self.maps.get(&self.me) else { return };
         let map = &replica.map;
@@ -206,7 +206,7 @@ impl Store {
         self.write_map(cx);
     }
 
-    /// Writes the own map to disk, and returns the number of the write.
+    /// Writes the local map to disk, and returns the serial number of the write.
     fn write_map(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
         let map = &self.maps.get(&self.me)?.map;
         (self.own.written, self.own.serial) = (map.version, self.own.serial + 1);

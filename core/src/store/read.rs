@@ -17,8 +17,9 @@ use crate::base::time::Time;
 use crate::membership::Membership;
 use crate::quorum::{NodeStatus, Quorum};
 
-/// The maps of all members, as [`Node::store`](crate::Node::store) shows them. Members that admission hides are left out, and so are
-/// deleted keys and values that have ended.
+/// A read-only view of all member maps, returned by [`Node::store`](crate::Node::store).
+///
+/// It omits deleted and expired keys, and members hidden by admission control.
 #[derive(Clone, Copy, Debug)]
 pub struct Maps<'a> {
     store: &'a Store,
@@ -27,25 +28,27 @@ pub struct Maps<'a> {
     now: Time,
 }
 
-/// One value of a member's map.
+/// A value in a member map.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Value<'a> {
-    /// The member that has written it.
+    /// The member that wrote the value.
     pub owner: NodeId,
     /// The key, at most 255 bytes.
     pub key: Cow<'a, str>,
-    /// The bytes of the value.
+    /// The value.
     pub bytes: Cow<'a, [u8]>,
     /// The version of the owner's map at which it was written.
     pub version: Version,
-    /// The Lamport stamp of the write: above those of all values that its writer had seen (rule D6).
+    /// The Lamport timestamp of the write, which is greater than that of every value that the writer had seen
+    /// (rule D6).
     pub stamp: u64,
-    /// For how long the value is still valid; `None` if it does not end.
+    /// The remaining TTL, or `None` if the value does not expire.
+    #[doc(alias = "TTL")]
     pub life: Option<Duration>,
 }
 
 impl Value<'_> {
-    /// This value with its bytes copied, so that it borrows nothing.
+    /// Copies any borrowed data and returns an owned value.
     #[must_use]
     pub fn into_owned(self) -> Value<'static> {
         let Self { owner, key, bytes, version, stamp, life } = self;
@@ -54,21 +57,21 @@ impl Value<'_> {
     }
 }
 
-/// The value of one member for a key.
+/// One member's value for a key, with the member's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holding<'a> {
     /// The member.
     pub owner: NodeId,
     /// The state of the member in the local view. The map of a failed member stays readable until the member is forgotten.
     pub state: MemberState,
-    /// The status of the member in the quorum; `None` if the roster does not name it.
+    /// The member's roster status, or `None` if it is not in the roster.
     pub status: Option<NodeStatus>,
-    /// The value; `None` if the map of the member is empty.
+    /// The value, or `None` if the member's map is empty.
     pub value: Option<Value<'a>>,
 }
 
 impl Holding<'_> {
-    /// This value with its bytes copied, so that it borrows nothing.
+    /// Copies any borrowed data and returns an owned holding.
     #[must_use]
     pub fn into_owned(self) -> Holding<'static> {
         let Self { owner, state, status, value } = self;
@@ -76,19 +79,19 @@ impl Holding<'_> {
     }
 }
 
-/// A key that has changed, and what it has now.
+/// A changed key and its current value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change<'a> {
     /// The member whose map has changed.
     pub owner: NodeId,
     /// The key.
     pub key: Cow<'a, str>,
-    /// The present value; `None` if the key was deleted, its value has ended, or the member was forgotten.
+    /// The current value, or `None` if the key was deleted or has expired, or if the member was forgotten.
     pub value: Option<Value<'a>>,
 }
 
 impl Change<'_> {
-    /// This change with its texts and bytes copied, so that it borrows nothing.
+    /// Copies any borrowed data and returns an owned change.
     #[must_use]
     pub fn into_owned(self) -> Change<'static> {
         let Self { owner, key, value } = self;
@@ -96,7 +99,7 @@ impl Change<'_> {
     }
 }
 
-/// A copy of all maps at one time, which later changes do not touch.
+/// A point-in-time copy of all member maps.
 pub type Snapshot = BTreeMap<NodeId, BTreeMap<String, Value<'static>>>;
 
 impl Store {
@@ -143,7 +146,7 @@ impl<'a> Maps<'a> {
         self.store.maps.get(&owner).filter(|_| is_visible)
     }
 
-    /// The value that one member has for a key.
+    /// Returns one member's value for a key.
     #[must_use]
     pub fn get(self, owner: NodeId, key: &str) -> Option<Value<'a>> {
         let replica = self.replica(owner)?;
@@ -151,8 +154,9 @@ impl<'a> Maps<'a> {
         self.value(owner, replica, key, entry)
     }
 
-    /// The value of each member for a key, in the order of ids. A member whose map is empty appears without a value, and one that has only
-    /// other keys does not appear.
+    /// Returns every member's value for a key, ordered by member id.
+    ///
+    /// A member with an empty map appears without a value. A member that has only other keys is omitted.
     pub fn get_all(self, key: &str) -> impl Iterator<Item = Holding<'a>> {
         let ids = self.membership.members.members().map(|member| (member.id, member.state));
         ids.filter_map(move |(owner, state)| {
@@ -166,46 +170,52 @@ impl<'a> Maps<'a> {
         })
     }
 
-    /// The value of a key that was written last, whoever has written it: the one with the greatest stamp, and of equal stamps the one
-    /// of the greatest id (rule D6). "Last" respects causality and not the time of day: who has seen a value writes a later one.
-    /// A member that has just restarted knows the stamps of others again when it has read their maps.
+    /// Returns the most recently written value for a key across all members.
+    ///
+    /// The greatest Lamport timestamp wins, and the greatest member id breaks ties (rule D6). This order
+    /// follows causality, not the wall clock: a member that has seen a value writes a later one. A restarted
+    /// member learns the other members' timestamps when it has fetched their maps.
     #[must_use]
     pub fn latest(self, key: &str) -> Option<Value<'a>> {
         let values = self.visible().filter_map(|(owner, _, _)| self.get(owner, key));
         values.max_by_key(|value| (value.stamp, value.owner))
     }
 
-    /// The values of one member whose keys begin with `prefix`, in the order of their keys.
+    /// Returns one member's values whose keys start with `prefix`, in key order.
     pub fn map(self, owner: NodeId, prefix: &str) -> impl Iterator<Item = Value<'a>> {
         self.replica(owner).into_iter().flat_map(move |replica| {
             replica.map.range(prefix).filter_map(move |(key, entry)| self.value(owner, replica, key, entry))
         })
     }
 
-    /// The values of all members whose keys begin with `prefix`, by member and key.
+    /// Returns all members' values whose keys start with `prefix`, ordered by member and key.
     pub fn values(self, prefix: &str) -> impl Iterator<Item = Value<'a>> {
         self.visible().flat_map(move |(owner, _, _)| self.map(owner, prefix))
     }
 
-    /// The keys that begin with `prefix` and have a value at any member.
+    /// Returns the keys that start with `prefix` and have a value in any member map.
     #[must_use]
     pub fn keys(self, prefix: &str) -> BTreeSet<&'a str> {
         let entries = self.visible().flat_map(|(_, _, replica)| replica.map.range(prefix));
         entries.filter(|(_, entry)| entry.live(self.now).is_some()).map(|(key, _)| key).collect()
     }
 
-    /// The place behind the last change that this node has seen.
+    /// Returns a cursor positioned after the latest change.
     #[must_use]
     pub fn cursor(self) -> Cursor {
         self.store.changes.end()
     }
 
-    /// The keys beginning with `prefix` that have changed since a cursor, each with what it has now and in the order of its last change.
-    /// Ask again from [`cursor`](Self::cursor), as it was before this call, whenever
-    /// [`Notice::StoreChanged`](crate::Notice::StoreChanged) comes.
+    /// Returns the keys with this prefix that have changed since a cursor, with their current values.
+    ///
+    /// The keys are ordered by their last change. To watch for changes, save [`cursor`](Self::cursor) before
+    /// each call, and pass it to the next call when [`Notice::StoreChanged`](crate::Notice::StoreChanged)
+    /// arrives.
     ///
     /// # Errors
-    /// [`Resync`] if more has changed since than is kept (`limits::CHANGES_MAX`), or if the cursor is of another process.
+    /// Returns [`Resync`] if the cursor is more than `limits::CHANGES_MAX` changes behind or comes from a
+    /// different process.
+    #[doc(alias = "watch")]
     pub fn changes(self, prefix: &str, since: Cursor) -> Result<Vec<Change<'a>>, Resync> {
         let changes = self.store.changes.since(since)?.map(|(owner, key)| (*owner, key.as_str()));
         let mut seen = BTreeSet::new();
@@ -218,20 +228,20 @@ impl<'a> Maps<'a> {
         Ok(latest)
     }
 
-    /// How far this node's copy of a member's map is; `None` if it has none.
+    /// Returns the version of the local replica of a member's map, or `None` if there is no replica.
     #[must_use]
     pub fn version(self, owner: NodeId) -> Option<Version> {
         self.replica(owner).map(|replica| Version { epoch: replica.map.epoch, number: replica.map.version })
     }
 
-    /// A hash of this node's copy of a member's map, deleted keys included; `None` if it has none. All copies at one
-    /// [`version`](Self::version) have the same one.
+    /// Returns a hash of the local replica of a member's map, including tombstones, or `None` if there is no
+    /// replica. Replicas with the same [`version`](Self::version) have the same hash.
     #[must_use]
     pub fn fingerprint(self, owner: NodeId) -> Option<u64> {
         self.replica(owner).map(|replica| replica.map.fingerprint(owner))
     }
 
-    /// A copy of all maps.
+    /// Returns a copy of all member maps.
     #[must_use]
     pub fn snapshot(self) -> Snapshot {
         let maps = self.visible().map(|(owner, _, _)| {
@@ -242,7 +252,7 @@ impl<'a> Maps<'a> {
         maps.collect()
     }
 
-    /// The memory that the store uses at present.
+    /// Returns the current memory use of the member maps.
     #[must_use]
     pub fn usage(self) -> Usage {
         let maps = &self.store.maps;
@@ -255,15 +265,15 @@ impl<'a> Maps<'a> {
     }
 }
 
-/// The memory that the store uses, and what it is waiting for.
+/// The memory use and replication backlog of the member maps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// The number of maps.
     pub maps: usize,
-    /// The number of keys of all maps, those included that were deleted and are not forgotten yet.
+    /// The number of keys in all maps, including tombstones.
     pub entries: usize,
     /// The bytes of all maps, as they count against the quota.
     pub bytes: usize,
-    /// The number of maps of which something is missing here.
+    /// The number of maps whose local replica is incomplete.
     pub missing: usize,
 }

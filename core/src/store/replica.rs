@@ -149,8 +149,9 @@ impl Replica {
                     // The same write: its end only ever moves forward in time (rule D5).
                     entry.ends = entry.ends.min(before.ends);
                 }
-                // Of a new process's map only what differs from the former one is news (rule D4): what was written anew, has ended, or
-                // replaces what has ended before its end was told. What comes from a disk keeps its stamp.
+                // For a restarted owner, report only what differs from its previous map (rule D4): values
+                // that were rewritten, that have expired, or that replace a value whose expiry was not
+                // reported yet. Values restored from disk keep their timestamps.
                 let is_same = |before: &Entry| match former.epoch == epoch {
                     true => before.version == entry.version,
                     false => before.stamp == entry.stamp && before.live(now) == entry.live(now),

@@ -8,28 +8,30 @@ use super::kind::Kind;
 use super::sealed::{Protection, protection};
 use crate::base::key_id::KeyId;
 
-/// A datagram with a good envelope, ready to print: `n1@5.0 -> n2 #9: ping 4, suspect n3@7.1 by n1`. Of a sealed one only the
-/// header can be read: `n1@5.0 -> n2 #9: sealed with 81aa03ff`.
+/// A valid datagram that can be displayed, such as `n1@5.0 -> n2 #9: ping 4, suspect n3@7.1 by n1`.
+///
+/// For an encrypted datagram, only the header is readable: `n1@5.0 -> n2 #9: encrypted with 81aa03ff`.
 #[derive(Clone, Copy, Debug)]
 pub struct Described<'a> {
     /// The header.
     pub header: Header,
-    /// The key that the datagram is sealed with; [`KeyId::UNSEALED`] if it is not.
+    /// The id of the encryption key, or [`KeyId::UNSEALED`] if the datagram is unencrypted.
     pub key: KeyId,
     messages: Messages<'a>,
 }
 
 impl Described<'_> {
-    /// The kinds of the messages in order, up to the first unreadable one.
+    /// Returns the kinds of the messages in order, up to the first that cannot be decoded.
     pub fn kinds(&self) -> impl Iterator<Item = Kind> {
         self.messages.map_while(Result::ok).map(|message| message.kind())
     }
 }
 
-/// Opens a datagram of any cluster for printing. [`Keyring::open`](crate::Keyring::open) makes a sealed one readable before.
+/// Parses a datagram from any cluster for display. To see the messages of an encrypted datagram, first
+/// decrypt it with [`Keyring::open`](crate::Keyring::open).
 ///
 /// # Errors
-/// The envelope is not readable; see [`open`](super::open).
+/// Fails if the envelope is truncated, corrupt or of an unsupported version.
 pub fn describe(bytes: &[u8]) -> Result<Described<'_>, DecodeError> {
     if let Ok(Protection::Seal(key)) = protection(bytes) {
         let header = bytes.first_chunk().ok_or(DecodeError::Truncated)?;
@@ -44,7 +46,7 @@ impl fmt::Display for Described<'_> {
         let Header { sender, incarnation, receiver, sequence, .. } = self.header;
         write!(f, "{sender}@{incarnation} -> {receiver} #{sequence}:")?;
         if self.key != KeyId::UNSEALED {
-            write!(f, " sealed with {}", self.key)?;
+            write!(f, " encrypted with {}", self.key)?;
         }
         for (i, message) in self.messages.enumerate() {
             f.write_str(if i == 0 { " " } else { ", " })?;

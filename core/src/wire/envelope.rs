@@ -15,7 +15,7 @@ use crate::base::id::{Incarnation, NodeId, hash64};
 pub(super) const VERSION: u8 = 1;
 pub(super) const CIPHER_NONE: u8 = 0;
 
-/// The tag of a cluster, as it stands in each header: the frozen hash of the cluster's name (rule B13).
+/// Returns the tag that identifies a cluster in each header: a stable hash of its name (rule B13).
 #[must_use]
 pub fn cluster_tag(cluster: &str) -> u64 {
     hash64(cluster.as_bytes())
@@ -26,15 +26,15 @@ pub fn cluster_tag(cluster: &str) -> u64 {
 pub struct Header {
     /// The tag of the cluster; see [`cluster_tag`].
     pub cluster: u64,
-    /// The member that sends the datagram; never 0.
+    /// The sending member. Never 0.
     pub sender: NodeId,
-    /// The incarnation of the sender (rule A4).
+    /// The sender's incarnation, by which a receiver recognises stale datagrams (rule A4).
     pub incarnation: Incarnation,
-    /// The boot of the sender: the random number of its process (rule A2).
+    /// The sender's random boot number, which distinguishes processes with the same id (rule A2).
     pub boot: u64,
-    /// The member that the datagram is for, or [`NodeId::NOBODY`] where that is unknown or a group (rule A5).
+    /// The intended receiver, or [`NodeId::NOBODY`] if it is unknown or a multicast group (rule A5).
     pub receiver: NodeId,
-    /// The number of the datagram. It rises by one with each datagram of the sender's process.
+    /// The sequence number, which the sending process increments for each datagram.
     pub sequence: u64,
 }
 

@@ -1,30 +1,31 @@
-//! The reasons why received bytes are refused.
+//! Decoding errors.
 
 use core::fmt;
 
 use crate::base::key_id::KeyId;
 
-/// Why bytes are not a datagram of this cluster, or why a message in one is not readable. A node counts it and goes on.
+/// The reason why a datagram or message could not be decoded. A node counts the error and continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The datagram or message has fewer bytes than its fixed part needs, or a length that points past the end.
+    /// The datagram or message is shorter than its fixed part, or contains a length that points past its end.
     Truncated,
-    /// The first byte names a format version that this crate does not read.
+    /// The first byte specifies an unsupported format version.
     Version(u8),
-    /// The cluster tag is that of another cluster.
+    /// The datagram belongs to a different cluster.
     OtherCluster,
-    /// The checksum does not match: the datagram was damaged on the way.
+    /// The checksum does not match, so the datagram was corrupted in transit.
     Checksum,
-    /// The datagram is sealed with a cipher that this node does not have, or the node has no keys.
+    /// The datagram is encrypted, and this node has no keys or does not support the cipher.
     Sealed,
-    /// The datagram is sealed with a key that this node does not have.
+    /// The datagram is encrypted with a key that this node does not have.
     UnknownKey(KeyId),
-    /// The datagram is not what was sealed under the key that it names: it is forged, or was damaged on the way.
+    /// Authentication failed, so the datagram was forged or corrupted in transit.
     Forged,
-    /// The datagram is sealed, and answers a question that was answered before, or of a former process.
+    /// The encrypted datagram is a replay: it responds to a request that was already answered, or that an
+    /// earlier process sent.
     Repeated,
-    /// The datagram is not sealed, and this node reads sealed ones only.
+    /// The datagram is unencrypted, and this node requires encryption.
     Unsealed,
     /// A field holds a value that the format does not allow.
     Invalid(&'static str),
@@ -37,11 +38,11 @@ impl fmt::Display for DecodeError {
             Self::Version(version) => write!(f, "format version {version}"),
             Self::OtherCluster => write!(f, "another cluster"),
             Self::Checksum => write!(f, "bad checksum"),
-            Self::Sealed => write!(f, "sealed with an unknown cipher or key"),
-            Self::UnknownKey(key) => write!(f, "sealed with {key}, which is not known"),
+            Self::Sealed => write!(f, "encrypted with an unknown cipher or key"),
+            Self::UnknownKey(key) => write!(f, "encrypted with unknown key {key}"),
             Self::Forged => write!(f, "forged or damaged"),
-            Self::Repeated => write!(f, "has come before"),
-            Self::Unsealed => write!(f, "not sealed"),
+            Self::Repeated => write!(f, "replayed"),
+            Self::Unsealed => write!(f, "not encrypted"),
             Self::Invalid(what) => write!(f, "invalid {what}"),
         }
     }

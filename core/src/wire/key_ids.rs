@@ -12,7 +12,8 @@ use crate::base::key_id::KeyId;
 /// The tag of the extension.
 const KEYS: u8 = 3;
 
-/// The ids of the keys that a member reads, in the order of its key file. [`KeyId::UNSEALED`] stands for unencrypted datagrams.
+/// The ids of the encryption keys that a member accepts, in key-file order. [`KeyId::UNSEALED`] represents
+/// unencrypted datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyIds {
     ids: [KeyId; KEY_IDS_MAX],
@@ -20,10 +21,10 @@ pub struct KeyIds {
 }
 
 impl KeyIds {
-    /// Those of a member without keys, whose record lists none.
+    /// The list for a member without keys.
     pub const UNSEALED: Self = Self { ids: [KeyId::UNSEALED; KEY_IDS_MAX], len: 1 };
 
-    /// The first five of these ids.
+    /// Creates a list from the first five of these ids.
     pub fn new(ids: impl IntoIterator<Item = KeyId>) -> Self {
         let mut of = Self { len: 0, ..Self::UNSEALED };
         for (place, id) in of.ids.iter_mut().zip(ids) {
@@ -33,18 +34,18 @@ impl KeyIds {
         of
     }
 
-    /// The ids in their order.
+    /// Iterates over the ids in order.
     pub fn iter(&self) -> impl Iterator<Item = KeyId> {
         self.ids.iter().copied().take(self.len.into())
     }
 
-    /// Whether the member reads datagrams under this key.
+    /// Returns whether the member accepts datagrams encrypted with this key.
     #[must_use]
     pub fn contains(&self, id: KeyId) -> bool {
         self.iter().any(|other| other == id)
     }
 
-    /// Appends the extension to the bytes of a record, unless the member has no keys.
+    /// Appends the list to an encoded record as an extension, unless the member has no keys.
     pub fn append_to(&self, record: &mut Vec<u8>) {
         if *self == Self::UNSEALED {
             return;

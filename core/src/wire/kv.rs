@@ -7,7 +7,8 @@ use super::error::DecodeError;
 use crate::base::id::hash64;
 use crate::base::limits::KEY_BYTES_MAX;
 
-/// The first bytes of the entries. No segment of a map begins so, and members that know no keys of the cluster refuse it (rule D13).
+/// The prefix of KV entries. No member map segment starts with it, so releases without a KV store reject it
+/// (rule D13).
 const MARK: [u8; 4] = [0; 4];
 /// The bits of the flags.
 const REPAIRS: u8 = 1;

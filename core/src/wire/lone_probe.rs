@@ -27,7 +27,7 @@ impl LoneProbe {
         Some(Self { is_ping, seq, roots, kv })
     }
 
-    /// What the message tells of its sender's keys of the cluster.
+    /// Returns the sender's KV summary.
     pub(crate) const fn kv_root(&self) -> KvTold {
         if self.is_ping { KvTold::of_ping(self.kv) } else { KvTold::of_ack(self.kv) }
     }

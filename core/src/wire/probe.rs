@@ -21,8 +21,8 @@ pub struct Ping {
     pub seq: u32,
     /// The roots of the sender's fingerprint trees: members, store, marks of the broadcast.
     pub roots: [u64; TABLES],
-    /// The root of the sender's keys of the cluster, odd while that table may lack some. `None` if the table has none, or if the
-    /// sender keeps no such keys.
+    /// The root hash of the sender's KV store, which is odd during its initial sync. `None` if the store is
+    /// empty or the sender has none.
     pub kv: Option<u64>,
 }
 
@@ -39,8 +39,8 @@ pub struct Ack {
     pub kv: Option<u64>,
 }
 
-/// What a ping or an ack tells of its sender's keys of the cluster. In bytes this is one number or none: a root is even,
-/// and an odd number says that the table may lack keys (rules D12 and D13).
+/// The summary of the sender's KV store in a ping or an ack. It is encoded as an optional number: a root is
+/// even, and an odd number means that the store may be incomplete (rules D12 and D13).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KvTold {
     /// Nothing: the sender keeps no such keys, or answers a ping without a number.

@@ -76,7 +76,7 @@ impl<'a> Profile<'a> {
         self.fixed[18] & GIVES_UP_VOTE != 0
     }
 
-    /// Whether the member keeps the keys of the cluster.
+    /// Returns whether the member has a KV store.
     pub(crate) const fn keeps_kv(self) -> bool {
         self.fixed[18] & KEEPS_KV != 0
     }
@@ -86,7 +86,8 @@ impl<'a> Profile<'a> {
         self.fixed[18] & COMPARES_RECENT != 0
     }
 
-    /// Whether the member knows queries. Version 0.1.1 has brought them and the keys of the cluster, so one flag tells both.
+    /// Returns whether the member supports queries. Release 0.1.1 added queries and the KV store, so one flag
+    /// covers both.
     pub(crate) const fn answers_queries(self) -> bool {
         self.keeps_kv()
     }

@@ -39,7 +39,7 @@ pub struct RecordFields<'a> {
     pub candidacy: Candidacy,
     /// Whether the member gives up its vote, so that the leader takes it away (rule E18).
     pub gives_up_vote: bool,
-    /// Whether the member keeps the keys of the cluster (rule D13).
+    /// Whether the member has a KV store (rule D13).
     pub keeps_kv: bool,
     /// Whether the member compares also what has changed a moment ago with one that has just started (rule D12).
     pub compares_recent: bool,

@@ -17,6 +17,7 @@ pub struct Frontiers<'a> {
 }
 
 /// How far a copy of one member's map is.
+#[doc(alias = "map version")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frontier {
     /// The member that writes the map.

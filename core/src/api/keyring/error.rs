@@ -59,18 +59,18 @@ impl fmt::Display for KeyringError {
             Self::NoCipher => {
                 write!(f, "this program was built without encryption (feature `seal` of bruit-core)")
             }
-            Self::NoId => write!(f, "this key cannot be used, because its id is 0; make another one"),
+            Self::NoId => write!(f, "this key cannot be used, because its id is 0; generate a different key"),
             Self::Empty => write!(f, "there is no key: make one with `bruit keygen`"),
             Self::Length { line, chars } => {
                 write!(f, "line {line}: a key has {KEY_CHARS} characters of base64, this one has {chars}")
             }
-            Self::NotBase64 { line } => write!(f, "line {line}: this is no base64, so it is no key"),
+            Self::NotBase64 { line } => write!(f, "line {line}: the key is not valid base64"),
             Self::NotReplaced { line } => write!(
                 f,
-                "line {line}: behind a key stands `replaces ID since 2026-03-04T18:30:00Z`, or nothing; begin a comment with #"
+                "line {line}: only `replaces ID since 2026-03-04T18:30:00Z` may follow a key; start comments with #"
             ),
             Self::TooMany { line } => {
-                write!(f, "line {line}: at most {} lines are read; delete an old key", LINES_MAX)
+                write!(f, "line {line}: a key file may have at most {} entries; delete an old key", LINES_MAX)
             }
         }
     }

@@ -152,12 +152,15 @@ mod tests {
         );
         assert_eq!(
             error(&format!("{text} of the shop")),
-            "line 1: behind a key stands `replaces ID since 2026-03-04T18:30:00Z`, or nothing; begin a comment with #"
+            "line 1: only `replaces ID since 2026-03-04T18:30:00Z` may follow a key; start comments with #"
         );
         let wrong = text.replace('=', "!");
-        assert_eq!(error(&wrong), "line 1: this is no base64, so it is no key");
+        assert_eq!(error(&wrong), "line 1: the key is not valid base64");
         let six: Vec<String> = (1..7).map(|byte| key(byte).reveal()).collect();
-        assert_eq!(error(&six.join("\n")), "line 6: at most 5 lines are read; delete an old key");
+        assert_eq!(
+            error(&six.join("\n")),
+            "line 6: a key file may have at most 5 entries; delete an old key"
+        );
         assert!(error("# nothing\n").starts_with("there is no key"));
     }
 }

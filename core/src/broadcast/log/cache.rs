@@ -1,7 +1,7 @@
 //! The payloads that are kept to serve others, bounded in bytes (rule C5). When bytes are needed, the origin that holds
 //! the most loses its oldest messages, so a flood costs only its own origin.
 //!
-//! The payloads lie in a slab. Whoever works with one has its [`Handle`], so that it is looked up once.
+//! The payloads lie in a slab. Callers keep a payload's [`Handle`], so that it is looked up only once.
 
 use alloc::vec::Vec;
 use core::time::Duration;

@@ -46,8 +46,8 @@ impl Reassembly {
 
     /// Adds a fragment, and returns the whole item once none of its fragments is missing.
     ///
-    /// A repeated fragment changes nothing. One that contradicts the count of those before begins the item anew: one of the two
-    /// is wrong, and a wrong one must not keep the item from being completed.
+    /// A duplicate fragment has no effect. A fragment whose count contradicts earlier fragments restarts the
+    /// reassembly, so that an invalid fragment cannot block the item.
     pub(in crate::broadcast) fn add(
         &mut self,
         id: Payload,

@@ -74,7 +74,7 @@ impl Ring {
         Self { members, ..Self::default() }
     }
 
-    /// Makes the ring anew if the view has changed.
+    /// Rebuilds the ring if the view has changed.
     #[inline]
     pub(in crate::broadcast) fn follow(&mut self, peers: Peers<'_>, me: NodeId) {
         if self.version != Some(peers.version()) {
@@ -177,7 +177,8 @@ impl Ring {
         all
     }
 
-    /// Makes one part of each other zone, or of several neighbouring ones if there are many, and splits the own zone evenly.
+    /// Splits the local zone evenly, and makes one part of each other zone. If there are many zones,
+    /// neighbours share a part.
     fn split_zones(&self, sides: &[Part], most: usize) -> Vec<Part> {
         let own = self.own >> ID_BITS;
         let (mut near, mut far) = (Vec::new(), Vec::new());

@@ -23,7 +23,7 @@ impl Receiver {
     pub(crate) const UNKNOWN: Self = Self { boot: 0, reads: None, answers: false };
 }
 
-/// The first of the own keys that the receiver has, too. Without one it is `unsealed`, if both read that.
+/// Returns the first local key that the receiver also has, or else `unsealed` if both accept it.
 pub(super) fn shared(own: &[Line], reads: &KeyIds) -> Option<usize> {
     let find = |sealed: bool| {
         let is_shared = |line: &Line| (line.id() != KeyId::UNSEALED) == sealed && reads.contains(line.id());

@@ -48,7 +48,8 @@ struct Numbers {
 pub(super) enum Seen {
     Never,
     Before,
-    /// It has just come under another key: whoever does not know which one is read sends it under each.
+    /// It has just arrived under a different key. A sender that does not know which key the receiver has
+    /// tries each.
     Otherwise,
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Rotations {
 }
 
 impl Rotations {
-    /// Begins anew with the keys that were just read.
+    /// Resets the state for the keys that were just read.
     pub(super) fn begin(&mut self, now: Time) {
         *self = Self { since: now, next: now, ..Self::default() };
     }
@@ -50,7 +50,7 @@ impl Rotations {
         self.ended = ended;
     }
 
-    /// Takes the key that a member passes on, if it belongs in the own file.
+    /// Accepts a key from another member, if it belongs in the local key file.
     pub(super) fn take(&mut self, keyring: &Keyring, new: &NewKey<'_>) {
         let Ok(key) = Key::new(*new.secret) else { return };
         if self.offered.is_none() && may_take(keyring, key.id(), &new.replaces) {
@@ -141,7 +141,7 @@ mod tests {
     fn a_new_key_is_taken_by_who_has_a_replaced_one_and_no_later_one() {
         assert!(may_take(&file(&[1], &[]), KeyId(2), &ids(&[1])));
         assert!(may_take(&file(&[2, 1], &[(2, &[1])]), KeyId(3), &ids(&[1])), "two operators have rotated");
-        assert!(!may_take(&file(&[1], &[]), KeyId(2), &ids(&[7])), "it replaces none of the own keys");
+        assert!(!may_take(&file(&[1], &[]), KeyId(2), &ids(&[7])), "it replaces none of the local keys");
         assert!(!may_take(&file(&[3, 1], &[(3, &[2, 1])]), KeyId(2), &ids(&[1])), "it was replaced, too");
         assert!(!may_take(&file(&[1, 0], &[]), KeyId(2), &ids(&[0])), "no key replaces `unsealed`");
     }

@@ -55,7 +55,7 @@ enum Step {
 }
 
 impl Ping {
-    /// Tells whoever has asked for this ping that it has failed.
+    /// Reports the failure of this ping to its requester.
     fn fail(&self, cx: &mut Ctx<'_>) {
         let Self { ping, id, is_internal, .. } = *self;
         if is_internal {

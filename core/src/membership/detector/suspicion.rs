@@ -45,20 +45,21 @@ const HEARER_PINGS: u8 = 2;
 /// greater size.
 const HEARERS_ASKING: usize = 32;
 
-/// The reason why this node holds a member Down.
+/// A failure report, which explains why this node considers a member Down.
+#[doc(alias = "failure report")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Obituary {
-    /// The incarnation of the member that was judged.
+    /// The incarnation that was declared Down.
     pub incarnation: Incarnation,
-    /// The member that passed the verdict: this node, the author named by a verdict that was heard, or else its sender.
+    /// The member that declared it Down. If a received report names no author, this is the report's sender.
     pub author: NodeId,
-    /// The time at which the verdict was passed, as far as this node can tell.
+    /// This node's estimate of when the member was declared Down.
     pub declared: Time,
-    /// The time at which this node began to suspect the member, if it did.
+    /// When this node began to suspect the member, if it did.
     pub suspected: Option<Time>,
-    /// The members that suspected it, in the order in which this node heard of them.
+    /// The members that suspected it, in the order in which their suspicions arrived.
     pub suspected_by: Vec<NodeId>,
-    /// The time at which this node had last heard the member, if ever.
+    /// When this node last received a datagram from the member, if ever.
     pub last_heard: Option<Time>,
 }
 
@@ -70,7 +71,7 @@ pub(in crate::membership) struct Suspicion {
     began: Time,
     /// The time from which the timeout counts: `began`, and the delays since with which this node was called (rule B7).
     started: Time,
-    /// The verdict is not due before this time, whoever confirms the suspicion (rule B6).
+    /// The earliest time for the verdict, regardless of confirmations (rule B6).
     not_before: Time,
     /// The members that suspect it, in the order in which they were heard. The newest is named when the suspicion is
     /// spread.
@@ -83,7 +84,7 @@ pub(in crate::membership) struct Suspicion {
     asked: u8,
     /// The number of pings that were sent in the last word; `None` before the last word has begun.
     last_word: Option<u8>,
-    /// Whether the last word was begun anew, because this node stood still in it.
+    /// Whether the final pings were restarted because this node paused during them.
     repeated: bool,
     /// The number of confirmations that bring the timeout down to the least.
     confirmations: u8,
@@ -303,7 +304,7 @@ impl Members {
         self.deadlines.delay_until(least, |timer| matches!(timer, Timer::Suspicion(_)));
     }
 
-    /// Begins every suspicion anew, because the node has not run since (rule B12).
+    /// Restarts every suspicion, because the node has not been running (rule B12).
     pub(in crate::membership) fn restart_suspicions(&mut self, cx: &Ctx<'_>) {
         let members = self.group_size();
         for (id, suspicion) in &mut self.suspicions {

@@ -1,8 +1,9 @@
 //! Which of several processes with one id goes on: rules A1, A2b, A2c and A3, without wire, table or clock.
 //!
-//! News of the own id is *signed* if it names the process that was at that incarnation (a header, a record, an Accused with
-//! a boot), and else *unsigned*. A process never stops because of news. It stops only when another process of its id, of a
-//! smaller rank, has just answered its own question ([`Identity::on_claim`]).
+//! An update about this node's id is *signed* if it names the process that was at that incarnation (a header,
+//! a record, an Accused with a boot), and else *unsigned*. A process never stops because of news. It stops
+//! only when another process of its id, of a smaller rank, has just answered its own question
+//! ([`Identity::on_claim`]).
 //!
 //! ```text
 //!            news of another process          a copy is found
@@ -29,24 +30,25 @@ use crate::reconcile::Partner;
 #[cfg(test)]
 mod model;
 
-/// How long a question to another process of the own id stays open.
+/// The timeout for a challenge to a duplicate process.
 pub(in crate::membership) const NAME_ASK: Duration = Duration::from_secs(1);
 /// The least time between two questions of a process for itself that nothing but time has caused.
 const SELF_ASK_PAUSE: Duration = Duration::from_secs(5);
 /// How often a question is sent while it is open.
 const ASKS: u8 = 3;
-/// The most times that a question is asked anew before this process moves above a duplicate that never answers: a minute.
+/// How many times a challenge is repeated (for one minute) before this process moves above a duplicate that
+/// never responds.
 const WINDOWS_MAX: u16 = 60;
 /// Stands for the boot of a process that news does not name.
 const UNNAMED: u64 = 0;
-/// The number of other processes of the own id for which the moves above them are counted.
+/// The number of duplicate processes for which epoch jumps are counted.
 const DUPLICATES_MAX: usize = 4;
-/// How far beyond the own first epoch an epoch is credible: ten years in nanoseconds.
+/// How far above this process's first epoch an epoch is plausible: ten years in nanoseconds.
 const TEN_YEARS: u64 = 320_000_000_000_000_000;
 /// How far above the epoch that is held of a member a further epoch is always credible.
 const STEP: u64 = 1 << 32;
 
-/// Where another process of the own id may be asked.
+/// Where a duplicate process can be contacted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(in crate::membership) struct Route {
     /// The address of that process.
@@ -55,7 +57,7 @@ pub(in crate::membership) struct Route {
     pub(in crate::membership) via: Option<Partner>,
 }
 
-/// News of the own id that names its process.
+/// An update about this node's id that identifies its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::membership) struct Signed {
     pub(in crate::membership) boot: u64,
@@ -69,7 +71,7 @@ pub(in crate::membership) struct Signed {
     pub(in crate::membership) route: Route,
 }
 
-/// What follows from news of the own id.
+/// The reaction to an update about this node's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::membership) enum Reaction {
     /// Nothing follows.
@@ -87,7 +89,7 @@ pub(in crate::membership) enum Reaction {
     Stop { duplicate: u64 },
 }
 
-/// What follows from a question for the own id.
+/// The reaction to a challenge for this node's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::membership) enum Answer {
     /// The process claims the id.
@@ -109,7 +111,7 @@ pub(in crate::membership) enum Step {
     Done,
 }
 
-/// A question to another process of the own id.
+/// A challenge to a duplicate process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Doubt {
     /// The boot of the other process.
@@ -121,7 +123,7 @@ struct Doubt {
     nonce: u64,
     /// How often it was sent.
     sent: u8,
-    /// How often it is asked anew, if nobody answers.
+    /// How many times to repeat the challenge if there is no response.
     windows: u16,
     due: Time,
     /// Whether it was also sent to an address from which a datagram of the other process has come.
@@ -135,7 +137,8 @@ impl Doubt {
     }
 }
 
-/// A question to the address at which the others reach the own id, which shows whether this process is there (rule A2c).
+/// A challenge to the address that other members have for this id, which shows whether this process is there
+/// (rule A2c).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct SelfAsk {
     nonce: u64,
@@ -284,12 +287,13 @@ impl Identity {
         if incarnation.epoch < self.incarnation.epoch {
             return Reaction::Nothing;
         }
-        // Whoever is held as gone is not asked first. Should it run after all, it asks this process.
+        // A process that is considered gone is not challenged. If it is still running, it challenges this
+        // process.
         if !state.is_live() {
             return Reaction::Jump(incarnation);
         }
-        // A process of a greater rank gives way. One that names the own address has ended, or this process is a copy that is
-        // not at its address any more: it asks itself first.
+        // A process with a greater rank gives way. If it has this node's address, either it has exited or
+        // this process is a clone at a different address, so this process first challenges itself.
         if route.addr != Some(addr) && rank.is_some_and(|rank| self.rank < rank) {
             return Reaction::Jump(incarnation);
         }
@@ -356,7 +360,8 @@ impl Identity {
         self.duplicates.push(Duplicate { boot, jumps: jumps.saturating_add(1) });
     }
 
-    /// Opens a question to the address at which the others reach the own id; `None` while another question is open.
+    /// Starts a challenge to the address that other members have for this id. Returns `None` while another
+    /// challenge is open.
     pub(in crate::membership) fn ask_self(&mut self, now: Time, nonce: u64) -> Option<u64> {
         if self.doubt.is_some() {
             return None;
@@ -375,7 +380,7 @@ impl Identity {
         self.self_ask.is_some_and(|ask| ask.nonce == nonce && now < ask.until)
     }
 
-    /// Decides on a question for the own id. `addr` is the address of this process.
+    /// Decides how to respond to a challenge for this node's id. `addr` is the address of this process.
     pub(in crate::membership) fn on_ask(&mut self, nonce: u64, addr: SocketAddr, now: Time) -> Answer {
         // A Claim publishes the rank, even to a copy of this process.
         self.is_provisional = false;
@@ -397,7 +402,7 @@ impl Identity {
         }
     }
 
-    /// Decides on the answer of a process of the own id.
+    /// Handles the response of a process that uses this node's id.
     ///
     /// `route` is the way that the answer has come, and `addr` the address of this process.
     pub(in crate::membership) fn on_claim(
@@ -438,7 +443,8 @@ impl Identity {
             Some(Doubt { duplicate, heard, route, nonce: 0, sent: 0, windows: 0, due, is_answer: false });
     }
 
-    /// Makes all open questions void, because answers to them may have waited with this process: it asks anew.
+    /// Cancels and repeats all open challenges, because their responses may have been queued while this
+    /// process was paused.
     pub(in crate::membership) fn void(&mut self) {
         self.self_ask = None;
         if let Some(doubt) = &mut self.doubt {
@@ -674,14 +680,15 @@ mod tests {
         let mut own = own(5, 1);
         let other = Rank { seniority: 9, draws: 3, boot: 8 };
         let here = Route { addr: Some(addr(1)), via: None };
-        // News that names the own address is not taken for a dead process before the own address was asked.
+        // An update with this node's address is not attributed to a dead process until that address has been
+        // challenged.
         let news = Signed { route: here, ..record(other, Incarnation::first(6)) };
         assert_eq!(own.on_signed(news, addr(1), NOW), Reaction::Nothing);
         let nonce = ask(&mut own, NOW, 41);
         let mut alone = own.clone();
         assert_eq!(alone.on_ask(nonce, addr(1), NOW), Answer::Own(Reaction::Jump(Incarnation::first(6))));
         let Reaction::Redraw { below, route, .. } = own.on_claim(nonce, other, here, addr(1), NOW) else {
-            panic!("another process is at the own address");
+            panic!("another process is at this node's address");
         };
         own.redraw(30, below, route, NOW);
         assert!(own.rank() > other);

@@ -1,4 +1,4 @@
-//! Waiting for the own id to be free: rule A2a, without wire, table or clock.
+//! Waiting for this node's id to be free: rule A2a, without wire, table or clock.
 //!
 //! A process that starts publishes nothing under its id before it knows that nobody else uses it. It asks the addresses that
 //! it was given; each answer ([`NameState`]) says what a member holds of the id.

@@ -99,9 +99,9 @@ pub(in crate::membership) struct Contact {
 }
 
 impl Contact {
-    /// Notes that a Join is sent. Whoever is reached at the address may be chosen by the port that the Join
-    /// comes from, as behind a service address, and it may be this node itself. So every other one leaves
-    /// from a new port if the others have not been answered, or by a process that is elsewhere.
+    /// Records that a Join is sent. A load balancer may choose the receiver by source port, and may choose
+    /// this node itself. Every second Join therefore uses a new port if earlier ones got no response, or a
+    /// response from a process at a different address.
     pub(in crate::membership) fn call(&mut self) {
         (self.asked, self.tries, self.calls) =
             (true, self.tries.saturating_add(1), self.calls.wrapping_add(1));

@@ -84,7 +84,7 @@ impl Membership {
         }
     }
 
-    /// Sends a Join with the own record to an address, whose echo is then used.
+    /// Sends a Join with the local record to an address, and accepts that address's echo.
     pub(in crate::membership) fn send_join(&mut self, to: SocketAddr, cookie: u64, cx: &mut Ctx<'_>) {
         self.contacts.update(to, Contact::call);
         self.contacts.called = Some(to);
@@ -204,7 +204,7 @@ impl Membership {
         }
     }
 
-    /// Asks a joiner for the own address, if this node has none (rule A6): its seeds may be dead.
+    /// Asks a joiner for this node's address if it is unknown, because the seeds may be dead (rule A6).
     fn learn_address_from(&mut self, joiner: SocketAddr, cx: &mut Ctx<'_>) {
         if self.members.lacks_address_beside(joiner)
             && self.contacts.add_seeds(&[joiner], Field::Seeds).is_ok()
@@ -213,8 +213,8 @@ impl Membership {
         }
     }
 
-    /// Sends the answer to a Join: with it go the own record and, unless this node held the sender alive already, those of the most
-    /// recent joiners that fit. Members call their seeds for ever, and compare tables with whoever answers.
+    /// Responds to a Join with the local record. Unless the sender was already alive here, it adds as many
+    /// recent joiners as fit. Members contact their seeds indefinitely, and reconcile with any that responds.
     fn answer_join(&self, source: &Source, was_live: bool, cx: &mut Ctx<'_>) {
         let answer = JoinAnswer {
             seen: source.from,
@@ -239,10 +239,11 @@ impl Membership {
         datagram.send_alone();
     }
 
-    /// Handles a JoinEcho: sends the cookie back in a second Join, once this node has its id. A cookie that has come before
-    /// is not answered: it goes out with the next Join, and an answer to each echo could go on without end. Of the echoes
-    /// from one address only one is used for each Join that was sent there of the own accord, so that forged echoes do not
-    /// make this node flood it (rule F6). A node without an address takes the one that the echo reports (rule A6).
+    /// Handles a JoinEcho: sends the cookie back in a second Join, once this node has its id. A cookie that
+    /// has come before is not answered: it goes out with the next Join, and an answer to each echo could go
+    /// on without end. Of the echoes from one address only one is used for each Join that was sent there on
+    /// this node's initiative, so that forged echoes do not make this node flood it (rule F6). A node without
+    /// an address takes the one that the echo reports (rule A6).
     ///
     /// The echo of a member answers the record with which this node has introduced itself. It is used once in a probe
     /// interval for each member.
@@ -251,7 +252,7 @@ impl Membership {
         let (runs, waits) = (self.members.phase == Phase::Running, self.members.phase == Phase::Waiting);
         self.contacts.drop_hint_of_another(source);
         let from = self.asked_for(source);
-        // What was sent from another port says nothing of the own one.
+        // A datagram sent from a temporary port reveals nothing about the main port.
         let seen = match self.members.own.addr.port() {
             port if port != 0 && self.contacts.leaves_anew(from) => SocketAddr::new(seen.ip(), port),
             _ => seen,
@@ -270,7 +271,7 @@ impl Membership {
             cx.stats.ignored_unknown_sender += 1;
             return;
         }
-        // That the own machine reaches this node at a loopback address says nothing of others.
+        // A loopback address that works on this host says nothing about other hosts.
         let by_itself = source.sender == self.members.own.id && seen.ip().is_loopback();
         if (fails || self.members.lacks_address_beside(seen)) && is_reachable(seen) && !by_itself {
             if seen != self.members.own.addr {
@@ -353,9 +354,10 @@ impl Membership {
             && self.contacts.all().any(is_silent)
     }
 
-    /// Whether the sender may be sent a Join because it has been sent the own record: its address is held, and it has had none
-    /// in this probe interval. Unless a member has called for the record, an echo may answer something else: one that holds this
-    /// node as it is comes from behind a service address, and one just after the start is late for the call to a group.
+    /// Whether the sender may be sent a Join because it has been sent the local record: its address is held,
+    /// and it has had none in this probe interval. Unless a member has called for the record, an echo may
+    /// answer something else: one that holds this node as it is comes from behind a service address, and one
+    /// just after the start is late for the call to a group.
     fn is_introduced_to(&mut self, source: &Source, name: NameState, cx: &Ctx<'_>) -> bool {
         let (table, own) = (&self.members.table, &self.members.own);
         let is_as_it_is = |it: Holder| {

@@ -53,8 +53,8 @@ impl Leave {
 }
 
 impl Members {
-    /// Tells those who stay once more of the members that have just left: this node has acknowledged some of these leaves, and
-    /// whoever else did so may be leaving, too.
+    /// Sends recent leaves to the remaining members again. This node acknowledged some of them, and the other
+    /// members that did may also be leaving.
     fn pass_on_leaves(&mut self, cx: &Ctx<'_>) {
         self.left_lately(cx).into_iter().for_each(|id| self.table.enqueue(id, Update::Verdict));
     }
@@ -90,8 +90,8 @@ impl Members {
         self.phase == Phase::Leaving && self.table.get(id).is_some_and(has_left)
     }
 
-    /// Answers the leaving of another member with the own one, in `room` bytes. An ack would be worth nothing: this node passes
-    /// nothing on any more.
+    /// Responds to another member's leave with this node's leave, within `room` bytes. An ack would be
+    /// useless, because this node no longer forwards anything.
     pub(in crate::membership) fn answer_leaver(&self, source: &Source, room: usize, cx: &mut Ctx<'_>) {
         let mut datagram = cx.datagram(source.from, source.sender);
         datagram.limit(room);
@@ -150,8 +150,8 @@ impl Membership {
     /// Announces the leave to as many random members as must acknowledge it, and to those that have pinged this node
     /// lately: if many others have just failed, these still run.
     ///
-    /// Who gives up its vote says so in its record, which may have reached nobody yet. So the record comes with the leave, and
-    /// whoever acknowledges one has both (rule E18).
+    /// A member that gives up its vote flags this in its record, which may not have spread yet. The record is
+    /// therefore sent with the leave, so that an acknowledgement covers both (rule E18).
     pub(in crate::membership) fn announce_leave(&mut self, cx: &mut Ctx<'_>) {
         let Some(Leave { seq, needed, .. }) = self.leaving else { return };
         let verdict = self.members.leave_verdict();
@@ -212,8 +212,8 @@ impl Membership {
         }
     }
 
-    /// Stops this node: moves it to `phase`, ends what is under way, and clears its deadlines, so that it sends nothing of
-    /// its own accord. A later start begins anew what must go on: questions of admission and suspicions.
+    /// Stops this node: moves it to `phase`, ends what is under way, and clears its deadlines, so that it
+    /// sends nothing of its own accord. A later start resumes admission requests and suspicions.
     pub(in crate::membership) fn stop(&mut self, phase: Phase, cx: &mut Ctx<'_>) {
         self.members.phase = phase;
         self.detector.fail_pings(cx);

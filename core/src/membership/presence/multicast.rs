@@ -58,7 +58,8 @@ pub(in crate::membership) fn is_join_to_group(datagram: &Datagram<'_>) -> bool {
 }
 
 impl Members {
-    /// Whether this node contacts the group in this round of healing. Each side of a cut needs only a few that do.
+    /// Returns whether this node contacts the multicast group in this healing round. A few members on each
+    /// side of a partition are enough.
     pub(in crate::membership) fn is_caller(&mut self) -> bool {
         let members = self.table.live();
         members <= CALLERS || self.rng.below(members) < CALLERS

@@ -23,7 +23,7 @@ use crate::membership::table::Update;
 use crate::membership::{Members, Membership, Reply, Source};
 use crate::wire::{Accused, Candidacy, KeyIds, Record, RecordBuffer, RecordFields, Standing};
 
-/// The content of the own record, and the identity of this process.
+/// The contents of the local record, and the identity of this process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::membership) struct Own {
     pub(in crate::membership) id: NodeId,
@@ -49,7 +49,7 @@ pub(in crate::membership) struct Own {
     pub(in crate::membership) candidacy: Candidacy,
     /// Whether this node gives up its vote.
     pub(in crate::membership) gives_up_vote: bool,
-    /// Whether this node keeps the keys of the cluster.
+    /// Whether this node has a KV store.
     pub(in crate::membership) keeps_kv: bool,
     /// Whether this node compares also the keys that have changed a moment ago (rule D12).
     pub(in crate::membership) compares_recent: bool,
@@ -99,12 +99,12 @@ impl Own {
         self.shared
     }
 
-    /// The bytes of the own record.
+    /// Encodes the local record.
     pub(in crate::membership) fn record(&self) -> Vec<u8> {
         self.record_at(self.addr)
     }
 
-    /// The bytes of the own record with this address.
+    /// Encodes the local record with this address.
     pub(in crate::membership) fn record_at(&self, addr: SocketAddr) -> Vec<u8> {
         let fields = RecordFields {
             id: self.id,
@@ -137,7 +137,7 @@ impl Members {
             && self.own.identity.is_credible(incarnation.epoch, self.own.incarnation().epoch)
     }
 
-    /// Moves to an epoch above `heard` and publishes the own record.
+    /// Moves to an epoch above `heard` and publishes the local record.
     pub(in crate::membership) fn jump(&mut self, heard: Incarnation, cx: &mut Ctx<'_>) {
         let random = self.draw(cx.now);
         if self.own.identity.jump(heard, random) {
@@ -183,7 +183,8 @@ impl Members {
         self.install_own_record(cx);
     }
 
-    /// Puts the own record into the table and the own incarnation into every datagram, and spreads the record.
+    /// Installs the local record in the table and its incarnation in outgoing datagrams, and gossips the
+    /// record.
     fn install_own_record(&mut self, cx: &mut Ctx<'_>) {
         let id = self.own.id;
         self.hold_own_record(cx);
@@ -191,8 +192,8 @@ impl Members {
         cx.out.notify(Notice::Reincarnated { incarnation: self.own.incarnation() });
     }
 
-    /// Puts the own record into the table, and the own incarnation into every datagram. The application is told if others
-    /// see this node differently from now on.
+    /// Installs the local record in the table and its incarnation in outgoing datagrams. Notifies the
+    /// application if the change is visible to other members.
     pub(in crate::membership) fn hold_own_record(&mut self, cx: &mut Ctx<'_>) {
         let (id, incarnation, record) = (self.own.id, self.own.incarnation(), self.own.record());
         cx.link.set_incarnation(incarnation);
@@ -231,8 +232,8 @@ impl Members {
 }
 
 impl Membership {
-    /// Handles the state in which the sender holds this node (rule A4). If the sender is wrong, the answer contains the
-    /// own record, as far as rule F6 allows it.
+    /// Handles the state that the sender has for this node (rule A4). If it is wrong, the response contains
+    /// the local record, within the size limit of rule F6.
     pub(in crate::membership) fn on_accused(
         &mut self,
         source: &Source,
@@ -288,8 +289,8 @@ impl Membership {
         }
     }
 
-    /// Does what follows from news of the own id. A leaving node does nothing: by refuting it would undo its own leave
-    /// (rule B12).
+    /// Reacts to an update about this node's id. A leaving node does nothing, because a refutation would undo
+    /// its leave (rule B12).
     pub(in crate::membership) fn react(&mut self, reaction: Reaction, cx: &mut Ctx<'_>) {
         if self.members.phase != Phase::Running {
             return;
@@ -318,8 +319,9 @@ impl Membership {
         }
     }
 
-    /// Handles the news that another process has used an epoch of the own id for its data (rule A1). It moves above its own
-    /// epoch at once, and above a later one if nobody runs in that.
+    /// Handles a report that another process has written data under an epoch of this node's id (rule A1). The
+    /// node moves above its current epoch immediately, and above a later epoch if no process is running in
+    /// it.
     pub(crate) fn on_epoch_used(&mut self, epoch: u64, cx: &mut Ctx<'_>) {
         let (used, own) = (Incarnation::first(epoch), self.members.own.incarnation().epoch);
         if !self.members.is_running() || epoch < own || !self.members.is_credible_of_own(used) {

@@ -1,7 +1,6 @@
-//! The messages of queued records, as they came.
+//! Cache of encoded records, so that gossip can forward them without re-encoding.
 //!
-//! An update is passed on a few times, soon after it has come. Its record is kept as bytes until then, so that nobody writes it anew from
-//! its parts.
+//! An update is forwarded a few times soon after it arrives, and its record is kept as bytes until then.
 
 use alloc::vec::Vec;
 

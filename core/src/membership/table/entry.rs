@@ -145,7 +145,7 @@ impl<'a> Entry<'a> {
         self.profile().is_some_and(Profile::gives_up_vote) && !self.lacks_content()
     }
 
-    /// Whether the member keeps the keys of the cluster.
+    /// Returns whether the member has a KV store.
     pub(in crate::membership) fn keeps_kv(self) -> bool {
         self.profile().is_some_and(Profile::keeps_kv)
     }

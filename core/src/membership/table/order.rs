@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{LARGE, grow};
 use crate::base::rng::Rng;
 
-/// The places of the members that can be probed, shuffled anew each time around, so that two probes of one member are at most
-/// 2n − 1 periods apart.
+/// The rows of the members that can be probed. They are reshuffled after each pass, so two probes of one
+/// member are at most 2n − 1 periods apart.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Order {
     places: Vec<u32>,

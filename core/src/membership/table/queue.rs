@@ -81,8 +81,8 @@ struct Queued {
 /// The number of a place that is not valid.
 const STALE: u32 = 0;
 
-/// The number of transmissions of a record that need not be sent. A verdict that is queued while the record is begins anew, and the
-/// record does not.
+/// The transmission count of a record that need not be sent. Queuing a verdict while the record is queued
+/// resets the verdict's count, but not the record's.
 const NO_RECORD: u8 = u8::MAX;
 
 /// More updates than these are a backlog, which is given up when members have shown the same table so often (rule G6).

@@ -102,7 +102,7 @@ fn a_backlog_of_records_is_given_up_when_four_have_shown_the_same_table() {
         (0..agreements).for_each(|_| updates.note_agreement());
         packed(&mut updates, 999, 1)
     };
-    assert_eq!(queued_after(65, 4), [1, 3, 2], "a verdict, the own record and a suspect stay");
-    assert_eq!(queued_after(65, 3).len(), 65, "news begins the count anew");
+    assert_eq!(queued_after(65, 4), [1, 3, 2], "a verdict, the local record and a suspect stay");
+    assert_eq!(queued_after(65, 3).len(), 65, "an update resets the count");
     assert_eq!(queued_after(64, 9).len(), 64, "no backlog");
 }

@@ -261,8 +261,8 @@ impl Rows {
         name + end + own_profile
     }
 
-    /// Writes the texts anew without those that are not used, once these are a quarter. Then there is room for `len` more. When that is
-    /// must not depend on the memory that was reserved: a clone of a node does the same as the node (check CS6).
+    /// Compacts the strings once a quarter of them are unused, and makes room for `len` more. The timing must
+    /// not depend on reserved capacity, because a cloned node must behave like the original (check CS6).
     fn sweep(&mut self, len: usize) {
         if self.unused * 4 <= self.texts.len() + UNUSED_MIN {
             return;

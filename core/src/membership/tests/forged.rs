@@ -1,4 +1,4 @@
-//! Forged datagrams: what a stranger, or whoever forges a member's address, cannot bring about (rules B10, B12, F6).
+//! Forged datagrams: what an unknown sender or an address spoofer cannot achieve (rules B10, B12, F6).
 
 use core::time::Duration;
 use std::vec;

@@ -75,7 +75,7 @@ fn a_process_that_lists_itself_does_not_take_its_own_word_for_the_others() {
 
 #[test]
 fn a_process_without_an_address_does_not_take_its_own_word_for_the_others() {
-    // Rule A2a, with the address of the first example of the README: the own echo is the first to come.
+    // Rule A2a, with the address from the README's first example: the node's own echo arrives first.
     let mut lan = Lan::new(3);
     lan.run(3_000);
     add_other(&mut lan, 2, "0.0.0.0:7".parse().expect("an address"));
@@ -343,7 +343,7 @@ fn what_a_stranger_says_of_others_is_not_used() {
 
 #[test]
 fn a_member_at_another_address_makes_no_further_address_known() {
-    // Rule B10: whoever forges the source of a member's datagram could otherwise give it the records of victims.
+    // Rule B10: otherwise an attacker who spoofs a member's address could plant the records of victims.
     let knows = |from: SocketAddr| {
         let mut lan = Lan::new(3);
         lan.run(3_000);

@@ -1,4 +1,4 @@
-//! Taking the own id and keeping it, in a group with forged datagrams of other processes of one id.
+//! Claiming and keeping an id, with forged datagrams from other processes that use it.
 
 use core::time::Duration;
 

@@ -78,7 +78,7 @@ pub(super) struct Net {
     pub(super) rng: Rng,
     /// Of a hundred datagrams so many are lost.
     pub(super) loss: usize,
-    /// The side of a cut on which a process is; 0 if it is not named.
+    /// The partition side of each process. Unlisted processes are on side 0.
     pub(super) side: BTreeMap<u64, u8>,
     /// Pairs of processes that do not reach each other, the lower key first.
     pub(super) cuts: BTreeSet<(u64, u64)>,

@@ -472,7 +472,7 @@ fn a_member_that_goes_on_returning_is_shown_as_down_until_it_is_quiet() {
     assert_eq!((lan.states(1)[2], node.member_count()), ((3, MemberState::Down), 5));
     assert!(lan.agree() && node.why_down(NodeId(3)).is_some());
     assert!(!lan.changes(1, 3).contains(&MemberChange::Up), "{:?}", lan.changes(1, 3));
-    // A suspicion begins the time anew, and a failure is no news.
+    // A suspicion restarts the timer, and a failure is not reported again.
     lan.notices.clear();
     flap(&mut lan, 5_000);
     let later = lan.nodes[&1].probation(NodeId(3)).expect("it still is");

@@ -61,8 +61,8 @@ impl Rosters {
         Ok(())
     }
 
-    /// To change a part of the roster, a node must know the rest of the latest one (rule E12). One that
-    /// sleeps may be old, so only an order to begin anew replaces it (rule E17).
+    /// A partial change requires the latest roster (rule E12). An unverified roster may be stale, so only a
+    /// forced change replaces it (rule E17).
     fn must_know_the_rest(&self, change: &RosterChange, peers: Peers<'_>) -> Result<(), Rejected> {
         match change {
             RosterChange::Force(_) => return Ok(()),

@@ -1,7 +1,7 @@
-//! Votes that are given up: who leaves for good says so, and the leader takes the vote away (rule E18).
+//! Vote removal: a voter that leaves permanently flags this, and the leader removes its vote (rule E18).
 //!
 //! ```text
-//! GiveUpVote ─► flag in the own record ─► roster without the vote ─► a majority holds it ─► flag cleared
+//! GiveUpVote ─► flag in the local record ─► roster without the vote ─► a majority holds it ─► flag cleared
 //! ```
 //!
 //! The flag outlasts a leave as long as the record is spread. Each vote is a change of its own (rule E2).
@@ -53,7 +53,8 @@ impl Rosters {
         }
     }
 
-    /// Takes the next vote away if this node may do so, and ends the own part once the own vote is gone.
+    /// Removes the next flagged vote if this node may do so, and clears the local flag once this node's vote
+    /// is gone.
     pub(super) fn on_given_up(&mut self, token: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if peers.gives_up_vote(self.own.me) && self.has_given_up(peers) {
             cx.signals.push(Signal::GivesUpVote(false));
@@ -69,7 +70,8 @@ impl Rosters {
         }
     }
 
-    /// Whether the own vote is gone, even if this node and the leader fail now. The last voter keeps it.
+    /// Returns whether the removal of this node's vote would survive the failure of this node and the leader.
+    /// The last voter keeps its vote.
     fn has_given_up(&self, peers: Peers<'_>) -> bool {
         if self.own.votes() {
             return self.own.is_last_voter();

@@ -60,11 +60,11 @@ impl Rosters {
         }
     }
 
-    /// Tells the application for whom the roster still waits. What this member writes to its map waits no
-    /// longer, and what the disk has is left aside if most members hold a roster of another origin.
+    /// Reports the voters that an unverified roster is still waiting for, and stops delaying writes to the
+    /// member map. The map from disk is archived if most members have a roster of a different origin.
     pub(super) fn on_long_sleep(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if !self.trusts_disk && self.own.is_outnumbered(peers) {
-            // Only the map is left aside, and the roster sleeps on.
+            // Only the map is archived. The roster remains unverified.
             let other = peers.live_held().find(|(_, held)| held.is_foreign_to(self.own.held));
             if let Some((to, theirs)) = other {
                 self.leave_aside(theirs, to, cx);
@@ -94,7 +94,8 @@ impl Rosters {
         }
     }
 
-    /// Tells what was left aside: the roster, and `keys` of the map if it slept. Returns whether it did.
+    /// Reports what was archived: the roster and, if it was unverified, `keys` keys of the map. Returns
+    /// whether it was unverified.
     pub(crate) fn tell_left(&mut self, keys: usize, cx: &mut Ctx<'_>) -> bool {
         let Some((OwnRoster { roster: Some(roster), held, .. }, to)) = self.left.take() else { return false };
         let keys = if held.sleeps() { keys } else { 0 };

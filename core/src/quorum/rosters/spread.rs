@@ -98,7 +98,7 @@ impl Rosters {
     /// Handles the news that a member holds another roster.
     pub(crate) fn on_roster_seen(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let (own, theirs) = (self.own.held, peers.held(id));
-        // It may be one of the voters for whom the own roster waits.
+        // It may be one of the voters that the local roster is waiting for.
         self.has_changed = true;
         if !theirs.supersedes(own) {
             return self.note_duplicate(id, theirs, cx);
@@ -172,7 +172,7 @@ impl Rosters {
         }
     }
 
-    /// Sends the next parts of the own roster.
+    /// Sends the next parts of the local roster.
     pub(crate) fn on_ask(&mut self, from: Partner, ask: RosterAsk, cx: &mut Ctx<'_>) {
         let (own, version, bytes) = (self.own.held.version, RosterVersion(ask.version), &self.own.bytes);
         // A question for an earlier one is answered with the present one, from its beginning.

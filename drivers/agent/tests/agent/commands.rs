@@ -122,7 +122,7 @@ fn members_are_sorted_by_name_and_chosen_by_state_zone_and_tag() {
     let refused = c.ask(&["tags", "set", &format!("k={}", "x".repeat(190))]);
     assert_eq!(refused.status.code(), Some(1));
     let reason = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(reason.contains("tags: 199 bytes, but at most 192 fit"), "{reason}");
+    assert!(reason.contains("tags: 199 bytes, but the limit is 192"), "{reason}");
     assert!(a.ask_ok(&["members"]).contains("dc=eu,role=db"));
 }
 

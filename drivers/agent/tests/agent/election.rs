@@ -63,7 +63,7 @@ fn an_agent_without_elections_says_so() {
         assert_eq!(refused.status.code(), Some(1));
         assert!(String::from_utf8_lossy(&refused.stderr).contains("start it with --elect"));
     }
-    assert_eq!(a.ask_ok(&["leader"]), "none: nobody leads\n");
+    assert_eq!(a.ask_ok(&["leader"]), "none: no leader\n");
 }
 
 #[test]

@@ -86,7 +86,7 @@ fn a_member_that_hears_nobody_is_not_healthy_with_and_without_a_roster() {
     [&b, &c].iter().for_each(|other| other.signal("STOP"));
     until("the quorum is lost", || (a.ask(&["status", "--check"]).status.code() == Some(1)).then_some(()));
     assert_eq!(a.ask(&["status"]).status.code(), Some(0), "status alone only tells");
-    let isolated = (Some(1), "not healthy: it hears no other member\n".to_owned());
+    let isolated = (Some(1), "not healthy: it is isolated from all other members\n".to_owned());
     until("it says why", || (health(&a) == isolated).then_some(()));
     [&b, &c].iter().for_each(|other| other.signal("CONT"));
 }

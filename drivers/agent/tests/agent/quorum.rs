@@ -29,7 +29,7 @@ fn an_agent_that_loses_the_others_says_so_and_why() {
 
     [&b, &c].iter().for_each(|other| other.signal("STOP"));
     let lost = a.wait("the doubt", is("suspect-not-in-quorum"));
-    assert_eq!(lost["reason"], "it hears no other member");
+    assert_eq!(lost["reason"], "it is isolated from all other members");
     a.wait("the loss", is("not-in-quorum"));
     assert!(a.ask_ok(&["status"]).starts_with("not-in-quorum for "), "{}", a.ask_ok(&["status"]));
     [&b, &c].iter().for_each(|other| other.signal("CONT"));

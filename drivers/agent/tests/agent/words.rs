@@ -173,7 +173,7 @@ fn voters_that_have_left_are_named_and_so_is_the_way_out() {
     until("the others know it", || follower.ask_ok(&["leader"]).contains("token").then_some(()));
     std::fs::write(&file, "a\nb\n").expect("written");
     let refused = stderr(&follower.ask(&set));
-    assert!(refused.contains("only the leader changes the roster: give the command to "), "{refused}");
+    assert!(refused.contains("only the leader can change the roster: send the command to "), "{refused}");
 
     for agent in [&b, &c] {
         let left = agent.ask_ok(&["leave"]);

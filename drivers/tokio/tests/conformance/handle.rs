@@ -67,7 +67,7 @@ pub(crate) fn a_member_that_leaves_for_good_takes_its_vote_with_it(kinds: [Kind;
     assert_eq!(b.leave(SOON), Ok(true));
     assert!(votes(&a, b.id()), "a plain leave keeps the vote");
     let words = on_either!(&a, bruit => bruit.explain(&Rejected::GaveUpVote(c.id())));
-    assert_eq!(words, "c has given up its vote; start it again before it gets one");
+    assert_eq!(words, "c has given up its vote; restart it before making it a voter again");
 }
 
 pub(crate) fn a_member_is_hidden_and_a_failed_one_is_explained_and_removed(kinds: [Kind; 3]) {
