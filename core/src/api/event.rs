@@ -60,8 +60,8 @@ pub enum Event<'a> {
     },
     /// Fresh randomness from the operating system, in response to [`Action::Reseed`](crate::Action::Reseed).
     ///
-    /// A driver that resumes a serialised node **must** send this before any other event, because the same
-    /// bytes may also have been resumed elsewhere. The node picks a new boot number and moves to a new epoch
-    /// (rule A2c).
+    /// A driver that resumes a serialised node **must** send this before any other event, because another
+    /// process may have been resumed from the same snapshot. The node picks a new boot number and moves to a
+    /// new epoch (rule A2c).
     Seed([u8; 32]),
 }

@@ -96,7 +96,7 @@ pub struct Lives {
 }
 
 impl Lives {
-    /// Returns the generation of a roster version. It is unknown if the version is not recorded.
+    /// Returns the generation that a roster version belongs to, or [`Life::UNKNOWN`] if none is recorded.
     #[must_use]
     pub fn of(&self, version: RosterVersion) -> Life {
         self.rosters.iter().find(|(known, _)| *known == version).map_or(Life::UNKNOWN, |(_, life)| *life)

@@ -3,9 +3,8 @@
 use bruit_core::wire::{self, Alive, DecodeError, Header, Message, Record, Swim, cluster_tag};
 use bruit_core::{Incarnation, NodeId};
 
-/// The body of the fuzz target `wire`. It decodes arbitrary bytes, once as they are and once as the messages of a valid
-/// envelope. Each message that can be decoded must be equal after encoding and decoding it again, and so must the fields of
-/// each record.
+/// The body of the fuzz target `wire`. It decodes arbitrary bytes, once as they are and once as the messages
+/// of a valid envelope. Every decoded message and record must survive an encode-decode round trip unchanged.
 ///
 /// # Panics
 /// A decoded message or record differs after encoding and decoding it again.

@@ -468,7 +468,8 @@ pub enum Op {
         #[serde(default, with = "crate::base::span::option", skip_serializing_if = "Option::is_none")]
         isolated: Option<Duration>,
     },
-    /// Drops all datagrams from one process to another. In a plan, healing does not repair the link.
+    /// Drops all datagrams between two processes, in both directions unless `one_way` is set. The healing
+    /// phase of a fault plan does not repair the link.
     BreakLink {
         /// The sender.
         from: Index,

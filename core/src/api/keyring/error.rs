@@ -32,7 +32,7 @@ pub enum KeyringError {
         /// The line number, starting at 1.
         line: usize,
     },
-    /// There are more than five lines with keys or `unsealed`.
+    /// The file has more than five entries. Each key is an entry, and so is the line `unsealed`.
     TooMany {
         /// The number of the first excess line, starting at 1.
         line: usize,

@@ -74,11 +74,11 @@ pub(in crate::membership) struct Signed {
 /// The reaction to an update about this node's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::membership) enum Reaction {
-    /// Nothing follows.
+    /// No reaction is needed.
     Nothing,
     /// The process refutes: it publishes its record with the next incarnation.
     Refute,
-    /// The process moves to an epoch above this incarnation.
+    /// The process moves to a later epoch than that of the given incarnation.
     Jump(Incarnation),
     /// Another process runs, and will give way. If its incarnation is named, this process moves above it.
     Outrank { duplicate: u64, above: Option<Incarnation> },

@@ -288,7 +288,7 @@ pub(crate) enum Ask {
     Snapshot,
 }
 
-/// Which members to list, and how much of each.
+/// The filters and the level of detail of the member list.
 #[derive(Debug, Args)]
 pub(crate) struct MembersArgs {
     /// Only members in one of these states.

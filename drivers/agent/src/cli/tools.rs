@@ -20,8 +20,8 @@ pub(crate) struct EstimateArgs {
 pub(crate) struct ReplayArgs {
     /// The journal directory.
     pub(crate) dir: PathBuf,
-    /// The key file in use at the time of recording, if traffic was encrypted: a journal contains only key
-    /// ids. Repeat this option if the keys changed during the recording.
+    /// The key file that the member used while recording. Required if traffic was encrypted, because a
+    /// journal does not contain the keys. Repeat this option if the keys changed during the recording.
     #[arg(long, value_name = "FILE")]
     pub(crate) keyring: Vec<PathBuf>,
     /// Print every event, even if a different release wrote the journal.

@@ -106,7 +106,7 @@ pub(crate) fn seed(text: &str) -> Result<String, BadSeed> {
     if is_group { Err(BadSeed { text: text.to_owned(), reason: GROUP }) } else { Ok(text.to_owned()) }
 }
 
-/// Why the address of a group is refused.
+/// The error message for a multicast address where a unicast address is expected.
 const GROUP: &str = "it is a multicast address; see --multicast";
 
 /// One word of `--trace`: a kind, or `all` for every kind.

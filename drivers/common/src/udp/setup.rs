@@ -50,7 +50,7 @@ impl Setup {
         self.open_on(socket, None)
     }
 
-    /// Binds any free port on every address of this machine, and creates the node.
+    /// Binds a free port on all local addresses, and creates the node.
     ///
     /// # Errors
     /// See [`open_on_port`](Self::open_on_port).
@@ -58,8 +58,9 @@ impl Setup {
         self.open_on_port(0)
     }
 
-    /// Binds this port on every address of this machine, and creates the node; port 0 is any free one. With
-    /// an IPv4 multicast group these are its IPv4 addresses, except on Linux.
+    /// Binds `port` on all local addresses, and creates the node. Port 0 selects a free port.
+    ///
+    /// On systems other than Linux, a node with an IPv4 multicast group binds only the IPv4 addresses.
     ///
     /// # Errors
     /// See [`open`](Self::open).
@@ -69,11 +70,11 @@ impl Setup {
         self.open_on(socket.map_err(|(addr, source)| StartError::Bind { addr, source })?, None)
     }
 
-    /// Creates the node in a runtime, on a socket of it. The driver's loop reads that socket, so there are no
-    /// [receivers](Opened::take_receivers).
+    /// Creates the node with a custom runtime and one of that runtime's sockets. The driver's loop reads the
+    /// socket itself, so there are no [receivers](Opened::take_receivers).
     ///
     /// # Errors
-    /// See [`open`](Self::open). A runtime has no multicast groups.
+    /// See [`open`](Self::open). A custom runtime does not support multicast.
     pub fn open_in(self, runtime: Arc<dyn Runtime>, socket: Arc<dyn Socket>) -> Result<Opened, StartError> {
         let socket = NodeSocket::of_runtime(socket);
         self.open_on(socket.map_err(|source| StartError::system("use the socket", source))?, Some(runtime))

@@ -113,7 +113,7 @@ impl<W: WakeUp> Shared<W> {
         }
     }
 
-    /// Locks the driver. The node waits as long as the guard lives.
+    /// Locks the driver. The node is blocked until the guard is dropped.
     ///
     /// # Panics
     /// This thread is in a call of [`read`](Self::read), and would wait for itself.
