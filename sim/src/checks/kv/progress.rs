@@ -24,6 +24,8 @@ pub(crate) struct WriteProgress {
     followed: BTreeMap<Index, Followed>,
     /// When each key last got a write that removes its value, immediately or by a TTL.
     removed: BTreeMap<String, Time>,
+    /// The bytes of all values written to the KV store and to member maps.
+    bytes: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -46,6 +48,16 @@ impl WriteProgress {
             writes.first().filter(|_| writes.iter().all(is_small)).map(|write| write.key.clone());
     }
 
+    /// Returns how long a write may take if it has to wait for anti-entropy across a broken link, or for
+    /// other traffic under a configured rate limit.
+    fn further_delay(&self, has_broken_link: bool, scene: &Scene<'_>) -> Duration {
+        let (bounds, members) =
+            (&scene.bounds.broadcast, u32::try_from(scene.nodes.len()).unwrap_or(u32::MAX));
+        let is_limited = scene.config.broadcast.rate_bytes_max < u32::MAX;
+        let queued = if is_limited { self.bytes + scene.messages.bytes() } else { 0 };
+        bounds.transfer(queued, members) + if has_broken_link { bounds.hop } else { Duration::ZERO }
+    }
+
     fn verify(&mut self, writer: Index, scene: &Scene<'_>) -> Result<(), Violation> {
         let Some(write) = self.followed.remove(&writer) else { return Ok(()) };
         let before = Time::ZERO + write.at.since(Time::ZERO).saturating_sub(SETTLE);
@@ -64,9 +76,8 @@ impl WriteProgress {
             scene.judges();
             return Ok(());
         };
-        // Across a broken link, the write may have to wait for anti-entropy.
-        let due = write.at + scene.bounds.broadcast.hop;
-        if steady.has_broken_link && scene.at < due {
+        let due = write.at + self.further_delay(steady.has_broken_link, scene);
+        if scene.at < due {
             self.followed.insert(writer, Followed { due, ..write });
             return Ok(());
         }
@@ -80,6 +91,10 @@ impl WriteProgress {
 
 impl Check<Scene<'_>> for WriteProgress {
     fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+        if let Happening::Command { command: Command::Kv(writes) | Command::Write(writes), .. } = *happening {
+            self.bytes +=
+                writes.iter().flat_map(|write| &write.value).map(|value| value.len() as u64).sum::<u64>();
+        }
         match *happening {
             Happening::Command { command: Command::Kv(writes), .. } => self.on_write(writes, scene.at),
             Happening::Answered { node, answer: Ok(Answer::Kv { version, .. }) } => {
