@@ -9,7 +9,7 @@ use crate::base::id::MemberState;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::node::Node;
-use crate::standing::{Reason, Standing};
+use crate::status::{Reason, Standing};
 
 /// The silence of all others, in probe intervals, that counts as isolation if the settings name none.
 const SILENT_PERIODS: u8 = 4;

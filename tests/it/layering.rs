@@ -9,7 +9,7 @@ use std::path::Path;
 /// The modules of `core/src`, the lowest first.
 const ORDER: [&str; 17] = [
     "base",
-    "standing",
+    "status",
     "wire",
     "error",
     "config",
@@ -27,7 +27,7 @@ const ORDER: [&str; 17] = [
     "locks",
 ];
 /// What holds the machines together, above all of them.
-const TOP: [&str; 4] = ["machines", "node", "explain", "readiness"];
+const TOP: [&str; 4] = ["subsystems", "node", "explain", "readiness"];
 
 /// The modules of the agent, the lowest first.
 const AGENT: [&str; 8] = ["base", "cli", "config", "protocol", "member", "ask", "top", "alone"];

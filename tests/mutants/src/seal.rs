@@ -3,7 +3,7 @@
 use super::{By, Mutant};
 
 const SEAL: &str = "core/src/link/seal.rs";
-const MACHINES: &str = "core/src/machines/sealed.rs";
+const SUBSYSTEMS: &str = "core/src/subsystems/sealed.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -20,7 +20,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "what-leaves-from-a-new-port-is-not-encrypted",
         checks: &["CF1"],
         patches: &[(
-            MACHINES,
+            SUBSYSTEMS,
             "        self.membership.seal_anew(|datagram| seal.seal_apart(datagram));\n",
             "",
         )],
@@ -45,7 +45,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-new-key-is-not-passed-on",
         checks: &["CF3"],
-        patches: &[(MACHINES, "const GIVEN: usize = 4;", "const GIVEN: usize = 0;")],
+        patches: &[(SUBSYSTEMS, "const GIVEN: usize = 4;", "const GIVEN: usize = 0;")],
         by: By::WideSweep,
     },
     Mutant {

@@ -11,7 +11,7 @@ use crate::api::roster::{Roster, RosterVersion, Seat};
 use crate::base::id::NodeId;
 use crate::error::Rejected;
 use crate::membership::Peers;
-use crate::standing::Tally;
+use crate::status::Tally;
 
 /// The roster that this node holds.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
-//! The machines beside membership, and what is known of them while they rest.
+//! The subsystems above membership, and a cached summary of their idle state.
 //!
-//! Most events are pings and acks of a settled group, and concern membership alone. To find that out, a node would look at a dozen
-//! places in the other machines, each of which the processor may have to fetch from memory. So the answers are noted next to each
-//! other, and hold until one of these machines is touched.
+//! In the steady state most events are pings and acks, which affect only membership. Confirming that would
+//! take a dozen reads from the other subsystems, each a possible cache miss. The results are therefore stored
+//! together, and stay valid until one of these subsystems is modified.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,32 +23,32 @@ use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Partner, TABLES};
 use crate::store::Store;
 use crate::wire::{KvTold, Message};
 
-/// The machines beside membership.
+/// The subsystems above membership.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Siblings {
+pub(crate) struct UpperLayers {
     pub(crate) broadcast: Broadcast,
     pub(crate) store: Store,
     pub(crate) kv: Kv,
     pub(crate) queries: Queries,
     pub(crate) quorum: Quorum,
     pub(crate) election: Election,
-    /// Private, so that every change passes through [`Siblings::locks_mut`].
+    /// Private, so that every change passes through [`UpperLayers::locks_mut`].
     locks: Locks,
 }
 
-/// The siblings, with what is known while they rest. Whatever changes them ends that.
+/// The upper layers with their idle summary. Any mutable access invalidates the summary.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Watched {
+pub(crate) struct CachedUpperLayers {
     /// Present while they rest. It follows from them.
     #[serde(skip)]
-    rest: Option<Rest>,
-    siblings: Siblings,
+    rest: Option<IdleSummary>,
+    siblings: UpperLayers,
 }
 
-/// What is known of machines that rest: they have nothing to send or to tell, and no exchange with a member whose tables are equal
-/// changes anything in them.
+/// A summary of idle upper layers. While idle, they have no messages or notices pending, and an exchange with
+/// a member that has identical tables does not change them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Rest {
+struct IdleSummary {
     /// The time at which the first of them has something to do.
     wake: Option<Time>,
     /// Those of their tables; that of membership is 0.
@@ -56,9 +56,9 @@ struct Rest {
     kv: KvTold,
 }
 
-impl Watched {
+impl CachedUpperLayers {
     pub(super) fn new(boot: &Boot, epoch: u64, config: &Config, now: Time) -> Result<Self, ConfigError> {
-        let siblings = Siblings {
+        let siblings = UpperLayers {
             broadcast: Broadcast::new(boot, epoch, config)?,
             store: Store::new(boot, epoch, config)?,
             kv: Kv::new(boot, epoch, config, now)?,
@@ -70,12 +70,12 @@ impl Watched {
         Ok(Self { rest: None, siblings })
     }
 
-    pub(crate) const fn get(&self) -> &Siblings {
+    pub(crate) const fn get(&self) -> &UpperLayers {
         &self.siblings
     }
 
     /// The siblings, to change them.
-    pub(crate) const fn change(&mut self) -> &mut Siblings {
+    pub(crate) const fn change(&mut self) -> &mut UpperLayers {
         self.rest = None;
         &mut self.siblings
     }
@@ -89,7 +89,7 @@ impl Watched {
 
     /// Checks the invariants of the siblings, and that who rests has not changed.
     pub(crate) fn check(&self, config: &Config) {
-        let Siblings { broadcast, store, kv, queries, quorum, election, locks } = &self.siblings;
+        let UpperLayers { broadcast, store, kv, queries, quorum, election, locks } = &self.siblings;
         broadcast.check(config);
         store.check();
         kv.check();
@@ -127,8 +127,8 @@ impl Watched {
     }
 }
 
-impl Siblings {
-    fn rest(&self, config: &Config) -> Option<Rest> {
+impl UpperLayers {
+    fn rest(&self, config: &Config) -> Option<IdleSummary> {
         let Self { broadcast, store, kv, quorum, .. } = self;
         // With a roster or an election they look at the members after each event.
         let rests = !quorum.has_roster()
@@ -136,7 +136,7 @@ impl Siblings {
             && broadcast.rests()
             && store.rests()
             && kv.rests();
-        rests.then(|| Rest { wake: self.next_wake(), roots: self.roots(), kv: kv.root() })
+        rests.then(|| IdleSummary { wake: self.next_wake(), roots: self.roots(), kv: kv.root() })
     }
 
     fn next_wake(&self) -> Option<Time> {

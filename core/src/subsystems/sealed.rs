@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::Machines;
+use super::Subsystems;
 use crate::api::command::Answer;
 use crate::api::keyring::{Keyring, Rotation};
 use crate::base::limits::ENDS_KEYS_AFTER;
@@ -20,7 +20,7 @@ const GIVEN: usize = 4;
 #[cfg(feature = "seal")]
 mod tests;
 
-impl Machines {
+impl Subsystems {
     /// Takes the keys that this node reads and seals with from now on.
     pub(super) fn set_keyring(&mut self, keyring: Keyring, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         let (len, max) = (keyring.ids().count(), Keyring::LINES_MAX);

@@ -1,4 +1,5 @@
-//! What a node knows of the votes and of the leader: plain data, and the pure step from one standing to the next (rule E9).
+//! Plain data for the quorum state, leadership and locks, and the pure transition function of the quorum
+//! state (rule E9).
 
 use alloc::string::String;
 use core::fmt;

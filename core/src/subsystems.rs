@@ -1,13 +1,12 @@
-//! The machines of a node, and the one order in which they work. This file only routes: it says which machine handles
-//! which event, and in which order.
+//! The subsystems of a node and the order in which they run. This file only routes events.
 //!
-//! Every event is one pass: the event goes to its machine, the signals that it caused go to the siblings, and at the
-//! end the free room in the datagrams of the call is filled with queued updates and broadcasts. Each machine owns its
-//! state, its deadlines and its random numbers. Machines beside membership see the group through
-//! [`Peers`](crate::membership::Peers) and never hold a sibling.
+//! Each event takes one pass: its subsystem handles it, the resulting signals go to the other subsystems, and
+//! finally the free space in the outgoing datagrams is filled with queued updates and broadcasts. Each
+//! subsystem owns its state, deadlines and random number generator. The upper layers see the cluster through
+//! [`Peers`](crate::membership::Peers) and never hold a reference to each other.
 
 mod sealed;
-mod siblings;
+mod upper;
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -27,19 +26,19 @@ use crate::link::{Packed, Shares};
 use crate::membership::{Arrival, Membership};
 use crate::reconcile::{MEMBERS, TABLES};
 use crate::wire::{Datagram, Kind, KvEntries, Message, Standing, Swim};
-use siblings::Watched;
+use upper::CachedUpperLayers;
 
-pub(crate) use siblings::Siblings;
+pub(crate) use upper::UpperLayers;
 
-/// The machines, and the shares of a datagram that each of them is owed.
+/// All subsystems, and each one's share of the space in a datagram.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Machines {
-    pub(crate) siblings: Watched,
+pub(crate) struct Subsystems {
+    pub(crate) siblings: CachedUpperLayers,
     pub(crate) membership: Membership,
     shares: Shares,
 }
 
-/// The classes that share the room of a datagram: the machines that queue messages.
+/// The subsystems that queue messages and compete for space in a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Class {
     Membership,
@@ -50,10 +49,10 @@ impl Class {
     const ALL: [Self; 2] = [Self::Membership, Self::Broadcast];
 }
 
-impl Machines {
+impl Subsystems {
     pub(crate) fn new(boot: Boot, config: &Config, now: Time) -> Result<Self, ConfigError> {
         let epoch = boot.epoch(Rng::new(boot.seed, Stream::Epoch).next_u64())?;
-        let siblings = Watched::new(&boot, epoch, config, now)?;
+        let siblings = CachedUpperLayers::new(&boot, epoch, config, now)?;
         let membership = Membership::new(boot, epoch, config, now);
         let shares = Shares::new(Class::ALL.len());
         Ok(Self { siblings, membership, shares })
@@ -248,7 +247,7 @@ impl Machines {
         }
         let siblings = siblings.change();
         let is_leaving = siblings.is_leaving();
-        let Siblings { broadcast, store, kv, queries, quorum, election, .. } = siblings;
+        let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = siblings;
         match command {
             // One that runs has the time to tell the others first.
             Command::Join { seeds }
@@ -354,7 +353,7 @@ impl Machines {
             self.siblings.change().quorum.follow(self.membership.peers(), cx);
             self.obey_roster(cx);
             self.drain(cx);
-            let Siblings { store, kv, quorum, .. } = self.siblings.change();
+            let UpperLayers { store, kv, quorum, .. } = self.siblings.change();
             if quorum.rosters.trusts_disk {
                 store.show_restored(self.membership.peers());
                 kv.show_restored();
@@ -375,11 +374,11 @@ impl Machines {
         if self.siblings.get().quorum.has_roster() {
             self.siblings.change().follow_leader(false, self.membership.peers(), cx);
         }
-        let Siblings { broadcast, store, kv, .. } = self.siblings.get();
+        let UpperLayers { broadcast, store, kv, .. } = self.siblings.get();
         if store.has_to_send() || kv.has_to_send() || broadcast.has_arrived() {
             self.exchange_parcels(cx);
         }
-        let Siblings { broadcast, store, kv, queries, .. } = self.siblings.change();
+        let UpperLayers { broadcast, store, kv, queries, .. } = self.siblings.change();
         while let Some((id, age, bytes)) = broadcast.next_question() {
             queries.on_question(id, age, &bytes, self.membership.peers(), cx);
         }
@@ -409,7 +408,7 @@ impl Machines {
     }
 
     fn follow_election(&mut self, cx: &mut Ctx<'_>) {
-        let Siblings { quorum, election, .. } = self.siblings.change();
+        let UpperLayers { quorum, election, .. } = self.siblings.change();
         let standing = quorum.view(&self.membership).standing();
         election.follow(standing, &quorum.rosters.own, self.membership.peers(), cx);
         self.drain(cx);
@@ -455,7 +454,7 @@ impl Machines {
     /// Hands the parcels of the store and of the cluster's keys to the broadcast, and those that have arrived to these two.
     fn exchange_parcels(&mut self, cx: &mut Ctx<'_>) {
         let Self { membership, siblings, .. } = self;
-        let Siblings { broadcast, store, kv, .. } = siblings.change();
+        let UpperLayers { broadcast, store, kv, .. } = siblings.change();
         while let Some((from, id, bytes)) = broadcast.next_arrived() {
             if KvEntries::are_in(bytes) {
                 kv.on_parcel(from, id, bytes, membership.peers(), cx);
@@ -486,7 +485,7 @@ impl Machines {
         let Self { membership, siblings, .. } = self;
         let siblings = siblings.change();
         while let Some(signal) = cx.signals.pop() {
-            let Siblings { broadcast, store, kv, queries, quorum, election, .. } = siblings;
+            let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = siblings;
             match signal {
                 Signal::Started => {
                     broadcast.on_started(membership.peers(), cx);
