@@ -2,10 +2,9 @@
 //! key: an id takes its place (rule F7). How datagrams are sealed is in [`link`](crate::link).
 //!
 //! Files: [`cipher`] (the one cipher), [`key`] (one key), [`ring`] (those of a member), [`rotation`] (which key replaces which), [`text`]
-//! (the key file), [`serial`] (ids in place of keys), [`base64`], [`calendar`], [`error`].
+//! (the key file), [`serial`] (ids in place of keys), [`base64`], [`utc`], [`error`].
 
 mod base64;
-mod calendar;
 mod cipher;
 mod error;
 mod key;
@@ -13,6 +12,7 @@ mod ring;
 mod rotation;
 mod serial;
 mod text;
+mod utc;
 
 pub use error::KeyringError;
 pub use key::Key;

@@ -63,7 +63,7 @@ impl Life {
     }
 
     /// Whether no first roster has drawn it, or nothing is known of it.
-    pub(crate) const fn is_makeshift(self) -> bool {
+    pub(crate) const fn is_derived(self) -> bool {
         self.0 & DRAWN == 0
     }
 
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn a_life_is_drawn_or_made_and_each_force_is_a_turn_of_it() {
         let (drawn, made) = (Life::drawn(0xABCD_EF01), Life::made_from(RosterVersion(7), b"roster"));
-        assert!(!drawn.is_makeshift() && made.is_makeshift() && Life::UNKNOWN.is_makeshift());
+        assert!(!drawn.is_derived() && made.is_derived() && Life::UNKNOWN.is_derived());
         assert_eq!((drawn.turn(), made.turn(), made.is_unknown()), (0, 0, false));
         let forced = drawn.forced().expect("the first turn");
         assert_eq!((forced.origin(), forced.turn()), (drawn.origin(), 1));

@@ -35,7 +35,7 @@ use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::rules::{Claim, Visibility};
-use crate::api::held::Held;
+use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, hash64};
 use crate::base::rng::Rng;
 use crate::base::time::Time;
@@ -289,7 +289,7 @@ impl Table {
     /// Takes the record of a member that is alive, if nothing in it is new but its number. Most records are like that: somebody has
     /// told of them already, or the member has moved to another incarnation. They are compared as bytes and not read. `own` is the
     /// roster that this node holds; the record is queued if it `spreads`.
-    pub(super) fn renew(&mut self, record: &[u8], own: Held, spreads: bool, now: Time) -> Renewal {
+    pub(super) fn renew(&mut self, record: &[u8], own: RosterRef, spreads: bool, now: Time) -> Renewal {
         let Some((id, incarnation)) = Record::peek(record) else { return Renewal::Differs };
         let Some(place) = self.seek(id).filter(|_| id != self.own) else { return Renewal::Differs };
         let head = self.rows.head(place);
@@ -312,7 +312,7 @@ impl Table {
             return Renewal::Known;
         }
         // Other subsystems are notified on every change to a member whose roster differs from the local one.
-        if if own.is_some() { Held::of(profile).seen_by(own) != own } else { profile.roster() != 0 } {
+        if if own.is_some() { RosterRef::of(profile).seen_by(own) != own } else { profile.roster() != 0 } {
             return Renewal::Differs;
         }
         let head = self.rows.head_mut(place);

@@ -235,7 +235,7 @@ fn a_directory_without_a_life_is_taken_over_with_its_map() {
     }
     lan.run(5_000);
     let life = lan.life(1);
-    assert!(life.is_makeshift() && !life.is_unknown());
+    assert!(life.is_derived() && !life.is_unknown());
     assert!([1, 2, 3].iter().all(|id| (lan.version(*id), lan.life(*id)) == (version, life)));
     assert_eq!(lan.nodes[&1].store().get_all("k").count(), 3);
 }

@@ -20,9 +20,9 @@ use serde::{Deserialize, Serialize};
 use super::has_left;
 use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
-use crate::api::held::Held;
 use crate::api::life::{Life, Lives};
 use crate::api::roster::Roster;
+use crate::api::roster_ref::RosterRef;
 use crate::base::deadlines::Deadlines;
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::FRAGMENT_BYTES;
@@ -63,7 +63,7 @@ pub(crate) enum News {
 pub(crate) struct Rosters {
     pub(crate) own: OwnRoster,
     /// The roster that the local record advertises.
-    named: Held,
+    named: RosterRef,
     pub(crate) news: Option<News>,
     /// Whether the quorum must look at the roster again.
     pub(super) has_changed: bool,
@@ -128,7 +128,8 @@ impl Rosters {
     /// Forgets all lives, as members of earlier versions do: a roster from a disk counts at once.
     pub(crate) fn forget_lives(&mut self) {
         let held = self.own.held;
-        self.named = Held { is_awake: held.is_some(), ..held.in_place_of(Held::NONE_WITHOUT_LIFE) };
+        self.named =
+            RosterRef { is_verified: held.is_some(), ..held.in_place_of(RosterRef::NONE_WITHOUT_LIFE) };
         self.own.held = self.named;
         self.disk.restore(self.named);
     }
@@ -150,7 +151,7 @@ impl Rosters {
             self.named = held;
         }
         let roster = self.own.roster.as_ref()?;
-        Some(RosterNews { roster, named: self.named, sleeps: held.sleeps(), is_own })
+        Some(RosterNews { roster, named: self.named, sleeps: held.is_unverified(), is_own })
     }
 
     /// Handles the confirmation of the disk.
@@ -177,7 +178,7 @@ impl Rosters {
     }
 
     /// Holds another roster from now on.
-    fn adopt(&mut self, roster: Roster, held: Held, bytes: Vec<u8>, news: News, cx: &mut Ctx<'_>) {
+    fn adopt(&mut self, roster: Roster, held: RosterRef, bytes: Vec<u8>, news: News, cx: &mut Ctx<'_>) {
         let overruled = held.version.number() == self.own.held.version.number();
         self.own = OwnRoster { me: self.own.me, roster: Some(roster), held, bytes };
         self.news = Some(news);
@@ -185,7 +186,7 @@ impl Rosters {
         self.silent_from = None;
         self.is_newcomer = false;
         self.settled = None;
-        if held.is_awake {
+        if held.is_verified {
             self.deadlines.cancel(Timer::Asleep);
         }
         cx.out.notify(Notice::Roster { version: held.version, overruled });

@@ -3,8 +3,8 @@
 use core::fmt;
 use core::time::Duration;
 
-use super::calendar::Calendar;
 use super::key::Key;
+use super::utc::UtcTime;
 use crate::base::key_id::KeyId;
 use crate::wire::KeyIds;
 
@@ -21,7 +21,7 @@ impl Rotation {
     /// Reads `replaces 81aa03ff 5f3a19c2 since 2026-03-04T18:30:00Z`.
     pub(super) fn read(text: &str) -> Option<Self> {
         let (ids, since) = text.trim().strip_prefix("replaces ")?.split_once(" since ")?;
-        let Calendar(since) = Calendar::read(since.trim())?;
+        let UtcTime(since) = UtcTime::read(since.trim())?;
         let id = |text: &str| u32::from_str_radix(text, 16).ok().map(KeyId).filter(|_| text.len() == 8);
         let mut replaces = ids.split_whitespace().map(id);
         let is_valid = replaces.clone().all(|id| id.is_some_and(|id| id != KeyId::UNSEALED));
@@ -35,7 +35,7 @@ impl fmt::Display for Rotation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("replaces")?;
         self.replaces.iter().try_for_each(|id| write!(f, " {id}"))?;
-        write!(f, " since {}", Calendar(self.since))
+        write!(f, " since {}", UtcTime(self.since))
     }
 }
 

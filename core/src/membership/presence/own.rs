@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::action::{MemberChange, Notice};
 use crate::api::boot::{Boot, Phase};
-use crate::api::held::Held;
+use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Slot, hash64};
 use crate::base::tags;
 use crate::base::time::Time;
@@ -44,7 +44,7 @@ pub(in crate::membership) struct Own {
     shared: u64,
     protocol: (u8, u8),
     /// The roster that this node holds.
-    pub(in crate::membership) held: Held,
+    pub(in crate::membership) held: RosterRef,
     /// The part of this node in elections.
     pub(in crate::membership) candidacy: Candidacy,
     /// Whether this node gives up its vote.
@@ -77,7 +77,7 @@ impl Own {
             zone: boot.zone,
             shared: config.shared_digest(),
             protocol: config.membership.protocol,
-            held: Held::NONE,
+            held: RosterRef::NONE,
             candidacy: config.election.candidacy(),
             gives_up_vote: false,
             keeps_kv: true,

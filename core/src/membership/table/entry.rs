@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use super::head::{Head, Marks, Processes};
 use super::reach::Reach;
 use super::rows::Rows;
-use crate::api::held::Held;
+use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Rank};
 use crate::base::time::Time;
 use crate::membership::rules::{Claim, Visibility};
@@ -136,8 +136,8 @@ impl<'a> Entry<'a> {
     }
 
     /// The roster that the member holds.
-    pub(in crate::membership) fn held(self) -> Option<Held> {
-        self.profile().map(Held::of)
+    pub(in crate::membership) fn held(self) -> Option<RosterRef> {
+        self.profile().map(RosterRef::of)
     }
 
     /// Whether the member gives up its vote, as its latest process says (rule E18).

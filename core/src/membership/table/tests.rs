@@ -167,7 +167,7 @@ fn table_with(record: &[u8]) -> Table {
 }
 
 fn renew(table: &mut Table, record: &[u8]) -> Renewal {
-    let renewal = table.renew(record, Held::NONE, true, NOW);
+    let renewal = table.renew(record, RosterRef::NONE, true, NOW);
     table.check();
     renewal
 }

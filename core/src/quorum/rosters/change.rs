@@ -4,9 +4,9 @@ use core::time::Duration;
 
 use super::{News, Rosters};
 use crate::api::command::Answer;
-use crate::api::held::Held;
 use crate::api::life::Life;
 use crate::api::roster::{Roster, RosterChange, RosterVersion, Rule, Seat};
+use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::config::ElectionMode;
 use crate::context::Ctx;
@@ -55,8 +55,9 @@ impl Rosters {
         }
         self.fetch = None;
         let bytes = roster.bytes();
-        let held = Held { life: Some(life), version: RosterVersion::of(number, &bytes), is_awake: true }
-            .in_place_of(self.own.held);
+        let held =
+            RosterRef { life: Some(life), version: RosterVersion::of(number, &bytes), is_verified: true }
+                .in_place_of(self.own.held);
         self.adopt(roster, held, bytes, News::Own, cx);
         Ok(())
     }
@@ -66,7 +67,9 @@ impl Rosters {
     fn must_know_the_rest(&self, change: &RosterChange, peers: Peers<'_>) -> Result<(), Rejected> {
         match change {
             RosterChange::Force(_) => return Ok(()),
-            _ if self.own.held.sleeps() => return Err(Rejected::RosterSleeps(self.own.together(peers))),
+            _ if self.own.held.is_unverified() => {
+                return Err(Rejected::RosterSleeps(self.own.together(peers)));
+            }
             RosterChange::Replace(_) => return Ok(()),
             _ if self.fetch.is_some() => return Err(Rejected::RosterOutdated),
             RosterChange::Add { .. } | RosterChange::Remove(_) => {}

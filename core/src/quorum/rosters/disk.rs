@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::held::Held;
 use crate::api::life::{Life, Lives};
 use crate::api::roster::RosterVersion;
+use crate::api::roster_ref::RosterRef;
 use crate::base::id::Slot;
 use crate::context::Ctx;
 
@@ -44,13 +44,13 @@ pub(crate) struct Disk {
 
 impl Disk {
     /// That of the member with this name, on which an earlier process has written `held`.
-    pub(super) fn new(name: String, held: Held) -> Self {
+    pub(super) fn new(name: String, held: RosterRef) -> Self {
         let durable = (held.version, held.known_life());
         Self { name, durable, step: Step::Rest, roster: Vec::new(), serial: 0, map: None }
     }
 
     /// Notes what an earlier process has written.
-    pub(super) fn restore(&mut self, held: Held) {
+    pub(super) fn restore(&mut self, held: RosterRef) {
         self.durable = (held.version, held.known_life());
     }
 
@@ -65,25 +65,25 @@ impl Disk {
     }
 
     /// Begins to write the roster with these bytes, unless it is on the disk or another write is under way.
-    pub(super) fn write(&mut self, held: Held, bytes: &[u8], cx: &mut Ctx<'_>) {
+    pub(super) fn write(&mut self, held: RosterRef, bytes: &[u8], cx: &mut Ctx<'_>) {
         if self.step == Step::Rest && self.map.is_none() && self.has_changed(held) {
             self.write_life(held, bytes, cx);
         }
     }
 
     /// Writes all at once, as a node that stops gets no confirmation. Drivers write the slots in this order.
-    pub(super) fn finish(&mut self, held: Held, bytes: &[u8], cx: &mut Ctx<'_>) {
+    pub(super) fn finish(&mut self, held: RosterRef, bytes: &[u8], cx: &mut Ctx<'_>) {
         if self.has_changed(held) {
             self.write_life(held, bytes, cx);
             self.write_roster(cx);
         }
     }
 
-    fn has_changed(&self, held: Held) -> bool {
+    fn has_changed(&self, held: RosterRef) -> bool {
         held.is_some() && (held.version, held.known_life()) != self.durable
     }
 
-    fn write_life(&mut self, held: Held, bytes: &[u8], cx: &mut Ctx<'_>) {
+    fn write_life(&mut self, held: RosterRef, bytes: &[u8], cx: &mut Ctx<'_>) {
         let next = (held.version, held.known_life());
         let mut rosters = vec![next];
         if self.durable.0 != next.0 && self.durable.0 != RosterVersion::NONE {

@@ -25,7 +25,7 @@ impl Rosters {
         if self.own.is_last_voter() {
             return Err(Rejected::LastVoter);
         }
-        if self.own.held.sleeps() {
+        if self.own.held.is_unverified() {
             return Err(Rejected::RosterSleeps(self.own.together(peers)));
         }
         if let Some(roster) = self.own.roster.as_ref().filter(|_| self.is_leased(cx)) {

@@ -5,9 +5,9 @@ use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::held::Held;
 use crate::api::life::{Life, Lives};
 use crate::api::roster::{Roster, RosterVersion, Seat};
+use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::error::Rejected;
 use crate::membership::Peers;
@@ -18,7 +18,7 @@ use crate::status::Tally;
 pub(crate) struct OwnRoster {
     pub(crate) me: NodeId,
     pub(crate) roster: Option<Roster>,
-    pub(crate) held: Held,
+    pub(crate) held: RosterRef,
     /// The bytes of the roster, as other members ask for them.
     pub(super) bytes: Vec<u8>,
 }
@@ -27,17 +27,17 @@ impl OwnRoster {
     /// Reads the roster from its slot on the disk, if there is one. It sleeps: it may be an old one.
     pub(super) fn new(me: NodeId, slot: Option<&[u8]>, lives: &Lives) -> Option<Self> {
         let Some(slot) = slot else {
-            return Some(Self { me, roster: None, held: Held::NONE, bytes: Vec::new() });
+            return Some(Self { me, roster: None, held: RosterRef::NONE, bytes: Vec::new() });
         };
         let (version, bytes) = slot.split_first_chunk()?;
         let version = RosterVersion(u32::from_le_bytes(*version));
-        let held = Held { life: Some(lives.of(version)), version, is_awake: false };
+        let held = RosterRef { life: Some(lives.of(version)), version, is_verified: false };
         Some(Self { me, roster: Some(Roster::read(bytes).ok()?), held, bytes: bytes.to_vec() })
     }
 
     /// The roster that this node follows: the one that it holds, unless that sleeps.
     pub(super) fn followed(&self) -> Option<&Roster> {
-        self.roster.as_ref().filter(|_| self.held.is_awake)
+        self.roster.as_ref().filter(|_| self.held.is_verified)
     }
 
     /// All nodes that vote, by id, also those that are inactive or removed. None while the roster sleeps.
@@ -114,8 +114,8 @@ impl OwnRoster {
     /// Tells which nodes are back: those that live and hold the same life. Without a roster they have lost
     /// their disks, and count unless somebody holds one of another origin: nobody could tell the last one.
     pub(super) fn back(&self, peers: Peers<'_>) -> impl Fn(NodeId) -> bool {
-        let is_kin = |held: Held| !held.is_some() || held.is_of_one_origin(self.held);
-        let is_undisputed = peers.live_held().all(|(_, held)| is_kin(held));
+        let is_same_generation = |held: RosterRef| !held.is_some() || held.is_of_one_origin(self.held);
+        let is_undisputed = peers.live_held().all(|(_, held)| is_same_generation(held));
         move |id| {
             let held = peers.held(id);
             let holds = self.held.counts(held) || is_undisputed && !held.is_some();
@@ -126,13 +126,16 @@ impl OwnRoster {
     /// Whether members that do not vote here follow another roster. A lone voter must not wake beside them.
     pub(super) fn is_stranger(&self, peers: Peers<'_>) -> bool {
         let is_awaited = |id| self.awaited().any(|(voter, _)| voter == id);
-        peers.live_held().any(|(id, held)| held.is_awake && !held.is_kin(self.held) && !is_awaited(id))
+        peers
+            .live_held()
+            .any(|(id, held)| held.is_verified && !held.is_same_generation(self.held) && !is_awaited(id))
     }
 
     /// Whether more members hold a roster of another origin than one of this origin.
     pub(super) fn is_outnumbered(&self, peers: Peers<'_>) -> bool {
         let held = peers.all_held().filter(|held| held.is_some());
-        let (kin, others): (Vec<Held>, Vec<Held>) = held.partition(|held| held.is_of_one_origin(self.held));
+        let (kin, others): (Vec<RosterRef>, Vec<RosterRef>) =
+            held.partition(|held| held.is_of_one_origin(self.held));
         kin.len() < others.len()
     }
 
@@ -140,6 +143,6 @@ impl OwnRoster {
         let Some(roster) = &self.roster else { return };
         assert_eq!(roster.bytes(), self.bytes, "others are sent the roster that is held");
         let knows_life = self.held.life.is_none_or(|life| !life.is_unknown());
-        assert!(knows_life || !self.held.is_awake, "who follows a roster knows its life");
+        assert!(knows_life || !self.held.is_verified, "who follows a roster knows its life");
     }
 }

@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 use super::{News, OwnRoster, Rosters, Timer};
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
-use crate::api::held::Held;
 use crate::api::roster::Seat;
+use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::context::{Ctx, Signal};
 use crate::membership::Peers;
@@ -18,7 +18,7 @@ use crate::membership::Peers;
 impl Rosters {
     /// Handles the start of this node.
     pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if self.own.held.sleeps() {
+        if self.own.held.is_unverified() {
             self.deadlines.arm(Timer::Asleep, cx.now + cx.config.quorum.timeout, cx.now);
         }
         self.find_later(peers, cx);
@@ -27,11 +27,12 @@ impl Rosters {
     /// Wakes the roster once its voters are together, or somebody is awake in its life.
     pub(super) fn wake_if_together(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let own = &self.own;
-        if !own.held.sleeps() || peers.phase() != Phase::Running || peers.may_publish().is_err() {
+        if !own.held.is_unverified() || peers.phase() != Phase::Running || peers.may_publish().is_err() {
             return;
         }
         let knows_all = self.knows_all(peers);
-        let is_woken = || peers.live_held().any(|(_, held)| held.is_awake && held.is_kin(own.held));
+        let is_woken =
+            || peers.live_held().any(|(_, held)| held.is_verified && held.is_same_generation(own.held));
         let tally = own.together(peers);
         let is_together = tally.has_quorum() || tally.voters == 0;
         if knows_all && is_together && !own.is_stranger(peers) || is_woken() {
@@ -50,7 +51,7 @@ impl Rosters {
 
     fn wake(&mut self, peers: Peers<'_>) {
         let held = self.own.held;
-        self.own.held.is_awake = true;
+        self.own.held.is_verified = true;
         self.news.get_or_insert(News::Heard);
         self.deadlines.cancel(Timer::Asleep);
         if held.known_life().is_unknown() {
@@ -82,12 +83,12 @@ impl Rosters {
     /// Finds out whether the map of the disk may be shown. While the roster sleeps, most of those that hold
     /// one must hold one of this origin.
     pub(super) fn judge_disk(&mut self, peers: Peers<'_>) {
-        let is_judged = !self.trusts_disk && self.own.held.sleeps() && self.knows_all(peers);
-        self.trusts_disk |= self.own.held.is_awake || is_judged && !self.own.is_outnumbered(peers);
+        let is_judged = !self.trusts_disk && self.own.held.is_unverified() && self.knows_all(peers);
+        self.trusts_disk |= self.own.held.is_verified || is_judged && !self.own.is_outnumbered(peers);
     }
 
     /// Leaves the present roster aside if `theirs`, which the member `to` holds, is of another cluster.
-    pub(super) fn leave_aside(&mut self, theirs: Held, to: NodeId, cx: &mut Ctx<'_>) {
+    pub(super) fn leave_aside(&mut self, theirs: RosterRef, to: NodeId, cx: &mut Ctx<'_>) {
         if theirs.is_foreign_to(self.own.held) {
             self.left = Some((self.own.clone(), to));
             cx.signals.push(Signal::LifeLeft);
@@ -98,13 +99,13 @@ impl Rosters {
     /// whether it was unverified.
     pub(crate) fn tell_left(&mut self, keys: usize, cx: &mut Ctx<'_>) -> bool {
         let Some((OwnRoster { roster: Some(roster), held, .. }, to)) = self.left.take() else { return false };
-        let keys = if held.sleeps() { keys } else { 0 };
+        let keys = if held.is_unverified() { keys } else { 0 };
         let stays = held == self.own.held;
         if stays && keys == 0 {
             return false;
         }
         let (life, version) = (held.known_life(), held.version);
         cx.out.notify(Notice::LeftAside { life, version, roster, keys, to });
-        held.sleeps()
+        held.is_unverified()
     }
 }

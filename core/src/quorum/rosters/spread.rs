@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{News, Rosters, Timer};
 use crate::api::action::Notice;
-use crate::api::held::Held;
 use crate::api::roster::{Roster, RosterVersion};
+use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::base::limits::{FRAGMENT_BYTES, ROSTER_BYTES_MAX};
 use crate::base::time::Time;
@@ -27,7 +27,7 @@ const PARTS: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fetch {
     /// What the member that is asked names.
-    pub(super) held: Held,
+    pub(super) held: RosterRef,
     /// The member that is asked.
     from: NodeId,
     /// The parts that have come, by their places.
@@ -39,7 +39,7 @@ pub(super) struct Fetch {
 }
 
 impl Fetch {
-    const fn new(held: Held, from: NodeId, failures: u32) -> Self {
+    const fn new(held: RosterRef, from: NodeId, failures: u32) -> Self {
         Self { held, from, parts: BTreeMap::new(), asked: 0, failures }
     }
 
@@ -117,9 +117,9 @@ impl Rosters {
     }
 
     /// Tells the application once that members of another cluster have come, which will take this roster.
-    fn note_duplicate(&mut self, id: NodeId, theirs: Held, cx: &mut Ctx<'_>) {
+    fn note_duplicate(&mut self, id: NodeId, theirs: RosterRef, cx: &mut Ctx<'_>) {
         let life = theirs.known_life();
-        if theirs.is_rival_of(self.own.held) && life != self.met {
+        if theirs.conflicts_with(self.own.held) && life != self.met {
             self.met = life;
             cx.out.notify(Notice::LivesMet { id, life, version: theirs.version });
         }
@@ -130,7 +130,7 @@ impl Rosters {
     pub(super) fn find_later(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let before = self.fetch.take();
         let holders = peers.live_held().filter(|(_, theirs)| self.own.held.gives_way_to(*theirs));
-        let mut holders: Vec<(NodeId, Held)> = holders.collect();
+        let mut holders: Vec<(NodeId, RosterRef)> = holders.collect();
         if holders.iter().any(|(id, _)| peers.is_responsive(*id)) {
             holders.retain(|(id, _)| peers.is_responsive(*id));
         }
@@ -233,7 +233,7 @@ impl Rosters {
 
 /// Of all members that hold the version of this one, that with the latest life. The sender may know nothing
 /// of lives, and the records of the others need not change again.
-fn latest_life(sender: (NodeId, Held), peers: Peers<'_>) -> (NodeId, Held) {
+fn latest_life(sender: (NodeId, RosterRef), peers: Peers<'_>) -> (NodeId, RosterRef) {
     let same = peers.live_held().filter(|(_, held)| held.version == sender.1.version);
     same.fold(sender, |latest, other| if other.1.supersedes(latest.1) { other } else { latest })
 }

@@ -1,4 +1,4 @@
-//! Points in time as people write them in a key file: `2026-03-04T18:30:00Z`.
+//! Parses and formats the UTC timestamps in a key file, such as `2026-03-04T18:30:00Z`.
 
 use core::fmt;
 
@@ -6,9 +6,9 @@ const DAY: u64 = 86_400;
 /// The days of a common year before each month.
 const MONTHS: [u64; 13] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365];
 
-/// The whole seconds since 1970, in UTC.
+/// Whole seconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Calendar(pub(super) u64);
+pub(super) struct UtcTime(pub(super) u64);
 
 const fn is_leap(year: u64) -> bool {
     year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
@@ -28,7 +28,7 @@ fn months(year: u64) -> impl Iterator<Item = u64> {
     (0..).zip(MONTHS).map(move |(month, days)| days + u64::from(month >= 2 && is_leap(year)))
 }
 
-impl Calendar {
+impl UtcTime {
     pub(super) fn read(text: &str) -> Option<Self> {
         let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
         let [year, month, day] = numbers(date, '-')?;
@@ -55,7 +55,7 @@ fn numbers(text: &str, between: char) -> Option<[u64; 3]> {
     parts.next().is_none().then_some(numbers)
 }
 
-impl fmt::Display for Calendar {
+impl fmt::Display for UtcTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (days, second) = (self.0 / DAY, self.0 % DAY);
         let mut year = 1970 + days / 366;
@@ -85,12 +85,12 @@ mod tests {
             ("2026-03-04T18:30:00Z", 1_772_649_000),
             ("2100-03-01T00:00:00Z", 4_107_542_400),
         ] {
-            assert_eq!(Calendar::read(text), Some(Calendar(seconds)), "{text}");
-            assert_eq!(Calendar(seconds).to_string(), text);
+            assert_eq!(UtcTime::read(text), Some(UtcTime(seconds)), "{text}");
+            assert_eq!(UtcTime(seconds).to_string(), text);
         }
         for day in 0..60_000 {
-            let time = Calendar(day * DAY + 1);
-            assert_eq!(Calendar::read(&time.to_string()), Some(time));
+            let time = UtcTime(day * DAY + 1);
+            assert_eq!(UtcTime::read(&time.to_string()), Some(time));
         }
     }
 
@@ -109,7 +109,7 @@ mod tests {
             "2026-+3-04T18:30:00Z",
             "2026-03-04-05T18:30:00Z",
         ] {
-            assert_eq!(Calendar::read(text), None, "{text}");
+            assert_eq!(UtcTime::read(text), None, "{text}");
         }
     }
 }

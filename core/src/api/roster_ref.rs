@@ -1,4 +1,5 @@
-//! The roster that a member holds, as its record names it, and which of two takes the place of the other: pure rules (rules E12 and E17).
+//! The reference to a roster in a member's record, and the pure rules that decide which of two rosters takes
+//! precedence (rules E12 and E17).
 
 use serde::{Deserialize, Serialize};
 
@@ -9,21 +10,21 @@ use crate::wire::{HeldRoster, Profile};
 /// A roster whose number is further ahead than this is of no correct member, unless this node follows none.
 const AHEAD_MAX: u32 = 1 << 16;
 
-/// The roster that a member holds.
+/// Identifies a member's roster by generation and version, and records whether it is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Held {
+pub(crate) struct RosterRef {
     /// `None` if the member's release has no generations. Its roster then takes the generation of the member
     /// that adopts it.
     pub(crate) life: Option<Life>,
     pub(crate) version: RosterVersion,
     /// Whether the member follows the roster. One from a disk sleeps at first.
-    pub(crate) is_awake: bool,
+    pub(crate) is_verified: bool,
 }
 
-impl Held {
+impl RosterRef {
     /// No roster.
     pub(crate) const NONE: Self =
-        Self { life: Some(Life::UNKNOWN), version: RosterVersion::NONE, is_awake: false };
+        Self { life: Some(Life::UNKNOWN), version: RosterVersion::NONE, is_verified: false };
 
     /// No roster in a member that knows nothing of lives.
     pub(crate) const NONE_WITHOUT_LIFE: Self = Self { life: None, ..Self::NONE };
@@ -35,10 +36,10 @@ impl Held {
             Some(HeldRoster { life, version, .. }) => Self {
                 life: Some(Life(life)),
                 version: RosterVersion(version),
-                is_awake: followed != RosterVersion::NONE,
+                is_verified: followed != RosterVersion::NONE,
             },
             None if followed == RosterVersion::NONE => Self::NONE,
-            None => Self { life: None, version: followed, is_awake: true },
+            None => Self { life: None, version: followed, is_verified: true },
         }
     }
 
@@ -66,7 +67,7 @@ impl Held {
 
     /// The version that the member follows.
     pub(crate) const fn followed(self) -> RosterVersion {
-        if self.is_awake { self.version } else { RosterVersion::NONE }
+        if self.is_verified { self.version } else { RosterVersion::NONE }
     }
 
     /// Whether there is a roster.
@@ -75,8 +76,8 @@ impl Held {
     }
 
     /// Whether there is a roster that sleeps.
-    pub(crate) fn sleeps(self) -> bool {
-        self.is_some() && !self.is_awake
+    pub(crate) fn is_unverified(self) -> bool {
+        self.is_some() && !self.is_verified
     }
 
     /// The life, as far as it is known.
@@ -85,7 +86,7 @@ impl Held {
     }
 
     /// Whether both are of one life, as far as one can tell: who names none is of the life of its version.
-    pub(crate) fn is_kin(self, other: Self) -> bool {
+    pub(crate) fn is_same_generation(self, other: Self) -> bool {
         let (life, others) = (self.known_life(), other.known_life());
         let is_one = if life.is_unknown() || others.is_unknown() {
             self.version == other.version || self.life == other.life
@@ -98,14 +99,14 @@ impl Held {
     /// Whether a voter that holds `voter` counts for this roster. One that knows nothing of lives would take this roster if it is later.
     pub(crate) fn counts(self, voter: Self) -> bool {
         let would_take = voter.is_some() && voter.life.is_none() && voter.version <= self.version;
-        self.is_kin(voter) || would_take
+        self.is_same_generation(voter) || would_take
     }
 
     /// Whether both have begun with the same first roster, or one of them has a life that was only made from the roster that both hold.
     pub(crate) fn is_of_one_origin(self, other: Self) -> bool {
         let (life, others) = (self.known_life(), other.known_life());
-        let is_makeshift = life.is_makeshift() || others.is_makeshift();
-        life.origin() == others.origin() || self.version == other.version && is_makeshift
+        let is_derived = life.is_derived() || others.is_derived();
+        life.origin() == others.origin() || self.version == other.version && is_derived
     }
 
     /// Whether the two are of two clusters. If a life is not known, both may be of one.
@@ -115,9 +116,9 @@ impl Held {
     }
 
     /// Whether the two belong to two clusters that run.
-    pub(crate) fn is_rival_of(self, other: Self) -> bool {
+    pub(crate) fn conflicts_with(self, other: Self) -> bool {
         let is_known = self.life.is_some() && other.life.is_some();
-        is_known && self.is_awake && other.is_awake && !self.is_of_one_origin(other)
+        is_known && self.is_verified && other.is_verified && !self.is_of_one_origin(other)
     }
 
     /// Whether this roster, which another member holds, takes the place of the `own` one.
@@ -126,34 +127,35 @@ impl Held {
     /// the one that is awake does, and never one that sleeps.
     pub(crate) fn supersedes(self, own: Self) -> bool {
         if !self.is_some() || !own.is_some() {
-            return self.is_some() && self.is_awake;
+            return self.is_some() && self.is_verified;
         }
         if self.life.is_none() {
             return self.version > own.version;
         }
         let key = |held: Self| (held.known_life().turn(), held.version, held.known_life());
         let is_later = key(self) > key(own);
-        if self.is_of_one_origin(own) { is_later } else { self.is_awake && (!own.is_awake || is_later) }
+        if self.is_of_one_origin(own) { is_later } else { self.is_verified && (!own.is_verified || is_later) }
     }
 
     /// Whether another member can hold this version, as far as one that holds this roster can tell.
     pub(crate) fn is_near(self, version: RosterVersion) -> bool {
-        !self.is_awake || version.number() <= self.version.number().saturating_add(AHEAD_MAX)
+        !self.is_verified || version.number() <= self.version.number().saturating_add(AHEAD_MAX)
     }
 
     /// Whether this roster is given up for that of another member.
     pub(crate) fn gives_way_to(self, theirs: Self) -> bool {
         // A member that knows nothing of lives does not wait for a roster that sleeps.
-        let goes_on = self.sleeps() && theirs.life.is_none() && theirs.version != self.version;
+        let goes_on = self.is_unverified() && theirs.life.is_none() && theirs.version != self.version;
         self.is_near(theirs.version) && (goes_on || theirs.supersedes(self))
     }
 
     /// What a member that holds this one holds once it has taken `theirs`, the roster with these bytes.
     pub(crate) fn replaced_by(self, theirs: Self, roster: &[u8]) -> Self {
-        let is_awake = theirs.is_awake || self.is_awake && theirs.is_of_one_origin(self);
+        let is_verified = theirs.is_verified || self.is_verified && theirs.is_of_one_origin(self);
         let life = theirs.life.filter(|life| !life.is_unknown()).unwrap_or_else(|| self.known_life());
-        let life = if life.is_unknown() && is_awake { Life::made_from(theirs.version, roster) } else { life };
-        Self { life: Some(life), version: theirs.version, is_awake }.in_place_of(self)
+        let life =
+            if life.is_unknown() && is_verified { Life::made_from(theirs.version, roster) } else { life };
+        Self { life: Some(life), version: theirs.version, is_verified }.in_place_of(self)
     }
 }
 
@@ -166,21 +168,21 @@ mod tests {
     const STAGING: Life = Life::drawn(1 << 40);
     const PROD: Life = Life::drawn(2 << 40);
 
-    fn awake(life: Life, version: u32) -> Held {
-        Held { life: Some(life), version: RosterVersion(version), is_awake: true }
+    fn awake(life: Life, version: u32) -> RosterRef {
+        RosterRef { life: Some(life), version: RosterVersion(version), is_verified: true }
     }
 
-    fn asleep(life: Life, version: u32) -> Held {
-        Held { is_awake: false, ..awake(life, version) }
+    fn asleep(life: Life, version: u32) -> RosterRef {
+        RosterRef { is_verified: false, ..awake(life, version) }
     }
 
     #[test]
     fn a_roster_that_sleeps_takes_the_place_of_none_of_another_origin() {
         assert!(!asleep(STAGING, 9).supersedes(awake(PROD, 1)));
         assert!(!asleep(STAGING, 9).supersedes(asleep(PROD, 1)));
-        assert!(!asleep(STAGING, 9).supersedes(Held::NONE));
+        assert!(!asleep(STAGING, 9).supersedes(RosterRef::NONE));
         assert!(awake(PROD, 1).supersedes(asleep(STAGING, 9)));
-        assert!(awake(PROD, 1).supersedes(Held::NONE));
+        assert!(awake(PROD, 1).supersedes(RosterRef::NONE));
     }
 
     #[test]
@@ -194,36 +196,40 @@ mod tests {
 
     #[test]
     fn a_member_that_knows_no_lives_counts_by_its_version() {
-        let former = |version| Held { life: None, ..awake(Life::UNKNOWN, version) };
+        let former = |version| RosterRef { life: None, ..awake(Life::UNKNOWN, version) };
         assert!(former(9).supersedes(awake(PROD, 8)) && !former(8).supersedes(awake(PROD, 8)));
         assert!(awake(PROD, 8).counts(former(8)) && awake(PROD, 8).counts(former(7)));
-        assert!(!awake(PROD, 8).counts(former(9)) && !awake(PROD, 8).counts(Held::NONE));
-        assert!(former(8).is_kin(asleep(PROD, 8)) && !former(7).is_kin(asleep(PROD, 8)));
+        assert!(!awake(PROD, 8).counts(former(9)) && !awake(PROD, 8).counts(RosterRef::NONE));
+        assert!(
+            former(8).is_same_generation(asleep(PROD, 8)) && !former(7).is_same_generation(asleep(PROD, 8))
+        );
     }
 
     #[test]
     fn a_life_that_was_made_from_the_roster_is_that_of_whoever_holds_the_roster() {
         let made = Life::made_from(RosterVersion(8), b"roster");
         assert!(asleep(PROD, 8).supersedes(awake(made, 8)) && !awake(made, 8).supersedes(asleep(PROD, 8)));
-        assert!(!awake(made, 8).is_rival_of(awake(PROD, 8)) && awake(made, 7).is_rival_of(awake(PROD, 8)));
+        assert!(
+            !awake(made, 8).conflicts_with(awake(PROD, 8)) && awake(made, 7).conflicts_with(awake(PROD, 8))
+        );
     }
 
-    fn any_held() -> impl Strategy<Value = Held> {
+    fn any_held() -> impl Strategy<Value = RosterRef> {
         let lives = [Life::UNKNOWN, Life(3 << 16), STAGING, PROD, Life(PROD.0 + 1)];
         (prop::sample::select(lives.to_vec()), 0..4_u32, any::<bool>())
-            .prop_map(|(life, version, is_awake)| Held { is_awake, ..awake(life, version) })
+            .prop_map(|(life, version, is_verified)| RosterRef { is_verified, ..awake(life, version) })
     }
 
     proptest! {
         #[test]
         fn of_two_rosters_at_most_one_takes_the_place_of_the_other(a in any_held(), b in any_held()) {
             prop_assert!(!(a.supersedes(b) && b.supersedes(a)));
-            prop_assert!(a == b || !a.is_awake || !b.is_awake || a.supersedes(b) || b.supersedes(a) || !a.is_some() && !b.is_some());
+            prop_assert!(a == b || !a.is_verified || !b.is_verified || a.supersedes(b) || b.supersedes(a) || !a.is_some() && !b.is_some());
         }
 
         #[test]
         fn no_three_rosters_that_are_awake_follow_each_other_in_a_circle(a in any_held(), b in any_held(), c in any_held()) {
-            let [a, b, c] = [a, b, c].map(|held| Held { is_awake: true, ..held });
+            let [a, b, c] = [a, b, c].map(|held| RosterRef { is_verified: true, ..held });
             prop_assert!(!(a.supersedes(b) && b.supersedes(c) && c.supersedes(a)));
         }
     }
