@@ -1,13 +1,13 @@
 //! An exhaustive search: two members want one name, leaders follow each other, and each datagram may arrive at any later time, again, or never. The
-//! rules are those of the node, [`Own`] and [`Places`]; time goes on by whole leases.
+//! rules are those of the node, [`LockRequest`] and [`LockTable`]; time goes on by whole leases.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use core::time::Duration;
 use std::collections::HashSet;
 use std::vec::Vec;
 
-use super::own::{Heard, Own};
-use super::places::{Asker, Places};
+use super::client::{LockRequest, ResponseOutcome};
+use super::table::{LockTable, Requester};
 use super::{LASTS, RESERVED, reserve};
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
@@ -46,9 +46,9 @@ impl Sent {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct World {
     now: Time,
-    places: Places,
+    places: LockTable,
     leaders: u64,
-    own: [Option<Own>; MEMBERS],
+    own: [Option<LockRequest>; MEMBERS],
     wishes: [u8; MEMBERS],
     last_wish: [Time; MEMBERS],
     wires: BTreeSet<Sent>,
@@ -60,9 +60,9 @@ const fn number(says: LockSays) -> u8 {
     says as u8
 }
 
-fn word((says, wish, number): (u8, u64, u64)) -> LockWord<'static> {
+fn entry((says, requested_at, number): (u8, u64, u64)) -> LockWord<'static> {
     let says = [LockSays::Nothing, LockSays::Waits, LockSays::Holds][usize::from(says)];
-    LockWord { says, wish, number, age: 0, name: NAME }
+    LockWord { says, wish: requested_at, number, age: 0, name: NAME }
 }
 
 fn settings() -> ElectionConfig {
@@ -71,7 +71,7 @@ fn settings() -> ElectionConfig {
 
 impl World {
     fn new(confirmations: u8) -> Self {
-        let mut places = Places::default();
+        let mut places = LockTable::default();
         places.limits.confirmations = confirmations;
         // All locks of earlier leaders have ended.
         places.begin(LOCK_TOKENS, Duration::ZERO, Time::ZERO);
@@ -81,14 +81,14 @@ impl World {
         Self { now, places, leaders: 1, own, wishes, last_wish, wires: BTreeSet::new(), highest: 0 }
     }
 
-    fn asker(&self, from: usize, at: Time) -> Asker {
-        Asker { id: NodeId(from as u64 + 1), boot: 7, sent: at.as_nanos() }
+    fn asker(&self, from: usize, at: Time) -> Requester {
+        Requester { id: NodeId(from as u64 + 1), boot: 7, sent: at.as_nanos() }
     }
 
     fn grant(&mut self) {
         if let Some(won) = self.places.grant(NAME, |_| true, self.now) {
             let to = usize::try_from(won.asker.id.0 - 1).expect("a member");
-            let says = (number(LockSays::Holds), won.wish, won.token);
+            let says = (number(LockSays::Holds), won.requested_at, won.token);
             self.respond(to, Time::from_nanos(won.asker.sent), says);
         }
     }
@@ -103,8 +103,8 @@ impl World {
 
     fn ask(&mut self, from: usize) {
         let Some(own) = self.own[from] else { return };
-        let LockWord { says, wish, number: token, .. } = own.word(NAME, self.now);
-        let says: Says = (says, wish, token);
+        let LockWord { says, wish: requested_at, number: token, .. } = own.entry(NAME, self.now);
+        let says: Says = (says, requested_at, token);
         let says = (number(says.0), says.1, says.2);
         self.wires.insert(Sent::Question { from, lease: self.places.lease, at: self.now, says });
     }
@@ -121,7 +121,7 @@ impl World {
             if self.wishes[member] < most {
                 add(&|next| {
                     next.wishes[member] += 1;
-                    next.own[member] = Some(Own::new(&mut next.last_wish[member], next.now));
+                    next.own[member] = Some(LockRequest::new(&mut next.last_wish[member], next.now));
                     next.ask(member);
                 });
             }
@@ -158,19 +158,21 @@ impl World {
         match sent {
             Sent::Question { from, lease, at, says } if lease == self.places.lease => {
                 let asker = self.asker(from, at);
-                let Some(heard) = self.places.hear(asker, word(says), reserve(&settings()), self.now) else {
+                let Some(heard) = self.places.on_request(asker, entry(says), reserve(&settings()), self.now)
+                else {
                     return;
                 };
                 self.grant();
-                let LockWord { says, wish, number: token, .. } = self.places.answer(asker, heard);
-                self.respond(from, at, (number(says), wish, token));
+                let LockWord { says, wish: requested_at, number: token, .. } =
+                    self.places.answer(asker, heard);
+                self.respond(from, at, (number(says), requested_at, token));
             }
             Sent::Question { .. } => {}
             Sent::Answer { to, at, says } => {
                 let Some(own) = &mut self.own[to] else { return };
-                match own.hear(word(says), at, LEASE * LASTS, self.now) {
-                    Heard::Lost(_) | Heard::Over => self.own[to] = None,
-                    Heard::Nothing | Heard::News(_) => {}
+                match own.on_response(entry(says), at, LEASE * LASTS, self.now) {
+                    ResponseOutcome::Lost(_) | ResponseOutcome::Over => self.own[to] = None,
+                    ResponseOutcome::Nothing | ResponseOutcome::News(_) => {}
                 }
             }
         }

@@ -3,8 +3,8 @@
 use super::{By, Mutant};
 
 const LOCKS: &str = "core/src/locks.rs";
-const OWN: &str = "core/src/locks/own.rs";
-const PLACES: &str = "core/src/locks/places.rs";
+const CLIENT: &str = "core/src/locks/client.rs";
+const TABLE: &str = "core/src/locks/table.rs";
 const PROPOSER: &str = "core/src/election/proposer.rs";
 
 const EXPIRED_LEASE: &str = "if self.places.lease != 0 && Some(self.places.lease) != lease {";
@@ -16,7 +16,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-new-leader-gives-out-names-at-once",
         checks: &["CE4"],
-        patches: &[(PLACES, "now >= self.known_from);", "now >= self.known_from || true);")],
+        patches: &[(TABLE, "now >= self.known_from);", "now >= self.known_from || true);")],
         by: By::LocksSweep,
     },
     Mutant {
@@ -28,13 +28,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "an-answer-to-an-earlier-request-counts",
         checks: &["CE4"],
-        patches: &[(OWN, "if self.wish.as_nanos() != word.wish {", "if false {")],
+        patches: &[(CLIENT, "if self.requested_at.as_nanos() != entry.wish {", "if false {")],
         by: MODEL,
     },
     Mutant {
         name: "a-lock-lasts-from-the-answer-on",
         checks: &["CE4"],
-        patches: &[(OWN, "(sent + lasts, word.number)", "(now + lasts * 2, word.number)")],
+        patches: &[(CLIENT, "(sent + lasts, entry.number)", "(now + lasts * 2, entry.number)")],
         by: MODEL,
     },
     Mutant {

@@ -1,4 +1,4 @@
-//! The member's part: what this process has to do with one name, and what it makes of an answer. Pure rules.
+//! Client side of a lock: the state of one request, and the pure rules by which responses change it.
 
 use core::time::Duration;
 
@@ -9,11 +9,11 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::{LockSays, LockWord};
 
-/// What this process has to do with a name.
+/// This process's request for one named lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Own {
+pub(super) struct LockRequest {
     /// When the program has asked for the name.
-    wish: Time,
+    requested_at: Time,
     /// `None` once it has given the name up, until the leader has confirmed that.
     pub(super) state: Option<LockState>,
     /// Until when it holds the name, has time to stop its work, or repeats its unlock.
@@ -22,9 +22,9 @@ pub(super) struct Own {
     pub(super) answered: Time,
 }
 
-/// What an answer has changed.
+/// The effect of a response on a lock request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum ResponseOutcome {
     /// Nothing that the application must know.
     Nothing,
     /// The application is told of this state.
@@ -35,12 +35,12 @@ pub(super) enum Heard {
     Over,
 }
 
-impl Own {
+impl LockRequest {
     /// Creates a lock request whose time is after `last`, the latest request time in this process.
     pub(super) fn new(last: &mut Time, now: Time) -> Self {
         *last = now.max(*last + Duration::from_nanos(1));
         let state = Some(LockState::Waiting { holder: None });
-        Self { wish: *last, state, until: Time::MAX, answered: Time::ZERO }
+        Self { requested_at: *last, state, until: Time::MAX, answered: Time::ZERO }
     }
 
     /// Gives the name up, and goes on saying so until this time.
@@ -66,25 +66,31 @@ impl Own {
     }
 
     /// What the leader is told.
-    pub(super) fn word<'a>(&self, name: &'a str, now: Time) -> LockWord<'a> {
+    pub(super) fn entry<'a>(&self, name: &'a str, now: Time) -> LockWord<'a> {
         let (says, number) = match (self.token(now), self.state) {
             (Some(token), _) => (LockSays::Holds, token),
             (None, Some(LockState::Waiting { .. })) => (LockSays::Waits, 0),
             (None, _) => (LockSays::Nothing, 0),
         };
-        LockWord { says, wish: self.wish.as_nanos(), number, age: 0, name }
+        LockWord { says, wish: self.requested_at.as_nanos(), number, age: 0, name }
     }
 
     /// Handles the leader's response to a request sent at `sent`. It applies only to the current lock request
     /// (rule E20), and the lock's validity counts from `sent` (rule E19).
-    pub(super) fn hear(&mut self, word: LockWord<'_>, sent: Time, lasts: Duration, now: Time) -> Heard {
-        if self.wish.as_nanos() != word.wish {
-            return Heard::Nothing;
+    pub(super) fn on_response(
+        &mut self,
+        entry: LockWord<'_>,
+        sent: Time,
+        lasts: Duration,
+        now: Time,
+    ) -> ResponseOutcome {
+        if self.requested_at.as_nanos() != entry.wish {
+            return ResponseOutcome::Nothing;
         }
         let is_first = self.answered == Time::ZERO;
         self.answered = self.answered.max(sent);
-        let (until, token) = (sent + lasts, word.number);
-        let state = match (self.state, word.says) {
+        let (until, token) = (sent + lasts, entry.number);
+        let state = match (self.state, entry.says) {
             (Some(LockState::Waiting { .. }), LockSays::Waits) => {
                 LockState::Waiting { holder: Some(NodeId(token)).filter(|id| *id != NodeId::NOBODY) }
             }
@@ -94,16 +100,20 @@ impl Own {
             }
             (Some(LockState::Held { token: held }), LockSays::Holds) if held == token => {
                 self.until = self.until.max(until);
-                return Heard::Nothing;
+                return ResponseOutcome::Nothing;
             }
             (Some(LockState::Held { token }), LockSays::Nothing) => {
-                return Heard::Lost(LockState::Lost { token });
+                return ResponseOutcome::Lost(LockState::Lost { token });
             }
-            (None, LockSays::Nothing) => return Heard::Over,
-            _ => return Heard::Nothing,
+            (None, LockSays::Nothing) => return ResponseOutcome::Over,
+            _ => return ResponseOutcome::Nothing,
         };
         // A leader that names no holder is still waiting for the locks of its predecessor. Report that once.
         let is_news = is_first && state == LockState::Waiting { holder: None };
-        if self.state.replace(state) != Some(state) || is_news { Heard::News(state) } else { Heard::Nothing }
+        if self.state.replace(state) != Some(state) || is_news {
+            ResponseOutcome::News(state)
+        } else {
+            ResponseOutcome::Nothing
+        }
     }
 }

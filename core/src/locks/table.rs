@@ -1,4 +1,5 @@
-//! The leader's part: who holds each name, and who waits for it. It is in memory only; a new leader learns it from the holders.
+//! Leader side of locks: the holder and the waiters of each lock. The table is kept only in memory; a new
+//! leader rebuilds it from the holders.
 
 use alloc::borrow::ToOwned as _;
 use alloc::collections::BTreeMap;
@@ -14,19 +15,19 @@ use crate::base::limits::{LOCK_PLACES_MAX, LOCK_TOKENS, LOCKS_MAX};
 use crate::base::time::Time;
 use crate::wire::{LockSays, LockWord};
 
-/// A process that asks, and when it has sent its question, by its own clock.
+/// A requesting process, and the send time of its request on its own clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Asker {
+pub(super) struct Requester {
     pub(super) id: NodeId,
     pub(super) boot: u64,
     pub(super) sent: u64,
 }
 
-/// The place of one process in the line for one name.
+/// One process's entry in the queue for a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Place {
-    pub(super) asker: Asker,
-    pub(super) wish: u64,
+pub(super) struct QueueEntry {
+    pub(super) asker: Requester,
+    pub(super) requested_at: u64,
     /// 0 if it waits.
     pub(super) token: u64,
     /// Since when it has wanted the name, and until when the place is reserved.
@@ -39,7 +40,7 @@ pub(super) struct Place {
     skipped_until: Time,
 }
 
-/// The limits of locks. Simulations and the model use smaller ones.
+/// Capacity limits for locks. Simulations and the model checker use smaller values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Limits {
     /// The names of one member, the entries of one leader, and the tokens of one lease.
@@ -64,16 +65,17 @@ impl Default for Limits {
 /// many doublings.
 const SKIP_DOUBLINGS_MAX: u8 = 4;
 
+/// The holder and the waiters of one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct Line {
+struct LockQueue {
     /// Whether a holder has claimed the name from this leader, so that nobody else holds it unknown to it.
     is_known: bool,
-    places: Vec<Place>,
+    places: Vec<QueueEntry>,
 }
 
-/// The places of one lease.
+/// All lock queues for one leader lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Places {
+pub(super) struct LockTable {
     /// The token of the lease; 0 if this node does not lead.
     pub(super) lease: u64,
     pub(super) limits: Limits,
@@ -81,15 +83,15 @@ pub(super) struct Places {
     token: u64,
     /// From this time on all locks of former leaders have ended.
     known_from: Time,
-    lines: BTreeMap<String, Line>,
+    lines: BTreeMap<String, LockQueue>,
     len: usize,
     /// Recent unlocks by the hash of the name, the member and its boot: the time of the withdrawn request,
     /// and until when the unlock is remembered. A request that its unlock has overtaken is ignored (rule E20).
     withdrawn: BTreeMap<(u64, NodeId, u64), (u64, Time)>,
 }
 
-impl Place {
-    fn is_of(&self, asker: Asker) -> bool {
+impl QueueEntry {
+    fn is_of(&self, asker: Requester) -> bool {
         (self.asker.id, self.asker.boot) == (asker.id, asker.boot)
     }
 
@@ -124,7 +126,7 @@ impl Place {
     }
 }
 
-impl Places {
+impl LockTable {
     /// Resets the table for a new lease. Locks granted by an earlier leader last for at most `reserve`.
     pub(super) fn begin(&mut self, lease: u64, reserve: Duration, now: Time) {
         *self =
@@ -143,37 +145,37 @@ impl Places {
 
     /// Takes what a process says of a name. Returns what is to be answered, or `None` if the process has said something later before
     /// (rule E20), or there is no room.
-    pub(super) fn hear<'a>(
+    pub(super) fn on_request<'a>(
         &mut self,
-        asker: Asker,
-        word: LockWord<'a>,
+        asker: Requester,
+        entry: LockWord<'a>,
         reserve: Duration,
         now: Time,
     ) -> Option<LockWord<'a>> {
-        if self.is_withdrawn(asker, word, now + reserve) {
+        if self.is_withdrawn(asker, entry, now + reserve) {
             return None;
         }
         let is_full = self.is_full();
-        let has_room = !is_full || word.says == LockSays::Holds && self.len < 2 * self.limits.entries;
-        if !self.lines.contains_key(word.name) && !has_room {
+        let has_room = !is_full || entry.says == LockSays::Holds && self.len < 2 * self.limits.entries;
+        if !self.lines.contains_key(entry.name) && !has_room {
             return None;
         }
-        let line = self.lines.entry(word.name.to_owned()).or_default();
+        let line = self.lines.entry(entry.name.to_owned()).or_default();
         let before = line.places.len();
         if let Some(at) = line.places.iter().position(|place| place.is_of(asker)) {
-            let wish = line.places[at].wish;
-            if word.wish < wish {
+            let requested_at = line.places[at].requested_at;
+            if entry.wish < requested_at {
                 return None;
             }
-            if word.wish > wish || word.says == LockSays::Nothing {
+            if entry.wish > requested_at || entry.says == LockSays::Nothing {
                 line.places.remove(at);
             }
         }
-        let since = now - Duration::from_nanos(asker.sent.saturating_sub(word.wish));
+        let since = now - Duration::from_nanos(asker.sent.saturating_sub(entry.wish));
         let (is_held, until) = (line.places.iter().any(|place| place.token != 0), now + reserve);
-        let token = if word.says == LockSays::Holds { word.number } else { 0 };
+        let token = if entry.says == LockSays::Holds { entry.number } else { 0 };
         match line.places.iter_mut().find(|place| place.is_of(asker)) {
-            _ if word.says == LockSays::Nothing => {}
+            _ if entry.says == LockSays::Nothing => {}
             Some(own) if token == 0 || own.token == token => {
                 own.renew(asker.sent, token, self.limits, reserve, now)
             }
@@ -181,10 +183,10 @@ impl Places {
             _ if token != 0 && is_held || !has_room => {}
             _ => {
                 line.places.retain(|place| !place.is_of(asker));
-                let (wish, skipped_until) = (word.wish, Time::ZERO);
-                line.places.push(Place {
+                let (requested_at, skipped_until) = (entry.wish, Time::ZERO);
+                line.places.push(QueueEntry {
                     asker,
-                    wish,
+                    requested_at,
                     token,
                     since,
                     until,
@@ -196,19 +198,19 @@ impl Places {
             }
         }
         self.len = self.len + line.places.len() - before;
-        Some(word)
+        Some(entry)
     }
 
     /// Returns whether an entry belongs to a request that was already withdrawn. If the entry is an unlock,
     /// it is remembered until `until`.
-    fn is_withdrawn(&mut self, asker: Asker, word: LockWord<'_>, until: Time) -> bool {
-        let key = (hash64(word.name.as_bytes()), asker.id, asker.boot);
-        let latest = self.withdrawn.get(&key).map(|(wish, _)| *wish);
-        if word.says != LockSays::Nothing {
-            return latest.is_some_and(|latest| word.wish <= latest);
+    fn is_withdrawn(&mut self, asker: Requester, entry: LockWord<'_>, until: Time) -> bool {
+        let key = (hash64(entry.name.as_bytes()), asker.id, asker.boot);
+        let latest = self.withdrawn.get(&key).map(|(requested_at, _)| *requested_at);
+        if entry.says != LockSays::Nothing {
+            return latest.is_some_and(|latest| entry.wish <= latest);
         }
-        if latest.map_or(self.withdrawn.len() < LOCK_PLACES_MAX, |latest| latest < word.wish) {
-            self.withdrawn.insert(key, (word.wish, until));
+        if latest.map_or(self.withdrawn.len() < LOCK_PLACES_MAX, |latest| latest < entry.wish) {
+            self.withdrawn.insert(key, (entry.wish, until));
         }
         false
     }
@@ -218,19 +220,24 @@ impl Places {
     }
 
     /// What a process is told of a name.
-    pub(super) fn answer<'a>(&self, asker: Asker, word: LockWord<'a>) -> LockWord<'a> {
-        let places = self.lines.get(word.name).map_or(&[][..], |line| &line.places);
+    pub(super) fn answer<'a>(&self, asker: Requester, entry: LockWord<'a>) -> LockWord<'a> {
+        let places = self.lines.get(entry.name).map_or(&[][..], |line| &line.places);
         let holder = places.iter().find(|place| place.token != 0);
         let (says, number) = match places.iter().find(|place| place.is_of(asker)) {
             Some(own) if own.token != 0 && !own.is_unconfirmed(self.limits) => (LockSays::Holds, own.token),
-            None if word.says != LockSays::Waits => (LockSays::Nothing, 0),
+            None if entry.says != LockSays::Waits => (LockSays::Nothing, 0),
             Some(_) | None => (LockSays::Waits, holder.map_or(0, |place| place.asker.id.0)),
         };
-        LockWord { says, number, ..word }
+        LockWord { says, number, ..entry }
     }
 
     /// Gives a free name to the live member that has waited longest, and forgets places that have ended (rule E19).
-    pub(super) fn grant(&mut self, name: &str, is_live: impl Fn(NodeId) -> bool, now: Time) -> Option<Place> {
+    pub(super) fn grant(
+        &mut self,
+        name: &str,
+        is_live: impl Fn(NodeId) -> bool,
+        now: Time,
+    ) -> Option<QueueEntry> {
         let has_used_lease = self.has_used_lease();
         let (line, is_settled) = (self.lines.get_mut(name)?, now >= self.known_from);
         let before = line.places.len();
@@ -266,13 +273,13 @@ impl Places {
     pub(super) fn list(&self, from: &str, mut skip: usize, room: usize, now: Time) -> Vec<u8> {
         let mut words = Vec::new();
         for (name, line) in self.lines.range::<str, _>((Bound::Included(from), Bound::Unbounded)) {
-            let mut places: Vec<(usize, &Place)> = line.places.iter().enumerate().collect();
+            let mut places: Vec<(usize, &QueueEntry)> = line.places.iter().enumerate().collect();
             places.sort_unstable_by_key(|(nth, place)| (place.token == 0, place.since, *nth));
             for (_, place) in places.into_iter().skip(core::mem::take(&mut skip)) {
                 let before = words.len();
-                let (wish, number) = (place.asker.id.0, place.token);
+                let (requested_at, number) = (place.asker.id.0, place.token);
                 let age = u32::try_from(now.since(place.since).as_secs()).unwrap_or(u32::MAX);
-                LockWord { says: LockSays::Lists, wish, number, age, name }.put(&mut words);
+                LockWord { says: LockSays::Lists, wish: requested_at, number, age, name }.put(&mut words);
                 if words.len() > room {
                     words.truncate(before);
                     return words;
