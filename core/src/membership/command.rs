@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::presence::contacts::must_be_reachable;
+use super::lifecycle::contacts::must_be_reachable;
 use super::rules::Claim;
 use super::table::Update;
 use super::updates::accusation_of;

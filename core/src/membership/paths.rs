@@ -28,7 +28,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::detector::suspicion::Suspicion;
-use super::presence::contacts::window;
+use super::lifecycle::contacts::window;
 use super::source::Challenge;
 use super::table::{Answers, Entry, Reach};
 use super::{Detector, Members, Membership, Reply, Source};
@@ -50,9 +50,10 @@ const WITNESSES: usize = 3;
 const KEPT_MIN: Duration = Duration::from_secs(1);
 const KEPT_MAX: Duration = Duration::from_secs(600);
 
-/// The members that have lately seen this node at one address that is not the one in its record (rule A6).
+/// An address, different from the one in the local record, at which members have recently observed this node,
+/// and those members (rule A6).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Sights {
+pub(super) struct ObservedAddr {
     by: Vec<NodeId>,
     at: Option<SocketAddr>,
     /// Until when this node keeps its address, and how long it kept the previous one.
@@ -60,7 +61,7 @@ pub(super) struct Sights {
     pause: Duration,
 }
 
-impl Sights {
+impl ObservedAddr {
     /// Notes where a member sees this node.
     fn note(&mut self, id: NodeId, seen: SocketAddr) {
         if self.at != Some(seen) {

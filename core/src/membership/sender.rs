@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::presence::own::NOWHERE;
+use super::lifecycle::local::NOWHERE;
 use super::rules::Claim;
 use super::source::{Arrival, Reply, Source, answer_room};
 use super::table::{Entry, Update};
@@ -25,14 +25,14 @@ use crate::wire::{self, Ack, Alive, Header, Join, Record, Standing, Want};
 /// So many introductions in a row may get no answer before this node asks where it is seen.
 const INTRODUCTIONS: u8 = 8;
 
-/// The members that had something lately of which each has one in an interval: an accusation (rule A4), or a Join that
-/// answers its echo (rule B10).
+/// Limits an action to once per member and interval: an accusation (rule A4), or a Join that completes
+/// address validation (rule B10).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Turns {
+pub(super) struct PerMemberLimit {
     recent: VecDeque<(NodeId, Time)>,
 }
 
-impl Turns {
+impl PerMemberLimit {
     /// Whether it is the turn of this member; if so, the time is noted. If too many members had their turn within the
     /// interval, further ones have to wait.
     pub(super) fn take(&mut self, id: NodeId, interval: Duration, now: Time) -> bool {

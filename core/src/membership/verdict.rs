@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use super::name::identity::Signed;
+use super::id_claim::identity::Signed;
 use super::rules::{self, Claim, Outcome, Visibility, Witness};
 use super::table::{Entry, Renewal, Update};
 use super::{Arrival, Members, Membership, Reply, Source, Timer};

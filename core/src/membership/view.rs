@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::presence::contacts::FromNewPort;
+use super::lifecycle::contacts::FromNewPort;
 use super::table::Entry;
 use super::{Members, Membership, Obituary, Timer};
 use crate::api::action::Member;

@@ -1,11 +1,11 @@
 //! Bugs in the rules for claiming a node id (A1 to A3).
 
-use super::{By, IDENTITY, Mutant, OWN};
+use super::{By, IDENTITY, LOCAL, Mutant};
 
-const NAME: &str = "core/src/membership/name.rs";
+const ID_CLAIM: &str = "core/src/membership/id_claim.rs";
 
 const MODEL: By =
-    By::Model("membership::name::identity::model::one_process_of_an_id_goes_on_and_none_stops_alone");
+    By::Model("membership::id_claim::identity::model::one_process_of_an_id_goes_on_and_none_stops_alone");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -22,7 +22,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "time-alone-earns-seniority",
         checks: &["A2b"],
         patches: &[(IDENTITY, ".saturating_add(nanos(alone))", ".saturating_add(nanos(alone).min(1))")],
-        by: By::Model("membership::name::identity::model::a_process_that_was_alone_yields_to_the_serving_one"),
+        by: By::Model(
+            "membership::id_claim::identity::model::a_process_that_was_alone_yields_to_the_serving_one",
+        ),
     },
     Mutant {
         name: "the-own-boot-above-stops",
@@ -48,7 +50,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-newcomer-publishes-its-incarnation-while-it-waits",
         checks: &["A2a"],
         patches: &[(
-            NAME,
+            ID_CLAIM,
             "cx.link.set_incarnation(Incarnation::NONE);",
             "cx.link.set_incarnation(self.members.own.incarnation());",
         )],
@@ -58,7 +60,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-stop-without-a-word",
         checks: &["A2b"],
         patches: &[(
-            OWN,
+            LOCAL,
             "                cx.out.notify(Notice::IdentityConflict { other: duplicate, stopped: true });\n",
             "",
         )],

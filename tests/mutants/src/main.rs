@@ -51,12 +51,12 @@ enum By {
 }
 
 const RULES: &str = "core/src/membership/rules.rs";
-const IDENTITY: &str = "core/src/membership/name/identity.rs";
-const OWN: &str = "core/src/membership/presence/own.rs";
+const IDENTITY: &str = "core/src/membership/id_claim/identity.rs";
+const LOCAL: &str = "core/src/membership/lifecycle/local.rs";
 const SUSPICION: &str = "core/src/membership/detector/suspicion.rs";
-const JOIN: &str = "core/src/membership/presence/join.rs";
-const HEAL: &str = "core/src/membership/presence/heal.rs";
-const LEAVE: &str = "core/src/membership/presence/leave.rs";
+const JOIN: &str = "core/src/membership/lifecycle/join.rs";
+const HEAL: &str = "core/src/membership/lifecycle/heal.rs";
+const LEAVE: &str = "core/src/membership/lifecycle/leave.rs";
 
 const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -105,7 +105,7 @@ const MUTANTS: &[Mutant] = &[
         name: "no-refutation",
         checks: &["CM2", "CM6"],
         patches: &[(
-            OWN,
+            LOCAL,
             "self.detector.health.worsen(1);\n                self.members.refute(cx);",
             "self.detector.health.worsen(1);",
         )],
@@ -198,7 +198,7 @@ const MUTANTS: &[Mutant] = &[
         name: "a-twin-stops-without-a-word",
         checks: &["CM13", "CM14"],
         patches: &[(
-            OWN,
+            LOCAL,
             "                cx.out.notify(Notice::IdentityConflict { other: duplicate, stopped: true });\n",
             "",
         )],

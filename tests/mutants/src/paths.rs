@@ -61,7 +61,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "joins-keep-their-port",
         checks: &["CM7", "CM10"],
         patches: &[(
-            "core/src/membership/presence/contacts.rs",
+            "core/src/membership/lifecycle/contacts.rs",
             "self.is_anew = is_chosen &&",
             "self.is_anew = false && is_chosen &&",
         )],

@@ -58,7 +58,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "{ let _ = (now, notice); None }",
             ),
             (
-                "core/src/membership/presence/contacts.rs",
+                "core/src/membership/lifecycle/contacts.rs",
                 "tries: tries @ TRIES_MIN.., .. } => Some(Notice::SeedSilent { addr, tries })",
                 "tries: TRIES_MIN.., .. } => { let _ = addr; None }",
             ),

@@ -30,24 +30,24 @@ use crate::membership::rules::Visibility;
 use crate::membership::table::Entry;
 use crate::membership::{Members, Timer};
 
-/// The members that have returned after they were Down, and how often (rule B14).
+/// How often each member has returned after being marked Down (rule B14).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::membership) struct Returns {
-    counts: BTreeMap<NodeId, Returned>,
+pub(in crate::membership) struct FlapCounts {
+    counts: BTreeMap<NodeId, FlapCount>,
 }
 
-/// The returns of one member.
+/// The flap count of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Returned {
+struct FlapCount {
     /// The number of returns at the time `at`. It is halved in each half-life since.
     count: u8,
     at: Time,
 }
 
-impl Returns {
+impl FlapCounts {
     /// The number of returns of a member that still count. A `half_life` of zero counts none.
     pub(in crate::membership) fn of(&self, id: NodeId, half_life: Duration, now: Time) -> u8 {
-        let Some(Returned { count, at }) = self.counts.get(&id).copied() else { return 0 };
+        let Some(FlapCount { count, at }) = self.counts.get(&id).copied() else { return 0 };
         let halvings = nanos(now.since(at)).checked_div(nanos(half_life)).unwrap_or(u64::MAX);
         u32::try_from(halvings).ok().and_then(|halvings| count.checked_shr(halvings)).unwrap_or(0)
     }
@@ -56,7 +56,7 @@ impl Returns {
     pub(in crate::membership) fn note(&mut self, id: NodeId, half_life: Duration, now: Time) {
         if !half_life.is_zero() {
             let count = (self.of(id, half_life, now) + 1).min(RETURNS_MAX);
-            self.counts.insert(id, Returned { count, at: now });
+            self.counts.insert(id, FlapCount { count, at: now });
         }
     }
 
@@ -138,8 +138,8 @@ mod tests {
     #[test]
     fn returns_add_up_to_a_limit_and_are_halved_in_each_half_life() {
         let (id, half_life) = (NodeId(3), Duration::from_secs(120));
-        let mut returns = Returns::default();
-        let at = |returns: &Returns, secs| returns.of(id, half_life, Time::from_secs(secs));
+        let mut returns = FlapCounts::default();
+        let at = |returns: &FlapCounts, secs| returns.of(id, half_life, Time::from_secs(secs));
         assert_eq!(at(&returns, 0), 0);
         (0..5).for_each(|turn| returns.note(id, half_life, Time::from_secs(turn)));
         assert_eq!([at(&returns, 4), at(&returns, 123), at(&returns, 124), at(&returns, 244)], [5, 5, 2, 1]);

@@ -182,7 +182,7 @@ fn a_stranger_gets_one_answer_to_many_joins_in_one_datagram() {
     let mut joiner = boot(50, 1);
     joiner.name.clear();
     joiner.addr = addr(200);
-    let own = Own::new(joiner, 1, 99, &Config::lan("test"));
+    let own = LocalMember::new(joiner, 1, 99, &Config::lan("test"));
     let record = own.record();
     let join = Message::from(Join { cookie: 0, cluster: "test", record: Record::trusted(&record) });
     let (len, answers) = stranger(&mut lan, 50, addr(200), &[join; 14]);
@@ -347,7 +347,7 @@ fn a_member_at_another_address_makes_no_further_address_known() {
     let knows = |from: SocketAddr| {
         let mut lan = Lan::new(3);
         lan.run(3_000);
-        let own = Own::new(boot(60, 1), 1, 99, &Config::lan("test"));
+        let own = LocalMember::new(boot(60, 1), 1, 99, &Config::lan("test"));
         let record = own.record();
         let two = &lan.nodes[&2];
         let news = Alive(Record::trusted(&record)).into();

@@ -1,4 +1,4 @@
-//! This node's own record and incarnation, which no other node may change (rules A1–A3, A6, B12).
+//! This node's record and incarnation, which no other member may change (rules A1–A3, A6, B12).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,9 +15,9 @@ use crate::base::time::Time;
 use crate::config::Config;
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
-use crate::membership::name::Redraw;
-use crate::membership::name::identity::{Identity, Reaction, Signed};
-use crate::membership::paths::Sights;
+use crate::membership::id_claim::PendingReseed;
+use crate::membership::id_claim::identity::{Identity, Reaction, Signed};
+use crate::membership::paths::ObservedAddr;
 use crate::membership::rules::{self, Claim, Visibility};
 use crate::membership::table::Update;
 use crate::membership::{Members, Membership, Reply, Source};
@@ -25,7 +25,7 @@ use crate::wire::{Accused, Candidacy, KeyIds, Record, RecordBuffer, RecordFields
 
 /// The contents of the local record, and the identity of this process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::membership) struct Own {
+pub(in crate::membership) struct LocalMember {
     pub(in crate::membership) id: NodeId,
     pub(in crate::membership) identity: Identity,
     pub(in crate::membership) addr: SocketAddr,
@@ -33,7 +33,7 @@ pub(in crate::membership) struct Own {
     pub(in crate::membership) port: u16,
     /// Whether others have told that address, because the application named none.
     pub(in crate::membership) has_learnt_addr: bool,
-    pub(in crate::membership) sights: Sights,
+    pub(in crate::membership) sights: ObservedAddr,
     /// How often this node has introduced itself since a member last said that it knows this node.
     pub(in crate::membership) introduced: u8,
     pub(in crate::membership) meta: Vec<u8>,
@@ -61,7 +61,7 @@ pub(in crate::membership) struct Own {
 /// The address of a node that has none yet.
 pub(in crate::membership) const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
-impl Own {
+impl LocalMember {
     pub(in crate::membership) fn new(boot: Boot, epoch: u64, number: u64, config: &Config) -> Self {
         Self {
             id: boot.id,
@@ -70,7 +70,7 @@ impl Own {
             port: boot.addr.port(),
             has_learnt_addr: false,
             introduced: 0,
-            sights: Sights::default(),
+            sights: ObservedAddr::default(),
             meta: boot.meta,
             tags: tags::encode(&boot.tags).expect("the boot was validated"),
             name: boot.name,
@@ -310,7 +310,7 @@ impl Membership {
                 }
             }
             Reaction::Redraw { heard, below, route } => {
-                self.ask_for_seed(Redraw { below, route, ..Redraw::new(heard, cx.now) }, cx);
+                self.ask_for_seed(PendingReseed { below, route, ..PendingReseed::new(heard, cx.now) }, cx);
             }
             Reaction::Stop { duplicate } => {
                 cx.out.notify(Notice::IdentityConflict { other: duplicate, stopped: true });

@@ -1,8 +1,9 @@
-//! The short way of the probes in a settled group.
+//! Fast path for probes in the steady state.
 //!
-//! Nearly all datagrams are pings, and acks with roots, of members that are held just as their headers say,
-//! while the tables of both are equal. Such a datagram brings nothing but itself, so it passes by all that
-//! asks what else is to be learnt or told. Whatever differs goes the long way, which would do the same here.
+//! Nearly all datagrams are pings, or acks with table roots, whose header matches the sender's entry and
+//! whose roots match the local tables. Such a datagram carries no new information, so it skips the checks for
+//! updates to apply or send. Any other datagram takes the general path, which would give the same result for
+//! these.
 
 use core::net::SocketAddr;
 

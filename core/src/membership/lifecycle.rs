@@ -1,6 +1,6 @@
 //! The presence of this node among the others: how it comes, what it says of itself, and how it goes.
 //!
-//! Files: [`own`] (the local record and incarnation), [`contacts`] (the addresses to join through), [`join`],
+//! Files: [`local`] (the local record and incarnation), [`contacts`] (the addresses to join through), [`join`],
 //! [`multicast`] (joining without an address), [`hints`] (members remembered across restarts),
 //! [`first_contact`], [`heal`] (finding those again who were lost) and [`leave`].
 
@@ -10,5 +10,5 @@ pub(super) mod heal;
 pub(super) mod hints;
 mod join;
 pub(super) mod leave;
+pub(super) mod local;
 pub(super) mod multicast;
-pub(super) mod own;

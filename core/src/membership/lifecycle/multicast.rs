@@ -26,10 +26,11 @@ const FOUND_MAX: usize = 3;
 /// processes that wait as well.
 const FOUND_WAITING_MAX: usize = 32;
 
-/// The number of strangers whose Joins to a group were heard lately. When a whole network starts at once, no listener knows a
-/// member yet, and this is all that tells it how many others listen.
+/// The number of unknown senders whose multicast Joins arrived recently. When a whole network starts at the
+/// same time, no listener knows any member yet, so this is its only estimate of the number of other
+/// listeners.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(in crate::membership) struct Strangers {
+pub(in crate::membership) struct JoinerCount {
     /// The start of the present interval.
     since: Time,
     joins: usize,
@@ -37,7 +38,7 @@ pub(in crate::membership) struct Strangers {
     before: usize,
 }
 
-impl Strangers {
+impl JoinerCount {
     /// Counts a Join. Returns the number of Joins in this interval or in the one before, whichever is greater.
     fn count(&mut self, interval: Duration, now: Time) -> usize {
         let age = now.since(self.since);
@@ -228,7 +229,7 @@ mod tests {
 
     #[test]
     fn of_a_flood_of_strangers_a_listener_answers_few() {
-        let mut strangers = Strangers::default();
+        let mut strangers = JoinerCount::default();
         let second = Duration::from_secs(1);
         let at = |millis: u64| Time::from_millis(10_000 + millis);
         assert_eq!((1..=1_000).map(|_| strangers.count(second, at(0))).max(), Some(1_000));

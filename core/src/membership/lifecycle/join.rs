@@ -17,8 +17,8 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::contacts::{Contact, FromNewPort, TRIES_MIN};
+use super::local::NOWHERE;
 use super::multicast::is_join_to_group;
-use super::own::NOWHERE;
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::base::id::{MemberState, NodeId, is_group, is_reachable};

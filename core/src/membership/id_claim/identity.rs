@@ -113,7 +113,7 @@ pub(in crate::membership) enum Step {
 
 /// A challenge to a duplicate process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct Doubt {
+struct IdChallenge {
     /// The boot of the other process.
     duplicate: u64,
     /// The highest incarnation of another process that was heard meanwhile.
@@ -130,7 +130,7 @@ struct Doubt {
     is_answer: bool,
 }
 
-impl Doubt {
+impl IdChallenge {
     /// Whether the other process is asked where it was heard, and not at `addr`.
     fn is_asked_beside(&self, addr: SocketAddr) -> bool {
         self.is_answer || self.route.addr.is_some_and(|other| other != addr)
@@ -161,7 +161,7 @@ pub(in crate::membership) struct Identity {
     is_provisional: bool,
     /// The epoch at the start of the process. It does not move with jumps, so that forged epochs do not add up (rule A3).
     first_epoch: u64,
-    doubt: Option<Doubt>,
+    doubt: Option<IdChallenge>,
     self_ask: Option<SelfAsk>,
     /// The oldest is the first.
     duplicates: SmallVec<[Duplicate; DUPLICATES_MAX]>,
@@ -313,8 +313,16 @@ impl Identity {
             self.duplicates.iter().find(|known| known.boot == duplicate).map_or(0, |known| known.jumps);
         // Who is above this process again has heard of it, and so it runs. It only can't be asked yet.
         let windows = 4_u16.saturating_pow(jumps.into()).min(WINDOWS_MAX) - 1;
-        self.doubt =
-            Some(Doubt { duplicate, heard, route, nonce: 0, sent: 0, windows, due: now, is_answer: false });
+        self.doubt = Some(IdChallenge {
+            duplicate,
+            heard,
+            route,
+            nonce: 0,
+            sent: 0,
+            windows,
+            due: now,
+            is_answer: false,
+        });
     }
 
     /// The number of the open question to another process, with which a datagram of that one is answered.
@@ -342,7 +350,7 @@ impl Identity {
             doubt.due = now + if doubt.sent < ASKS { NAME_ASK / 2 / (ASKS - 1).into() } else { NAME_ASK / 2 };
             return Step::Ask { nonce: doubt.nonce, route: doubt.route };
         }
-        let Doubt { duplicate, heard, .. } = *doubt;
+        let IdChallenge { duplicate, heard, .. } = *doubt;
         self.doubt = None;
         if heard.epoch < self.incarnation.epoch {
             return Step::Done;
@@ -439,8 +447,16 @@ impl Identity {
         self.rank.draws = self.rank.draws.max(draws).saturating_add(1);
         self.self_ask = None;
         let (heard, due) = (Incarnation::default(), now + NAME_ASK);
-        self.doubt =
-            Some(Doubt { duplicate, heard, route, nonce: 0, sent: 0, windows: 0, due, is_answer: false });
+        self.doubt = Some(IdChallenge {
+            duplicate,
+            heard,
+            route,
+            nonce: 0,
+            sent: 0,
+            windows: 0,
+            due,
+            is_answer: false,
+        });
     }
 
     /// Cancels and repeats all open challenges, because their responses may have been queued while this

@@ -1,7 +1,8 @@
-//! Claiming this node's id, and the checks between processes that use it (rules A2a, A2b and A2c).
+//! Claims this node's id, and resolves conflicts between processes that use the same id (rules A2a, A2b and
+//! A2c).
 //!
-//! [`waiting`] decides before this process takes the id, and [`identity`] afterwards, both without any input or output; this file sends
-//! what they ask for, and does what follows.
+//! [`waiting`] makes the decisions before this process has claimed the id, and [`identity`] afterwards.
+//! Neither performs I/O: this file sends their messages and applies their decisions.
 
 pub(super) mod identity;
 mod waiting;
@@ -29,7 +30,7 @@ use crate::error::{Misbehavior, Rejected};
 use crate::reconcile::Partner;
 use crate::wire::{Accused, Ask, Claim, Datagram, Header, Holder, Message, NameState, Standing, Swim};
 use identity::{Answer, NAME_ASK, Route, Signed, Step};
-use waiting::{Next, Place, Waiting};
+use waiting::{Next, WaitContext, Waiting};
 
 /// The epochs from here on are refused while a process waits for its id, unless its own clock makes them credible (rule A3).
 const WAITING_EPOCH_END: u64 = 1 << 62;
@@ -40,13 +41,13 @@ const DUPLICATE_PAUSE: Duration = Duration::from_secs(60);
 /// The seniority in the question of a process that has not taken its id yet.
 const NOT_TAKEN: u64 = u64::MAX;
 
-/// Which process has the id of this node.
+/// The state of this process's claim to its node id.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Name {
+pub(super) struct IdClaim {
     /// Present while this node waits for its id.
     pub(super) waiting: Option<Waiting>,
     /// Present while this node waits for a new seed.
-    pub(super) redraw: Option<Redraw>,
+    pub(super) redraw: Option<PendingReseed>,
     /// Whether this process has published a record, now or before it left.
     pub(super) has_published: bool,
     /// The time at which this process was created, which is when its first epoch was read from the wall clock.
@@ -55,13 +56,13 @@ pub(super) struct Name {
     pub(super) relays: NameRelays,
 }
 
-impl Name {
+impl IdClaim {
     pub(super) fn new(now: Time) -> Self {
         Self { created: now, ..Self::default() }
     }
 }
 
-/// The questions of other members that this node has passed on; the oldest is the first.
+/// Id requests that this node has relayed for other members, oldest first.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct NameRelays {
     open: VecDeque<NameRelay>,
@@ -77,9 +78,10 @@ struct NameRelay {
     until: Time,
 }
 
-/// What a node needs to go on after it has found a copy of itself, once its driver has given it a new seed.
+/// The state needed to resume after this node has detected a clone of itself, once the driver supplies a new
+/// random seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Redraw {
+pub(super) struct PendingReseed {
     pub(super) heard: Incarnation,
     pub(super) below: Option<Rank>,
     pub(super) route: Route,
@@ -114,7 +116,7 @@ impl Duplicates {
     }
 }
 
-impl Redraw {
+impl PendingReseed {
     pub(super) const fn new(heard: Incarnation, now: Time) -> Self {
         Self { heard, below: None, route: Route { addr: None, via: None }, since: now, leave: None }
     }
@@ -198,7 +200,7 @@ impl Membership {
                 .partition(|addr| is_group(addr.ip()));
             let Some(waiting) = &mut self.name.waiting else { return };
             let (asks_group, settings) = (!groups.is_empty(), &cx.config.membership);
-            let place = Place { own: &own, contacts: &contacts, asks_group, boot, settings };
+            let place = WaitContext { own: &own, contacts: &contacts, asks_group, boot, settings };
             match waiting.step(place, cx.now, nonce) {
                 Next::Sleep(until) => return self.members.deadlines.arm(Timer::Name, until, cx.now),
                 Next::Poll => self.ask_contacts(cx),
@@ -547,7 +549,7 @@ impl Membership {
 
     /// Asks the driver for a new seed, because a copy of this process runs. Until it comes, nothing is sent: whatever this
     /// process drew, its copy could draw as well.
-    pub(super) fn ask_for_seed(&mut self, redraw: Redraw, cx: &mut Ctx<'_>) {
+    pub(super) fn ask_for_seed(&mut self, redraw: PendingReseed, cx: &mut Ctx<'_>) {
         if self.name.redraw.is_none() {
             self.name.redraw = Some(redraw);
             cx.out.ask_for_seed();
@@ -574,7 +576,7 @@ impl Membership {
         let number = Rng::new(seed, Stream::Boot).next_u64();
         self.members.rng = Rng::new(seed, Stream::Membership);
         let heard = self.members.own.incarnation();
-        let redraw = self.name.redraw.take().unwrap_or_else(|| Redraw::new(heard, cx.now));
+        let redraw = self.name.redraw.take().unwrap_or_else(|| PendingReseed::new(heard, cx.now));
         if let Some(late) = self.detector.health.on_late(cx.now.since(redraw.since)) {
             self.postpone_verdicts(late, cx);
         }

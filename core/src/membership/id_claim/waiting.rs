@@ -48,9 +48,9 @@ struct Question {
     answered: bool,
 }
 
-/// The surroundings of a waiting process.
+/// The inputs of a process that is waiting to claim its id.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::membership) struct Place<'a> {
+pub(in crate::membership) struct WaitContext<'a> {
     /// The addresses of this process: the one it was started with, and the one that it was seen at.
     pub(in crate::membership) own: &'a [SocketAddr],
     /// The addresses to join through that this process has now, without its own and those of groups.
@@ -149,7 +149,7 @@ impl Waiting {
     }
 
     /// What this process does next. `nonce` is a number that was drawn for this call.
-    pub(in crate::membership) fn step(&mut self, place: Place<'_>, now: Time, nonce: u64) -> Next {
+    pub(in crate::membership) fn step(&mut self, place: WaitContext<'_>, now: Time, nonce: u64) -> Next {
         if self.is_free(place, now) {
             return Next::Take;
         }
@@ -167,7 +167,7 @@ impl Waiting {
     }
 
     /// Whether nobody uses the id (rule B15).
-    fn is_free(&self, place: Place<'_>, now: Time) -> bool {
+    fn is_free(&self, place: WaitContext<'_>, now: Time) -> bool {
         let Some(holder) = self.holder else {
             let has_waited = now >= self.since + place.settings.probe_timeout;
             let heard_group = !place.asks_group || has_waited && !self.fresh.is_empty();
@@ -234,7 +234,7 @@ impl Waiting {
     }
 
     /// The next time at which something may change by itself.
-    fn next_due(&self, place: Place<'_>, now: Time) -> Time {
+    fn next_due(&self, place: WaitContext<'_>, now: Time) -> Time {
         let settings = place.settings;
         let unheld = self.holder.is_none();
         let heard = !self.unknown.is_empty() || place.asks_group && !self.fresh.is_empty();
@@ -272,8 +272,13 @@ mod tests {
     fn steps(waiting: &mut Waiting, now: Time) -> Vec<Next> {
         let config = Config::lan("test");
         let contacts = &[addr(2), addr(3)];
-        let place =
-            Place { own: &[addr(1)], contacts, asks_group: false, boot: 5, settings: &config.membership };
+        let place = WaitContext {
+            own: &[addr(1)],
+            contacts,
+            asks_group: false,
+            boot: 5,
+            settings: &config.membership,
+        };
         let mut steps = Vec::new();
         loop {
             let next = waiting.step(place, now, 41);
