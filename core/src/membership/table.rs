@@ -1,6 +1,6 @@
 //! The member table: the record and the state of every known member, this node included (rules B2–B5).
 //!
-//! An entry has a place in [`rows`], and is found through the [`line`]. The ids in order for reading, the shuffled [`order`] for
+//! An entry has a place in [`rows`], and is found through the [`index`]. The ids in order for reading, the shuffled [`order`] for
 //! probing, the [`queue`] of updates to send, the [`expiries`] of tombstones and the sums for the reconciliation name only places.
 //! All of them change through this file and nowhere else, and [`Table::check`] says what holds between them. Outside, an entry is
 //! read through [`Entry`].
@@ -8,20 +8,20 @@
 //! An entry is a *member* once it has been live here, also after it has gone. A tombstone of an id that was never live
 //! here is a *guard*. The two have limits of their own (rule B11).
 
-mod ahead;
-mod came;
 mod entry;
 mod expiries;
+mod fingerprints;
 mod head;
 mod heads;
-mod line;
-mod near;
+mod index;
+mod lookup_cache;
 mod order;
+mod prefetch;
 mod profiles;
 mod queue;
 mod reach;
+mod record_cache;
 mod rows;
-mod sums;
 
 #[cfg(test)]
 mod queue_tests;
@@ -42,16 +42,16 @@ use crate::base::time::Time;
 use crate::wire::{Header, Record};
 
 use expiries::{Expiries, Spare};
-use head::{Head, Marks, Processes};
-use line::{ById, ByPosition, Line};
-use near::Near;
+use fingerprints::FingerprintSums;
+use head::{Flags, Head, Processes};
+use index::{ById, ByPosition, OrderedIndex};
+use lookup_cache::LookupCache;
 use order::Order;
 use queue::Queue;
 use rows::Rows;
-use sums::Sums;
 
 pub(super) use entry::Entry;
-pub(super) use queue::{Fate, Update};
+pub(super) use queue::{PackResult, Update};
 pub(super) use reach::{Answers, Reach};
 
 /// From so many entries on a table does not fit the nearest caches of a processor. It reads ahead, keeps finer sums,
@@ -64,13 +64,13 @@ pub(super) struct Table {
     /// The id of this node.
     own: NodeId,
     rows: Rows,
-    line: Line<ByPosition>,
-    by_id: Line<ById>,
+    line: OrderedIndex<ByPosition>,
+    by_id: OrderedIndex<ById>,
     /// The cell in `by_id` of this node, or the one where it belongs; `None` if entries may have moved since it was looked for.
     own_at: Option<usize>,
     order: Order,
     queue: Queue,
-    sums: Sums,
+    sums: FingerprintSums,
     counts: Counts,
     expiries: Expiries,
     /// The Down members whose address is known.
@@ -78,7 +78,7 @@ pub(super) struct Table {
     /// Rises whenever the members of the local view that are alive change, or the record of one, or one that has failed leaves.
     version: u64,
     #[serde(skip)]
-    near: Near,
+    near: LookupCache,
 }
 
 /// What [`Table::renew`] has done with a record.
@@ -126,17 +126,17 @@ impl Table {
         Self {
             own,
             rows: Rows::default(),
-            line: Line::default(),
-            by_id: Line::default(),
+            line: OrderedIndex::default(),
+            by_id: OrderedIndex::default(),
             own_at: None,
             order: Order::default(),
             queue: Queue::default(),
-            sums: Sums::default(),
+            sums: FingerprintSums::default(),
             counts: Counts::default(),
             expiries: Expiries::default(),
             down: BTreeSet::new(),
             version: 0,
-            near: Near::default(),
+            near: LookupCache::default(),
         }
     }
 
@@ -162,16 +162,16 @@ impl Table {
 
     #[inline(never)]
     fn seek_far(&mut self, id: NodeId) -> Option<u32> {
-        let place = self.find_far(id);
-        match place {
-            Some(place) => self.near.note(id, place),
+        let row = self.find_far(id);
+        match row {
+            Some(row) => self.near.note(id, row),
             None => self.near.note_absent(id),
         }
-        place
+        row
     }
 
-    fn entry(&self, place: u32) -> Entry<'_> {
-        Entry::new(&self.rows, place)
+    fn entry(&self, row: u32) -> Entry<'_> {
+        Entry::new(&self.rows, row)
     }
 
     #[inline]
@@ -180,17 +180,17 @@ impl Table {
     }
 
     /// Changes the head of an entry, and updates what depends on it.
-    fn edit(&mut self, place: u32, change: impl FnOnce(&mut Head)) {
-        let before = *self.rows.head(place);
-        change(self.rows.head_mut(place));
-        self.follow(place, &before);
+    fn edit(&mut self, row: u32, change: impl FnOnce(&mut Head)) {
+        let before = *self.rows.head(row);
+        change(self.rows.head_mut(row));
+        self.follow(row, &before);
     }
 
     /// Updates the counts, the list of Down members and the version after a change of an entry that was like `before`.
-    fn follow(&mut self, place: u32, before: &Head) {
-        let head = self.rows.head_mut(place);
+    fn follow(&mut self, row: u32, before: &Head) {
+        let head = self.rows.head_mut(row);
         if head.is_live() {
-            head.set(Marks::KNOWN, true);
+            head.set(Flags::KNOWN, true);
         }
         let (was, is) = (Counts::of(before), Counts::of(head));
         self.counts.replace(was, is);
@@ -208,12 +208,12 @@ impl Table {
 
     /// All entries, by id.
     pub(super) fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
-        self.by_id.iter().map(|place| self.entry(place))
+        self.by_id.iter().map(|row| self.entry(row))
     }
 
     /// All entries in the order in which they lie in memory, on which nothing may depend.
     pub(super) fn unordered(&self) -> impl Iterator<Item = Entry<'_>> {
-        self.rows.places().map(|place| self.entry(place))
+        self.rows.places().map(|row| self.entry(row))
     }
 
     /// The number of members that are alive or suspected, this node included while it runs.
@@ -244,13 +244,13 @@ impl Table {
     /// Adds an entry without a record. The caller has made sure that the id is new.
     pub(super) fn insert(&mut self, id: NodeId, claim: Claim, stamp: u64) {
         assert!(self.seek(id).is_none(), "an id is added once");
-        let place = self.rows.insert(Head::new(id, claim, stamp));
-        self.near.note_added(id, place);
-        self.line.insert(place, &self.rows);
-        self.by_id.insert(place, &self.rows);
+        let row = self.rows.insert(Head::new(id, claim, stamp));
+        self.near.note_added(id, row);
+        self.line.insert(row, &self.rows);
+        self.by_id.insert(row, &self.rows);
         self.own_at = None;
-        self.counts.replace(Counts::default(), Counts::of(self.rows.head(place)));
-        self.hash(place);
+        self.counts.replace(Counts::default(), Counts::of(self.rows.head(row)));
+        self.hash(row);
         if self.line.len() == LARGE {
             self.refine_sums();
         }
@@ -258,31 +258,31 @@ impl Table {
 
     /// Replaces the record, and notes whether the member uses a protocol version of this node.
     pub(super) fn set_content(&mut self, id: NodeId, record: Record<'_>, foreign: bool) {
-        let Some(place) = self.seek(id) else { return };
-        let before = *self.rows.head(place);
+        let Some(row) = self.seek(id) else { return };
+        let before = *self.rows.head(row);
         let Processes { record: replaced, heard, other } = self.rows.processes(&before);
         let incarnation = record.incarnation();
-        let is_other = before.has(Marks::RECORD) && replaced == incarnation && before.boot != record.boot();
-        let addr = self.entry(place).addr();
-        self.rows.set_record(place, &record.parts());
+        let is_other = before.has(Flags::RECORD) && replaced == incarnation && before.boot != record.boot();
+        let addr = self.entry(row).addr();
+        self.rows.set_record(row, &record.parts());
         // The former address in the record may be where the member still is.
-        let reach = self.entry(place).reach();
+        let reach = self.entry(row).reach();
         if addr != Some(record.addr()) {
             // It may be the one at which the member is reached already.
             let has_answered = reach.uses_path && reach.silent == 0 && reach.path == Some(record.addr());
-            self.rows.head_mut(place).set(Marks::ANSWERED, has_answered);
+            self.rows.head_mut(row).set(Flags::ANSWERED, has_answered);
             if reach != Reach::default() {
-                self.rows.set_reach(place, reach.moved_to(record.addr()));
+                self.rows.set_reach(row, reach.moved_to(record.addr()));
             }
         }
         let other = if is_other { before.boot } else { other };
-        self.rows.set_processes(place, Processes { record: incarnation, heard, other });
-        self.rows.head_mut(place).set(Marks::FOREIGN, foreign);
-        self.follow(place, &before);
+        self.rows.set_processes(row, Processes { record: incarnation, heard, other });
+        self.rows.head_mut(row).set(Flags::FOREIGN, foreign);
+        self.follow(row, &before);
         self.version += 1;
-        self.list(place, hash64(record.bytes()));
-        if before.has(Marks::FOREIGN) != foreign {
-            self.regroup(place);
+        self.list(row, hash64(record.bytes()));
+        if before.has(Flags::FOREIGN) != foreign {
+            self.regroup(row);
         }
     }
 
@@ -291,13 +291,13 @@ impl Table {
     /// roster that this node holds; the record is queued if it `spreads`.
     pub(super) fn renew(&mut self, record: &[u8], own: RosterRef, spreads: bool, now: Time) -> Renewal {
         let Some((id, incarnation)) = Record::peek(record) else { return Renewal::Differs };
-        let Some(place) = self.seek(id).filter(|_| id != self.own) else { return Renewal::Differs };
-        let head = self.rows.head(place);
+        let Some(row) = self.seek(id).filter(|_| id != self.own) else { return Renewal::Differs };
+        let head = self.rows.head(row);
         let is_plain = head.state == MemberState::Alive
             && head.visibility == Visibility::Announced
-            && head.has(Marks::RECORD)
-            && !head.has(Marks::FOREIGN)
-            && !head.has(Marks::ASIDE)
+            && head.has(Flags::RECORD)
+            && !head.has(Flags::FOREIGN)
+            && !head.has(Flags::HAS_PROCESSES)
             && head.epoch == incarnation.epoch
             && incarnation.refutations() == 0
             && incarnation.is_sane();
@@ -315,28 +315,28 @@ impl Table {
         if if own.is_some() { RosterRef::of(profile).seen_by(own) != own } else { profile.roster() != 0 } {
             return Renewal::Differs;
         }
-        let head = self.rows.head_mut(place);
+        let head = self.rows.head_mut(row);
         (head.counter, head.stamp) = (incarnation.counter, now.as_nanos());
-        head.set(Marks::HEARD, false);
+        head.set(Flags::HEARD, false);
         self.version += 1;
-        self.list(place, hash64(record));
+        self.list(row, hash64(record));
         if spreads {
-            self.queue.push_record(place, record, &mut self.rows)
+            self.queue.push_record(row, record, &mut self.rows)
         } else {
-            self.queue.cancel(self.rows.head_mut(place))
+            self.queue.cancel(self.rows.head_mut(row))
         }
         Renewal::Renewed
     }
 
     /// Replaces the state and the incarnation, and all that depends on them (rule A7).
     pub(super) fn set_verdict(&mut self, id: NodeId, claim: Claim, stamp: u64) {
-        let Some(place) = self.seek(id) else { return };
-        let before = *self.rows.head(place);
+        let Some(row) = self.seek(id) else { return };
+        let before = *self.rows.head(row);
         let mut processes = self.rows.processes(&before);
         let held = Claim::new(before.incarnation(), before.state);
         // The rest of a record that a held-back tombstone has kept serves for its address only.
-        if held != claim && before.has(Marks::HELD_BACK) {
-            self.rows.drop_record(place);
+        if held != claim && before.has(Flags::HELD_BACK) {
+            self.rows.drop_record(row);
         }
         if held.incarnation != claim.incarnation {
             processes.heard = 0;
@@ -344,70 +344,70 @@ impl Table {
         if held.incarnation.published() != claim.incarnation.published() {
             processes.other = 0;
         }
-        let head = self.rows.head_mut(place);
+        let head = self.rows.head_mut(row);
         if held != claim {
             // A removal is part of one verdict and does not carry over to the next. The next one is young and is spread.
-            head.set(Marks::REMOVED, false);
-            head.set(Marks::HELD_BACK, false);
+            head.set(Flags::REMOVED, false);
+            head.set(Flags::HELD_BACK, false);
         }
         if !claim.state.is_live() {
-            head.set(Marks::ANSWERED, false);
+            head.set(Flags::ANSWERED, false);
         }
         Incarnation { epoch: head.epoch, counter: head.counter } = claim.incarnation;
         (head.state, head.stamp) = (claim.state, stamp);
-        self.rows.set_processes(place, processes);
-        self.follow(place, &before);
-        if before.has(Marks::DATED) {
-            self.date_again(place);
+        self.rows.set_processes(row, processes);
+        self.follow(row, &before);
+        if before.has(Flags::HAS_EXPIRY) {
+            self.date_again(row);
         }
         // The leaf of a live member is its record alone, so the sums need not change.
         if !(before.is_live() && claim.state.is_live()) {
-            self.hash(place);
-            self.regroup(place);
+            self.hash(row);
+            self.regroup(row);
         }
     }
 
     /// Notes the process whose header has shown the incarnation of the entry.
     pub(super) fn set_heard_boot(&mut self, id: NodeId, boot: u64) {
-        if let Some(place) = self.seek(id) {
-            let processes = self.rows.processes(self.rows.head(place));
-            self.rows.set_processes(place, Processes { heard: boot, ..processes });
+        if let Some(row) = self.seek(id) {
+            let processes = self.rows.processes(self.rows.head(row));
+            self.rows.set_processes(row, Processes { heard: boot, ..processes });
         }
     }
 
     /// Marks a Left as an operator's removal.
     pub(super) fn set_removed(&mut self, id: NodeId) {
-        if let Some(place) = self.seek(id) {
-            self.edit(place, |head| head.set(Marks::REMOVED, true));
-            self.hash(place);
+        if let Some(row) = self.seek(id) {
+            self.edit(row, |head| head.set(Flags::REMOVED, true));
+            self.hash(row);
         }
     }
 
     pub(super) fn set_visibility(&mut self, id: NodeId, visibility: Visibility) {
-        if let Some(place) = self.seek(id) {
-            self.edit(place, |head| head.visibility = visibility);
+        if let Some(row) = self.seek(id) {
+            self.edit(row, |head| head.visibility = visibility);
         }
     }
 
     /// Stops sharing a tombstone. Its record is dropped, except for the address of a Down member, which healing needs
     /// (rules B3 and B11).
     pub(super) fn hold_back(&mut self, id: NodeId) {
-        let Some(place) = self.seek(id) else { return };
-        let before = *self.rows.head(place);
+        let Some(row) = self.seek(id) else { return };
+        let before = *self.rows.head(row);
         let processes = self.rows.processes(&before);
         if before.is_down() {
-            self.rows.strip_record(place);
+            self.rows.strip_record(row);
         } else {
-            self.rows.drop_record(place);
+            self.rows.drop_record(row);
         }
-        self.rows.set_processes(place, processes);
-        let head = self.rows.head_mut(place);
-        head.set(Marks::HELD_BACK, true);
+        self.rows.set_processes(row, processes);
+        let head = self.rows.head_mut(row);
+        head.set(Flags::HELD_BACK, true);
         if head.visibility == Visibility::Announced {
             head.visibility = Visibility::Admitted;
         }
-        self.follow(place, &before);
-        self.hash(place);
+        self.follow(row, &before);
+        self.hash(row);
     }
 
     /// Notes that a member was heard that is alive at this incarnation, and whose process is the only one
@@ -421,28 +421,28 @@ impl Table {
         from: SocketAddr,
         now: Time,
     ) -> Option<bool> {
-        let place = self.seek(id)?;
-        let entry = self.entry(place);
+        let row = self.seek(id)?;
+        let entry = self.entry(row);
         let is_as_held = entry.incarnation() == incarnation && entry.state() == MemberState::Alive;
         if !is_as_held || !entry.is_alone(boot) {
             return None;
         }
         let is_at = entry.is_at(from);
-        self.rows.head_mut(place).stamp = now.as_nanos();
+        self.rows.head_mut(row).stamp = now.as_nanos();
         Some(is_at)
     }
 
     /// Notes that a member was heard of which everything is known, at the address in its record. Returns false, and notes nothing, if
     /// it is held in any other way.
     pub(super) fn hear_settled(&mut self, header: &Header, from: SocketAddr, now: Time) -> bool {
-        let Some(place) = self.seek(header.sender) else { return false };
-        let head = self.rows.head(place);
+        let Some(row) = self.seek(header.sender) else { return false };
+        let head = self.rows.head(row);
         let is_as_held = head.is_settled()
             && head.incarnation() == header.incarnation
             && head.boot == header.boot
             && self.rows.addr(head) == from;
         if is_as_held {
-            self.rows.head_mut(place).stamp = now.as_nanos();
+            self.rows.head_mut(row).stamp = now.as_nanos();
         }
         is_as_held
     }
@@ -456,8 +456,8 @@ impl Table {
 
     /// Notes that a live member was heard.
     pub(super) fn touch(&mut self, id: NodeId, now: Time) {
-        if let Some(place) = self.seek(id)
-            && let head = self.rows.head_mut(place)
+        if let Some(row) = self.seek(id)
+            && let head = self.rows.head_mut(row)
             && head.is_live()
         {
             head.stamp = now.as_nanos();
@@ -491,60 +491,60 @@ impl Table {
 
     /// Notes that a member has answered a probe from the address in its record.
     pub(super) fn set_answered(&mut self, id: NodeId) {
-        if let Some(place) = self.seek(id) {
-            self.rows.head_mut(place).set(Marks::ANSWERED, true);
+        if let Some(row) = self.seek(id) {
+            self.rows.head_mut(row).set(Flags::ANSWERED, true);
         }
     }
 
     pub(super) fn set_reach(&mut self, id: NodeId, reach: Reach) {
-        if let Some(place) = self.seek(id) {
-            self.rows.set_reach(place, reach);
+        if let Some(row) = self.seek(id) {
+            self.rows.set_reach(row, reach);
         }
     }
 
     /// Removes an entry.
     pub(super) fn remove(&mut self, id: NodeId) {
-        let Some(place) = self.seek(id) else { return };
+        let Some(row) = self.seek(id) else { return };
         self.near.forget(id);
-        let head = self.rows.head_mut(place);
+        let head = self.rows.head_mut(row);
         self.queue.cancel(head);
         self.counts.replace(Counts::of(head), Counts::default());
         self.version += 1;
         self.expiries.clear(id);
         self.down.remove(&id);
-        self.unlist(place);
-        self.leave_order(place);
-        self.by_id.remove(place, &self.rows);
+        self.unlist(row);
+        self.leave_order(row);
+        self.by_id.remove(row, &self.rows);
         self.own_at = None;
-        self.line.remove(place, &self.rows);
-        self.rows.remove(place);
+        self.line.remove(row, &self.rows);
+        self.rows.remove(row);
     }
 
     /// Removes a member from the probe order if it must no longer be probed.
-    fn regroup(&mut self, place: u32) {
-        let head = self.rows.head(place);
-        if !head.is_live() || head.has(Marks::FOREIGN) {
-            self.leave_order(place);
+    fn regroup(&mut self, row: u32) {
+        let head = self.rows.head(row);
+        if !head.is_live() || head.has(Flags::FOREIGN) {
+            self.leave_order(row);
         }
     }
 
-    fn leave_order(&mut self, place: u32) {
-        let head = self.rows.head_mut(place);
-        if head.has(Marks::ORDERED) {
-            head.set(Marks::ORDERED, false);
-            self.order.leave(place);
+    fn leave_order(&mut self, row: u32) {
+        let head = self.rows.head_mut(row);
+        if head.has(Flags::ORDERED) {
+            head.set(Flags::ORDERED, false);
+            self.order.leave(row);
         }
     }
 
     /// Gives a member that is to be probed a random place in the order (SWIM §4.3).
     pub(super) fn enter_order(&mut self, id: NodeId, rng: &mut Rng) {
-        let Some(place) = self.seek(id) else { return };
-        let head = self.rows.head_mut(place);
-        if id == self.own || !head.is_live() || head.has(Marks::FOREIGN) || head.has(Marks::ORDERED) {
+        let Some(row) = self.seek(id) else { return };
+        let head = self.rows.head_mut(row);
+        if id == self.own || !head.is_live() || head.has(Flags::FOREIGN) || head.has(Flags::ORDERED) {
             return;
         }
-        head.set(Marks::ORDERED, true);
-        self.order.enter(place, rng);
+        head.set(Flags::ORDERED, true);
+        self.order.enter(row, rng);
     }
 
     /// The number of members that have not answered the last probes of this node.
@@ -554,14 +554,14 @@ impl Table {
 
     /// The next member to probe in the shuffled order.
     pub(super) fn next_probed(&mut self, rng: &mut Rng) -> Option<NodeId> {
-        self.order.next(rng).map(|place| self.rows.head(place).id)
+        self.order.next(rng).map(|row| self.rows.head(row).id)
     }
 
     /// The next member in the order of ids that can be probed, after this node and round to it again.
     pub(super) fn next_on_ring(&mut self) -> Option<NodeId> {
         let own_at = *self.own_at.get_or_insert_with(|| self.by_id.search(self.own, &self.rows));
-        let mut heads = self.by_id.round(own_at).map(|place| self.rows.head(place));
-        heads.find(|head| head.has(Marks::ORDERED)).map(|head| head.id)
+        let mut heads = self.by_id.round(own_at).map(|row| self.rows.head(row));
+        heads.find(|head| head.has(Flags::ORDERED)).map(|head| head.id)
     }
 
     /// The last member before `id` in the order of ids that can be probed, unless this node is that one. Nobody
@@ -569,7 +569,7 @@ impl Table {
     pub(super) fn watcher_of(&self, id: NodeId) -> Option<Entry<'_>> {
         let mut entries = self.by_id.round(self.by_id.search(id, &self.rows)).rev().map(|at| self.entry(at));
         entries
-            .find(|entry| entry.id() == self.own || entry.head.has(Marks::ORDERED) && entry.id() != id)
+            .find(|entry| entry.id() == self.own || entry.head.has(Flags::ORDERED) && entry.id() != id)
             .filter(|entry| entry.id() != self.own)
     }
 
@@ -599,8 +599,8 @@ impl Table {
             if chosen.len() - start == count {
                 return;
             }
-            let Some(place) = self.order.any(rng) else { return };
-            let entry = self.entry(place);
+            let Some(row) = self.order.any(rng) else { return };
+            let entry = self.entry(row);
             if welcome(entry) && !chosen[start..].contains(&entry.id()) {
                 chosen.push(entry.id());
             }
@@ -621,22 +621,22 @@ impl Table {
 
     /// Queues an update of a member.
     pub(super) fn enqueue(&mut self, id: NodeId, update: Update) {
-        if let Some(place) = self.seek(id) {
-            self.queue.push(place, update, &mut self.rows);
+        if let Some(row) = self.seek(id) {
+            self.queue.push(row, update, &mut self.rows);
         }
     }
 
     /// Drops the queued update of a member.
     pub(super) fn cancel_update(&mut self, id: NodeId) {
-        if let Some(place) = self.seek(id) {
-            self.queue.cancel(self.rows.head_mut(place));
+        if let Some(row) = self.seek(id) {
+            self.queue.cancel(self.rows.head_mut(row));
         }
     }
 
     /// Drops the queued verdict about a member. A record that is queued stays.
     pub(super) fn cancel_verdict(&mut self, id: NodeId) {
-        if let Some(place) = self.seek(id) {
-            self.queue.cancel_verdict(self.rows.head_mut(place));
+        if let Some(row) = self.seek(id) {
+            self.queue.cancel_verdict(self.rows.head_mut(row));
         }
     }
 
@@ -646,7 +646,11 @@ impl Table {
     }
 
     /// Offers the queued updates to `pack`, each at most `limit` times in all.
-    pub(super) fn pack(&mut self, limit: u32, pack: impl FnMut(Entry<'_>, Update, Option<&[u8]>) -> Fate) {
+    pub(super) fn pack(
+        &mut self,
+        limit: u32,
+        pack: impl FnMut(Entry<'_>, Update, Option<&[u8]>) -> PackResult,
+    ) {
         if self.is_large() {
             self.fetch_queued();
         }
@@ -655,21 +659,21 @@ impl Table {
 
     /// Makes [`Table::pop_expiry`] return the entry at the time `at`, and not at the time that was set before.
     pub(super) fn expire_at(&mut self, id: NodeId, at: Time) {
-        let Some(place) = self.seek(id) else { return };
-        let head = self.rows.head_mut(place);
-        head.set(Marks::DATED, true);
-        let is_spare = head.has(Marks::HELD_BACK) && head.has(Marks::KNOWN);
+        let Some(row) = self.seek(id) else { return };
+        let head = self.rows.head_mut(row);
+        head.set(Flags::HAS_EXPIRY, true);
+        let is_spare = head.has(Flags::HELD_BACK) && head.has(Flags::KNOWN);
         let spare = Spare { is_down: head.state == MemberState::Down };
         self.expiries.set(id, at, is_spare.then_some(spare));
     }
 
     /// Keeps the expiry of an entry right after a change of its state. A live member does not expire, unless nobody of this protocol
     /// range judges it.
-    fn date_again(&mut self, place: u32) {
-        let head = self.rows.head_mut(place);
+    fn date_again(&mut self, row: u32) {
+        let head = self.rows.head_mut(row);
         let id = head.id;
-        if head.is_live() && !head.has(Marks::FOREIGN) {
-            head.set(Marks::DATED, false);
+        if head.is_live() && !head.has(Flags::FOREIGN) {
+            head.set(Flags::HAS_EXPIRY, false);
             self.expiries.clear(id);
         } else if let Some(at) = self.expiries.at(id) {
             self.expire_at(id, at);
@@ -684,8 +688,8 @@ impl Table {
     pub(super) fn pop_expiry(&mut self, now: Time) -> Option<NodeId> {
         let (_, id) = self.expiries.first().filter(|(at, _)| *at <= now)?;
         self.expiries.clear(id);
-        if let Some(place) = self.seek(id) {
-            self.rows.head_mut(place).set(Marks::DATED, false);
+        if let Some(row) = self.seek(id) {
+            self.rows.head_mut(row).set(Flags::HAS_EXPIRY, false);
         }
         Some(id)
     }
@@ -705,12 +709,12 @@ impl Table {
         let mut counts = Counts::default();
         self.iter().for_each(|entry| counts.replace(Counts::default(), Counts::of(entry.head)));
         assert_eq!(counts, self.counts, "tombstones, guards and shown members are counted");
-        let dated = self.iter().filter(|entry| entry.head.has(Marks::DATED)).count();
+        let dated = self.iter().filter(|entry| entry.head.has(Flags::HAS_EXPIRY)).count();
         assert_eq!(dated, self.expiries.len(), "what expires is marked");
         self.expiries.check(|id| self.get(id).is_some_and(Entry::is_held_back));
         let down = self.iter().filter(|entry| entry.head.is_down()).map(Entry::id);
         assert!(down.eq(self.down.iter().copied()), "the Down members are listed");
-        let ordered = self.iter().filter(|entry| entry.head.has(Marks::ORDERED)).count();
+        let ordered = self.iter().filter(|entry| entry.head.has(Flags::ORDERED)).count();
         assert_eq!(ordered, self.order.len(), "the probe order holds nobody else");
         self.order.check();
         self.iter().for_each(|entry| self.check_entry(entry));
@@ -723,9 +727,9 @@ impl Table {
         let older = entry.published().is_none_or(|record| record <= entry.incarnation());
         assert!(older, "no record of {id} is newer than its verdict");
         let probed = entry.is_live() && !entry.is_foreign() && id != self.own;
-        assert_eq!(head.has(Marks::ORDERED), probed, "{id} is in the probe order if it is to be probed");
+        assert_eq!(head.has(Flags::ORDERED), probed, "{id} is in the probe order if it is to be probed");
         assert!(!entry.is_held_back() || !entry.is_live(), "{id} is a tombstone if it is held back");
-        assert!(head.has(Marks::KNOWN) || !entry.is_live(), "{id} is known if it is live");
+        assert!(head.has(Flags::KNOWN) || !entry.is_live(), "{id} is known if it is live");
         assert!(!entry.is_removed() || state == MemberState::Left, "{id} has left if it was removed");
         let announced = entry.visibility() == Visibility::Announced;
         assert!(!entry.is_held_back() || !announced, "{id} is announced again if it is held back");

@@ -4,7 +4,7 @@
 use alloc::collections::BTreeMap;
 
 use super::detector::suspicion::Suspicion;
-use super::table::{Entry, Fate, Update};
+use super::table::{Entry, PackResult, Update};
 use super::{Members, Source, Timer, send};
 use crate::base::id::{MemberState, NodeId};
 use crate::base::time::Time;
@@ -65,14 +65,14 @@ impl Members {
             let is_alive = entry.state() == MemberState::Alive;
             let packed = if entry.id() == receiver {
                 if is_alive {
-                    return Fate::Useless;
+                    return PackResult::Useless;
                 }
                 datagram.push_parts([&accusation_of(entry).message()], left)
             } else if update == Update::Record && is_alive && !entry.lacks_content() {
                 let fits = match came {
                     Some(message) => datagram.push_parts([message], left),
                     None => {
-                        let Some(record) = entry.parts() else { return Fate::Gone };
+                        let Some(record) = entry.parts() else { return PackResult::Gone };
                         record.message(|parts| datagram.push_parts(parts, left))
                     }
                 };
@@ -83,10 +83,10 @@ impl Members {
                 }
                 fits
             } else {
-                let Some(verdict) = verdict_of(entry, suspicions, now) else { return Fate::Gone };
+                let Some(verdict) = verdict_of(entry, suspicions, now) else { return PackResult::Gone };
                 datagram.push_parts([&verdict.message()], left)
             };
-            if packed { Fate::Packed } else { Fate::TooLong }
+            if packed { PackResult::Packed } else { PackResult::TooLong }
         });
     }
 

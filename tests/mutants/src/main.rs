@@ -146,8 +146,8 @@ const MUTANTS: &[Mutant] = &[
         checks: &["CM9"],
         patches: &[(
             "core/src/membership/table/queue.rs",
-            "Fate::Packed if transmissions < limit",
-            "Fate::Packed if transmissions < 8 * limit",
+            "PackResult::Packed if transmissions < limit",
+            "PackResult::Packed if transmissions < 8 * limit",
         )],
         by: By::Sweep,
     },
@@ -229,7 +229,7 @@ const MUTANTS: &[Mutant] = &[
         checks: &["CS10"],
         patches: &[(
             "core/src/membership/table.rs",
-            "        self.counts.replace(Counts::default(), Counts::of(self.rows.head(place)));\n",
+            "        self.counts.replace(Counts::default(), Counts::of(self.rows.head(row)));\n",
             "",
         )],
         by: By::Sweep,

@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use super::head::{Head, Marks, Processes};
+use super::head::{Flags, Head, Processes};
 use super::reach::Reach;
 use super::rows::Rows;
 use crate::api::roster_ref::RosterRef;
@@ -19,8 +19,8 @@ pub(in crate::membership) struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    pub(super) fn new(rows: &'a Rows, place: u32) -> Self {
-        Self { head: rows.head(place), rows }
+    pub(super) fn new(rows: &'a Rows, row: u32) -> Self {
+        Self { head: rows.head(row), rows }
     }
 
     #[inline(always)]
@@ -54,17 +54,17 @@ impl<'a> Entry<'a> {
 
     /// Whether the tombstone is kept for this node alone, and neither hashed nor spread (rule B3).
     pub(in crate::membership) const fn is_held_back(self) -> bool {
-        self.head.has(Marks::HELD_BACK)
+        self.head.has(Flags::HELD_BACK)
     }
 
     /// Whether an operator has removed the member (rule A7).
     pub(in crate::membership) const fn is_removed(self) -> bool {
-        self.head.has(Marks::REMOVED)
+        self.head.has(Flags::REMOVED)
     }
 
     /// Whether the member uses no protocol version of this node (rule B5).
     pub(in crate::membership) const fn is_foreign(self) -> bool {
-        self.head.has(Marks::FOREIGN)
+        self.head.has(Flags::FOREIGN)
     }
 
     pub(in crate::membership) const fn visibility(self) -> Visibility {
@@ -103,12 +103,12 @@ impl<'a> Entry<'a> {
 
     /// Whether there is a record that is still spread.
     pub(in crate::membership) const fn has_record(self) -> bool {
-        self.head.has(Marks::RECORD) && !self.is_held_back()
+        self.head.has(Flags::RECORD) && !self.is_held_back()
     }
 
     /// The record, or the part of it that a tombstone keeps for its address.
     fn content(self) -> Option<RecordParts<'a>> {
-        self.head.has(Marks::RECORD).then(|| self.rows.parts(self.head))
+        self.head.has(Flags::RECORD).then(|| self.rows.parts(self.head))
     }
 
     /// The member's record in parts; `None` if it was never received, or if the tombstone is held back.
@@ -181,17 +181,17 @@ impl<'a> Entry<'a> {
 
     /// The random number of the process that published the record.
     pub(in crate::membership) fn boot(self) -> Option<u64> {
-        self.head.has(Marks::RECORD).then_some(self.head.boot)
+        self.head.has(Flags::RECORD).then_some(self.head.boot)
     }
 
     /// The address in the record; also that of a Down member whose tombstone is held back.
     pub(in crate::membership) fn addr(self) -> Option<SocketAddr> {
-        self.head.has(Marks::RECORD).then(|| self.rows.addr(self.head))
+        self.head.has(Flags::RECORD).then(|| self.rows.addr(self.head))
     }
 
     /// Whether the member has answered a probe from the address in its record.
     pub(in crate::membership) const fn has_answered(self) -> bool {
-        self.head.has(Marks::ANSWERED)
+        self.head.has(Flags::ANSWERED)
     }
 
     /// How the member is reached.
@@ -229,15 +229,15 @@ impl<'a> Entry<'a> {
 
     /// Whether the process `boot` is the only one that is known to have been at this incarnation.
     pub(in crate::membership) fn is_alone(self, boot: u64) -> bool {
-        let has_other = || self.head.has(Marks::ASIDE) && self.rows.processes(self.head).other != 0;
-        self.head.has(Marks::RECORD) && self.head.boot == boot && !has_other()
+        let has_other = || self.head.has(Flags::HAS_PROCESSES) && self.rows.processes(self.head).other != 0;
+        self.head.has(Flags::RECORD) && self.head.boot == boot && !has_other()
     }
 
     /// Whether the record is missing, older than the incarnation at which the member is known, or of another process than
     /// the one that has shown that incarnation (rule B2).
     pub(in crate::membership) fn lacks_content(self) -> bool {
         // What is not kept aside says that the record is that of the process and of the incarnation.
-        !self.has_record() || self.head.has(Marks::ASIDE) && self.has_older_content()
+        !self.has_record() || self.head.has(Flags::HAS_PROCESSES) && self.has_older_content()
     }
 
     fn has_older_content(self) -> bool {

@@ -20,7 +20,7 @@ pub(super) struct Head {
     /// The time at which a live member was last heard. For a tombstone it is the time of the verdict, which may lie before
     /// the origin of time: the age of a tombstone is a wrapping difference (rule B3).
     pub(super) stamp: u64,
-    /// The fingerprint for the reconciliation (rule B4), if [`Marks::LISTED`].
+    /// The fingerprint for the reconciliation (rule B4), if [`Flags::HAS_LEAF`].
     pub(super) leaf: u64,
     pub(super) counter: u32,
     /// The address in the record, if it is an IPv4 address.
@@ -30,7 +30,7 @@ pub(super) struct Head {
     /// The number of the place in the queue of updates; 0 if the member is not queued.
     pub(super) queued: u32,
     pub(super) port: u16,
-    pub(super) marks: Marks,
+    pub(super) marks: Flags,
     pub(super) state: MemberState,
     pub(super) visibility: Visibility,
     /// The number of the record's profile among those that members share; 0 if it stands with the texts.
@@ -44,7 +44,7 @@ const _: () = assert!(size_of::<Head>() == 64, "an entry is one cache line");
 impl Head {
     pub(super) const fn new(id: NodeId, claim: Claim, stamp: u64) -> Self {
         let Claim { incarnation: Incarnation { epoch, counter }, state } = claim;
-        let marks = if state.is_live() { Marks::KNOWN } else { Marks::NONE };
+        let marks = if state.is_live() { Flags::KNOWN } else { Flags::NONE };
         Self {
             id,
             epoch,
@@ -70,12 +70,12 @@ impl Head {
     }
 
     #[inline(always)]
-    pub(super) const fn has(&self, mark: Marks) -> bool {
+    pub(super) const fn has(&self, mark: Flags) -> bool {
         self.marks.0 & mark.0 != 0
     }
 
     #[inline(always)]
-    pub(super) const fn set(&mut self, mark: Marks, on: bool) {
+    pub(super) const fn set(&mut self, mark: Flags, on: bool) {
         self.marks.0 = if on { self.marks.0 | mark.0 } else { self.marks.0 & !mark.0 };
     }
 
@@ -87,30 +87,30 @@ impl Head {
     /// Whether the member is alive, and answers where its record says, which is that of the only process at its incarnation.
     #[inline(always)]
     pub(super) const fn is_settled(&self) -> bool {
-        let rare = Marks::ASIDE.0 | Marks::ASTRAY.0;
-        matches!(self.state, MemberState::Alive) && self.marks.0 & (Marks::RECORD.0 | rare) == Marks::RECORD.0
+        let rare = Flags::HAS_PROCESSES.0 | Flags::HAS_REACH.0;
+        matches!(self.state, MemberState::Alive) && self.marks.0 & (Flags::RECORD.0 | rare) == Flags::RECORD.0
     }
 
     /// Whether the entry is a tombstone of an id that was never live here.
     pub(super) const fn is_guard(&self) -> bool {
-        !self.is_live() && !self.has(Marks::KNOWN)
+        !self.is_live() && !self.has(Flags::KNOWN)
     }
 
     /// Whether the member is Down and its address is known.
     pub(super) const fn is_down(&self) -> bool {
-        matches!(self.state, MemberState::Down) && self.has(Marks::RECORD)
+        matches!(self.state, MemberState::Down) && self.has(Flags::RECORD)
     }
 
     /// Whether the local view shows the member. One that the application has admitted while it was gone is shown when it
     /// returns.
     pub(super) const fn is_shown(&self) -> bool {
         let is_told = self.is_live() || !matches!(self.visibility, Visibility::Admitted);
-        self.is_visible() && self.has(Marks::RECORD) && !self.has(Marks::HELD_BACK) && is_told
+        self.is_visible() && self.has(Flags::RECORD) && !self.has(Flags::HELD_BACK) && is_told
     }
 
     /// Whether the application may see the member's data.
     pub(super) const fn is_visible(&self) -> bool {
-        !matches!(self.visibility, Visibility::Hidden) && !self.has(Marks::FOREIGN)
+        !matches!(self.visibility, Visibility::Hidden) && !self.has(Flags::FOREIGN)
     }
 
     /// Whether the local view shows the member as alive or suspected.
@@ -130,9 +130,9 @@ impl Head {
 /// | `FOREIGN` | yes or no | yes or no | yes or no |
 /// | visibility | any | not `Probation`, and not `Announced` if `HELD_BACK` | as for Down |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Marks(u16);
+pub(super) struct Flags(u16);
 
-impl Marks {
+impl Flags {
     pub(super) const NONE: Self = Self(0);
     /// The member stands in the probe order.
     pub(super) const ORDERED: Self = Self(1);
@@ -155,13 +155,13 @@ impl Marks {
     /// The header of the process in the record has shown this incarnation.
     pub(super) const HEARD: Self = Self(1 << 8);
     /// [`Processes`] has more of the entry.
-    pub(super) const ASIDE: Self = Self(1 << 9);
+    pub(super) const HAS_PROCESSES: Self = Self(1 << 9);
     /// The entry has a leaf in the sums of the reconciliation.
-    pub(super) const LISTED: Self = Self(1 << 10);
+    pub(super) const HAS_LEAF: Self = Self(1 << 10);
     /// The entry has an expiry.
-    pub(super) const DATED: Self = Self(1 << 11);
+    pub(super) const HAS_EXPIRY: Self = Self(1 << 11);
     /// The member does not simply answer at the address in its record.
-    pub(super) const ASTRAY: Self = Self(1 << 12);
+    pub(super) const HAS_REACH: Self = Self(1 << 12);
     /// The member has answered a probe from the address in its record.
     pub(super) const ANSWERED: Self = Self(1 << 13);
 }
@@ -179,7 +179,7 @@ pub(super) struct Processes {
 
 /// The address in a head; `text` begins with it if it is an IPv6 address.
 pub(super) fn addr(head: &Head, text: &[u8]) -> SocketAddr {
-    let ip = if head.has(Marks::IPV6) {
+    let ip = if head.has(Flags::IPV6) {
         IpAddr::V6(Ipv6Addr::from(*text.first_chunk::<16>().expect("the text begins with the address")))
     } else {
         IpAddr::V4(Ipv4Addr::from_bits(head.ip))

@@ -26,27 +26,27 @@ impl Heads {
 
     /// Adds a head, and returns its place.
     pub(super) fn push(&mut self, head: Head) -> u32 {
-        let place = self.len;
+        let row = self.len;
         self.len += 1;
-        if place > 0 && (place as usize).is_multiple_of(PAGE) {
+        if row > 0 && (row as usize).is_multiple_of(PAGE) {
             self.pages.push(Vec::with_capacity(PAGE));
         }
         let page = self.pages.last_mut().unwrap_or(&mut self.first);
         grow(page, 1);
         page.push(head);
-        place
+        row
     }
 
     #[inline(always)]
-    pub(super) fn get(&self, place: u32) -> &Head {
-        let place = place as usize;
-        if place < self.first.len() { &self.first[place] } else { self.paged(place - PAGE) }
+    pub(super) fn get(&self, row: u32) -> &Head {
+        let row = row as usize;
+        if row < self.first.len() { &self.first[row] } else { self.paged(row - PAGE) }
     }
 
     #[inline(always)]
-    pub(super) fn get_mut(&mut self, place: u32) -> &mut Head {
-        let place = place as usize;
-        if place < self.first.len() { &mut self.first[place] } else { self.paged_mut(place - PAGE) }
+    pub(super) fn get_mut(&mut self, row: u32) -> &mut Head {
+        let row = row as usize;
+        if row < self.first.len() { &mut self.first[row] } else { self.paged_mut(row - PAGE) }
     }
 
     #[inline]
@@ -69,11 +69,11 @@ mod tests {
     #[test]
     fn heads_keep_their_places_beyond_the_first_array() {
         let (mut heads, claim) = (Heads::default(), Claim::new(Incarnation::first(1), MemberState::Alive));
-        for place in 0..2_500 {
-            assert_eq!(heads.push(Head::new(NodeId(place.into()), claim, 0)), place);
-            heads.get_mut(place).counter = place;
+        for row in 0..2_500 {
+            assert_eq!(heads.push(Head::new(NodeId(row.into()), claim, 0)), row);
+            heads.get_mut(row).counter = row;
         }
-        let kept = |place| (heads.get(place).id, heads.get(place).counter) == (NodeId(place.into()), place);
+        let kept = |row| (heads.get(row).id, heads.get(row).counter) == (NodeId(row.into()), row);
         assert!((0..heads.len()).all(kept));
     }
 }

@@ -21,14 +21,14 @@ impl Order {
     }
 
     /// Gives a member a random place in the order.
-    pub(super) fn enter(&mut self, place: u32, rng: &mut Rng) {
+    pub(super) fn enter(&mut self, row: u32, rng: &mut Rng) {
         let at = rng.below(self.places.len() + 1);
         grow(&mut self.places, 1);
         if self.places.len() < LARGE {
-            self.places.insert(at, place);
+            self.places.insert(at, row);
         } else {
             // To shift so many would cost more than all else in a join. It only matters whether its turn in this round is over.
-            self.places.push(place);
+            self.places.push(row);
             if at < self.cursor {
                 let last = self.places.len() - 1;
                 self.places.swap(self.cursor, last);
@@ -37,8 +37,8 @@ impl Order {
         self.cursor += usize::from(at < self.cursor);
     }
 
-    pub(super) fn leave(&mut self, place: u32) {
-        if let Some(at) = self.places.iter().position(|other| *other == place) {
+    pub(super) fn leave(&mut self, row: u32) {
+        if let Some(at) = self.places.iter().position(|other| *other == row) {
             self.places.remove(at);
             self.cursor -= usize::from(at < self.cursor);
         }
@@ -53,9 +53,9 @@ impl Order {
             let drawn = self.cursor + rng.below(self.places.len() - self.cursor);
             self.places.swap(self.cursor, drawn);
         }
-        let place = *self.places.get(self.cursor)?;
+        let row = *self.places.get(self.cursor)?;
         self.cursor += 1;
-        Some(place)
+        Some(row)
     }
 
     /// A random member; `None` if there is none.
@@ -76,11 +76,11 @@ mod tests {
     #[test]
     fn a_member_that_enters_a_long_order_takes_nobody_s_turn() {
         let (mut order, mut rng) = (Order::default(), Rng::new([7; 32], Stream::Membership));
-        (0..2_000).for_each(|place| order.enter(place, &mut rng));
+        (0..2_000).for_each(|row| order.enter(row, &mut rng));
         let mut probed: Vec<u32> = (0..900).filter_map(|_| order.next(&mut rng)).collect();
-        (2_000..3_000).for_each(|place| order.enter(place, &mut rng));
+        (2_000..3_000).for_each(|row| order.enter(row, &mut rng));
         probed.extend(&order.places[order.cursor..]);
-        probed.retain(|place| *place < 2_000);
+        probed.retain(|row| *row < 2_000);
         probed.sort_unstable();
         assert!(probed.into_iter().eq(0..2_000));
     }

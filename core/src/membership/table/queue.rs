@@ -10,9 +10,9 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::came::{Came, Number};
 use super::entry::Entry;
 use super::head::Head;
+use super::record_cache::{Number, RecordCache};
 use super::rows::Rows;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::RETRANSMIT_MAX;
@@ -26,9 +26,9 @@ pub(in crate::membership) enum Update {
     Record,
 }
 
-/// The result of offering an update to a datagram.
+/// The result of trying to add an update to a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::membership) enum Fate {
+pub(in crate::membership) enum PackResult {
     /// The update is in the datagram.
     Packed,
     /// The update did not fit; it keeps its turn.
@@ -51,7 +51,7 @@ pub(super) struct Queue {
     agreed: u8,
     /// The records that are queued as they came.
     #[serde(skip)]
-    came: Came,
+    came: RecordCache,
     /// Buffers that are reused while a datagram is packed.
     #[serde(skip)]
     buffers: Buffers,
@@ -71,9 +71,9 @@ struct Buffers {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Queued {
-    place: u32,
+    row: u32,
     serial: u32,
-    /// The number of the message in [`Came`].
+    /// The number of the message in [`RecordCache`].
     #[serde(skip)]
     came: Number,
 }
@@ -95,20 +95,20 @@ impl Queue {
     }
 
     /// Queues the record of the member at `place`, which has just come as these bytes.
-    pub(super) fn push_record(&mut self, place: u32, record: &[u8], rows: &mut Rows) {
-        let came = self.came.keep(rows.head(place).leaf, record);
-        self.add(place, Update::Record, came, rows);
+    pub(super) fn push_record(&mut self, row: u32, record: &[u8], rows: &mut Rows) {
+        let came = self.came.keep(rows.head(row).leaf, record);
+        self.add(row, Update::Record, came, rows);
     }
 
     /// Queues an update of the member at `place`. A record that is queued stays so.
-    pub(super) fn push(&mut self, place: u32, update: Update, rows: &mut Rows) {
-        self.add(place, update, 0, rows);
+    pub(super) fn push(&mut self, row: u32, update: Update, rows: &mut Rows) {
+        self.add(row, update, 0, rows);
     }
 
     #[inline]
-    fn add(&mut self, place: u32, update: Update, came: Number, rows: &mut Rows) {
+    fn add(&mut self, row: u32, update: Update, came: Number, rows: &mut Rows) {
         (self.serial, self.agreed) = (self.serial.wrapping_add(1).max(1), 0);
-        let head = rows.head_mut(place);
+        let head = rows.head_mut(row);
         if head.queued == 0 {
             self.len += 1;
             head.sent = NO_RECORD;
@@ -120,7 +120,7 @@ impl Queue {
         if self.levels.is_empty() {
             self.levels.push(Vec::new());
         }
-        self.levels[0].push(Queued { place, serial: self.serial, came });
+        self.levels[0].push(Queued { row, serial: self.serial, came });
     }
 
     /// Drops the update of a member.
@@ -153,7 +153,7 @@ impl Queue {
     fn give_up_records(&mut self, own: NodeId, rows: &mut Rows) {
         for level in &mut self.levels {
             level.retain(|queued| {
-                let head = rows.head_mut(queued.place);
+                let head = rows.head_mut(queued.row);
                 let is_plain = head.state == MemberState::Alive && head.incarnation().refutations() == 0;
                 if head.queued == queued.serial && head.sent != NO_RECORD && is_plain && head.id != own {
                     head.queued = 0;
@@ -167,7 +167,7 @@ impl Queue {
 
     /// The places in the order in which they will be offered, the stale ones among them.
     pub(super) fn next(&self) -> impl Iterator<Item = u32> {
-        self.levels.iter().flat_map(|level| level.iter().rev()).map(|queued| queued.place)
+        self.levels.iter().flat_map(|level| level.iter().rev()).map(|queued| queued.row)
     }
 
     /// Removes the stale places once no other is left.
@@ -184,7 +184,7 @@ impl Queue {
         &mut self,
         limit: u32,
         rows: &mut Rows,
-        mut pack: impl FnMut(Entry<'_>, Update, Option<&[u8]>) -> Fate,
+        mut pack: impl FnMut(Entry<'_>, Update, Option<&[u8]>) -> PackResult,
     ) {
         let limit = u8::try_from(limit).unwrap_or(u8::MAX).min(RETRANSMIT_MAX);
         let mut refusals = 3;
@@ -199,7 +199,7 @@ impl Queue {
                     break;
                 }
                 left -= 1;
-                let head = rows.head(queued.place);
+                let head = rows.head(queued.row);
                 if head.queued != queued.serial {
                     (queued.serial, has_gaps) = (STALE, true);
                     continue;
@@ -207,18 +207,18 @@ impl Queue {
                 let update = if head.sent < limit { Update::Record } else { Update::Verdict };
                 let fate = pack(Entry { head, rows }, update, self.came.get(queued.came, head.leaf));
                 match fate {
-                    Fate::Packed if transmissions < limit => {
+                    PackResult::Packed if transmissions < limit => {
                         if update == Update::Record {
-                            rows.head_mut(queued.place).sent += 1;
+                            rows.head_mut(queued.row).sent += 1;
                         }
                         continue;
                     }
-                    Fate::Packed | Fate::Gone => {
-                        rows.head_mut(queued.place).queued = 0;
+                    PackResult::Packed | PackResult::Gone => {
+                        rows.head_mut(queued.row).queued = 0;
                         self.len -= 1;
                     }
-                    Fate::Useless | Fate::TooLong => {
-                        refusals -= u8::from(fate == Fate::TooLong);
+                    PackResult::Useless | PackResult::TooLong => {
+                        refusals -= u8::from(fate == PackResult::TooLong);
                         stays.push(*queued);
                     }
                 }
@@ -228,9 +228,9 @@ impl Queue {
             // comes here.
             if has_gaps {
                 let mut kept = left;
-                for place in left..level.len() {
-                    if level[place].serial != STALE {
-                        level[kept] = level[place];
+                for at in left..level.len() {
+                    if level[at].serial != STALE {
+                        level[kept] = level[at];
                         kept += 1;
                     }
                 }

@@ -14,10 +14,10 @@ fn packed(table: &mut Table, room: usize, limit: u32) -> Vec<u64> {
     let mut ids = Vec::new();
     table.pack(limit, |entry, _, _| {
         if ids.len() == room {
-            return Fate::TooLong;
+            return PackResult::TooLong;
         }
         ids.push(entry.id().0);
-        Fate::Packed
+        PackResult::Packed
     });
     ids
 }
@@ -49,7 +49,7 @@ fn a_record_that_is_queued_is_not_replaced_by_a_verdict() {
         let mut all = Vec::new();
         updates.pack(9, |entry, update, _| {
             all.push((entry.id().0, update));
-            Fate::Packed
+            PackResult::Packed
         });
         all
     };
@@ -69,7 +69,7 @@ fn a_verdict_begins_anew_and_the_record_before_it_does_not() {
     let mut pack = |updates: &mut Table| {
         updates.pack(3, |_, update, _| {
             sent.push(update);
-            Fate::Packed
+            PackResult::Packed
         });
     };
     updates.enqueue(NodeId(1), Update::Record);
@@ -84,7 +84,7 @@ fn a_verdict_begins_anew_and_the_record_before_it_does_not() {
 fn an_update_that_is_useless_to_one_receiver_waits_for_the_next() {
     let mut updates = table();
     updates.enqueue(NodeId(1), Update::Record);
-    updates.pack(3, |_, _, _| Fate::Useless);
+    updates.pack(3, |_, _, _| PackResult::Useless);
     assert_eq!(packed(&mut updates, 9, 1), [1]);
     assert_eq!(packed(&mut updates, 9, 1), [0; 0]);
 }

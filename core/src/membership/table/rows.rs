@@ -10,7 +10,7 @@ use core::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::grow;
-use super::head::{self, Head, Marks, Processes};
+use super::head::{self, Flags, Head, Processes};
 use super::heads::Heads;
 use super::profiles::Profiles;
 use super::reach::{Reach, Reaches};
@@ -28,9 +28,9 @@ pub(super) struct Rows {
     /// The number of bytes in `texts` that are not used any more.
     unused: usize,
     profiles: Profiles,
-    /// The processes of entries with [`Marks::ASIDE`].
+    /// The processes of entries with [`Flags::HAS_PROCESSES`].
     aside: BTreeMap<NodeId, Processes>,
-    /// How the members with [`Marks::ASTRAY`] are reached.
+    /// How the members with [`Flags::HAS_REACH`] are reached.
     reaches: Reaches,
 }
 
@@ -41,39 +41,39 @@ const RANK_BYTES: usize = 8 + 2;
 
 impl Rows {
     pub(super) fn insert(&mut self, head: Head) -> u32 {
-        if let Some(place) = self.vacant.pop() {
-            *self.heads.get_mut(place) = head;
-            return place;
+        if let Some(row) = self.vacant.pop() {
+            *self.heads.get_mut(row) = head;
+            return row;
         }
         self.heads.push(head)
     }
 
-    pub(super) fn remove(&mut self, place: u32) {
-        self.drop_record(place);
-        self.set_reach(place, Reach::default());
-        self.heads.get_mut(place).id = NodeId::NOBODY;
-        self.vacant.push(place);
+    pub(super) fn remove(&mut self, row: u32) {
+        self.drop_record(row);
+        self.set_reach(row, Reach::default());
+        self.heads.get_mut(row).id = NodeId::NOBODY;
+        self.vacant.push(row);
     }
 
     /// Whether the entry at a place has this id.
     #[inline(always)]
-    pub(super) fn has(&self, place: u32, id: NodeId) -> bool {
-        self.head(place).id == id && id != NodeId::NOBODY
+    pub(super) fn has(&self, row: u32, id: NodeId) -> bool {
+        self.head(row).id == id && id != NodeId::NOBODY
     }
 
     #[inline(always)]
-    pub(super) fn head(&self, place: u32) -> &Head {
-        self.heads.get(place)
+    pub(super) fn head(&self, row: u32) -> &Head {
+        self.heads.get(row)
     }
 
     #[inline(always)]
-    pub(super) fn head_mut(&mut self, place: u32) -> &mut Head {
-        self.heads.get_mut(place)
+    pub(super) fn head_mut(&mut self, row: u32) -> &mut Head {
+        self.heads.get_mut(row)
     }
 
     /// The places that are not vacant.
     pub(super) fn places(&self) -> impl Iterator<Item = u32> {
-        (0..self.heads.len()).filter(|place| self.head(*place).id != NodeId::NOBODY)
+        (0..self.heads.len()).filter(|row| self.head(*row).id != NodeId::NOBODY)
     }
 
     /// Some byte of the texts of a record.
@@ -84,33 +84,33 @@ impl Rows {
 
     /// The processes that were at the incarnation of an entry.
     pub(super) fn processes(&self, head: &Head) -> Processes {
-        if head.has(Marks::ASIDE) {
+        if head.has(Flags::HAS_PROCESSES) {
             return *self.aside.get(&head.id).expect("what is marked is kept aside");
         }
-        let heard = if head.has(Marks::HEARD) { head.boot } else { 0 };
+        let heard = if head.has(Flags::HEARD) { head.boot } else { 0 };
         Processes { record: head.incarnation().published(), heard, other: 0 }
     }
 
-    pub(super) fn set_processes(&mut self, place: u32, processes: Processes) {
-        let head = self.heads.get_mut(place);
+    pub(super) fn set_processes(&mut self, row: u32, processes: Processes) {
+        let head = self.heads.get_mut(row);
         let Processes { record, heard, other } = processes;
-        let has_record = head.has(Marks::RECORD);
+        let has_record = head.has(Flags::RECORD);
         let is_current = !has_record || record == head.incarnation().published();
         let is_plain = is_current && other == 0 && (heard == 0 || has_record && heard == head.boot);
         if is_plain {
-            if head.has(Marks::ASIDE) {
+            if head.has(Flags::HAS_PROCESSES) {
                 self.aside.remove(&head.id);
             }
         } else {
             self.aside.insert(head.id, processes);
         }
-        head.set(Marks::ASIDE, !is_plain);
-        head.set(Marks::HEARD, is_plain && heard != 0);
+        head.set(Flags::HAS_PROCESSES, !is_plain);
+        head.set(Flags::HEARD, is_plain && heard != 0);
     }
 
     /// How the member is reached.
     pub(super) fn reach(&self, head: &Head) -> Reach {
-        if head.has(Marks::ASTRAY) { self.reaches[&head.id] } else { Reach::default() }
+        if head.has(Flags::HAS_REACH) { self.reaches[&head.id] } else { Reach::default() }
     }
 
     pub(super) fn are_any_astray(&self) -> bool {
@@ -122,15 +122,15 @@ impl Rows {
         self.reaches.values().filter(|reach| reach.silent > 1).count()
     }
 
-    pub(super) fn set_reach(&mut self, place: u32, reach: Reach) {
-        let head = self.heads.get_mut(place);
+    pub(super) fn set_reach(&mut self, row: u32, reach: Reach) {
+        let head = self.heads.get_mut(row);
         let is_plain = reach == Reach::default();
         if !is_plain {
             self.reaches.insert(head.id, reach);
-        } else if head.has(Marks::ASTRAY) {
+        } else if head.has(Flags::HAS_REACH) {
             self.reaches.remove(&head.id);
         }
-        head.set(Marks::ASTRAY, !is_plain);
+        head.set(Flags::HAS_REACH, !is_plain);
     }
 
     /// The texts of a record, from their first byte on.
@@ -139,7 +139,7 @@ impl Rows {
     }
 
     pub(super) fn addr(&self, head: &Head) -> SocketAddr {
-        head::addr(head, if head.has(Marks::IPV6) { &self.text(head)[rank_len(head)..] } else { &[] })
+        head::addr(head, if head.has(Flags::IPV6) { &self.text(head)[rank_len(head)..] } else { &[] })
     }
 
     pub(super) fn profile(&self, head: &Head) -> Profile<'_> {
@@ -175,7 +175,7 @@ impl Rows {
         let Some((fixed, addr)) = record.split_first_chunk::<RECORD_FIXED_BYTES>() else { return false };
         let Some(([family, low, high], behind)) = addr.split_first_chunk() else { return false };
         let text = self.text(head);
-        let (family_is, behind) = if head.has(Marks::IPV6) {
+        let (family_is, behind) = if head.has(Flags::IPV6) {
             (6, Some(behind))
         } else {
             (4, behind.strip_prefix(&head.ip.to_be_bytes()))
@@ -192,27 +192,27 @@ impl Rows {
     }
 
     /// Replaces the record of an entry, but for its incarnation, which [`set_processes`](Self::set_processes) takes.
-    pub(super) fn set_record(&mut self, place: u32, record: &RecordParts<'_>) {
-        let mut new = *self.heads.get(place);
-        let held = if new.has(Marks::RECORD) { self.text_len(&new) } else { 0 };
+    pub(super) fn set_record(&mut self, row: u32, record: &RecordParts<'_>) {
+        let mut new = *self.heads.get(row);
+        let held = if new.has(Flags::RECORD) { self.text_len(&new) } else { 0 };
         let RecordParts { rank, addr, name, profile, incarnation, .. } = *record;
         (new.boot, new.port) = (rank.boot, addr.port());
         new.profile = self.profiles.take(new.profile, profile);
-        new.set(Marks::RECORD, true);
-        new.set(Marks::RANKED, (rank.seniority, rank.draws) != (incarnation.epoch, 0));
-        new.set(Marks::IPV6, addr.is_ipv6());
+        new.set(Flags::RECORD, true);
+        new.set(Flags::RANKED, (rank.seniority, rank.draws) != (incarnation.epoch, 0));
+        new.set(Flags::IPV6, addr.is_ipv6());
         let own_profile = if new.profile == 0 { 2 + profile.len() } else { 0 };
         let len = name_place(&new) + 1 + name.len() + own_profile;
         if len != held {
             self.unused += held;
-            self.heads.get_mut(place).set(Marks::RECORD, false);
+            self.heads.get_mut(row).set(Flags::RECORD, false);
             self.sweep(len);
             grow(&mut self.texts, len);
             new.text = u32::try_from(self.texts.len()).expect("records of 700 bytes, below 2²¹ of them");
             self.texts.resize(self.texts.len() + len, 0);
         }
         let mut text = &mut self.texts[new.text as usize..][..len];
-        if new.has(Marks::RANKED) {
+        if new.has(Flags::RANKED) {
             put(&mut text, &rank.seniority.to_le_bytes());
             put(&mut text, &rank.draws.to_le_bytes());
         }
@@ -226,29 +226,29 @@ impl Rows {
             put(&mut text, &u16::try_from(profile.len()).expect("a record was checked").to_le_bytes());
             profile.parts().into_iter().for_each(|part| put(&mut text, part));
         }
-        *self.heads.get_mut(place) = new;
+        *self.heads.get_mut(row) = new;
     }
 
     /// Keeps of a record only its address and its process.
-    pub(super) fn strip_record(&mut self, place: u32) {
-        let RecordParts { id, incarnation, rank, addr, .. } = self.parts(self.head(place));
+    pub(super) fn strip_record(&mut self, row: u32) {
+        let RecordParts { id, incarnation, rank, addr, .. } = self.parts(self.head(row));
         let bare = RecordParts { id, incarnation, rank, addr, name: &[], profile: Profile::EMPTY };
-        self.set_record(place, &bare);
+        self.set_record(row, &bare);
     }
 
     /// Gives the record of an entry up.
-    pub(super) fn drop_record(&mut self, place: u32) {
-        let head = *self.heads.get(place);
-        if head.has(Marks::RECORD) {
+    pub(super) fn drop_record(&mut self, row: u32) {
+        let head = *self.heads.get(row);
+        if head.has(Flags::RECORD) {
             self.unused += self.text_len(&head);
             self.profiles.release(head.profile);
         }
-        if head.has(Marks::ASIDE) {
+        if head.has(Flags::HAS_PROCESSES) {
             self.aside.remove(&head.id);
         }
-        let head = self.heads.get_mut(place);
+        let head = self.heads.get_mut(row);
         (head.boot, head.ip, head.port, head.text, head.profile) = (0, 0, 0, 0, 0);
-        for mark in [Marks::RECORD, Marks::RANKED, Marks::IPV6, Marks::HEARD, Marks::ASIDE] {
+        for mark in [Flags::RECORD, Flags::RANKED, Flags::IPV6, Flags::HEARD, Flags::HAS_PROCESSES] {
             head.set(mark, false);
         }
     }
@@ -268,12 +268,12 @@ impl Rows {
             return;
         }
         let mut texts = Vec::with_capacity(self.texts.len() - self.unused + len);
-        for place in 0..self.heads.len() {
-            let head = *self.heads.get(place);
-            if head.has(Marks::RECORD) {
+        for row in 0..self.heads.len() {
+            let head = *self.heads.get(row);
+            if head.has(Flags::RECORD) {
                 let to = u32::try_from(texts.len()).expect("they become fewer");
                 texts.extend_from_slice(&self.text(&head)[..self.text_len(&head)]);
-                self.heads.get_mut(place).text = to;
+                self.heads.get_mut(row).text = to;
             }
         }
         (self.texts, self.unused) = (texts, 0);
@@ -283,20 +283,20 @@ impl Rows {
 /// The length of the rank in the texts of a record.
 #[inline(always)]
 const fn rank_len(head: &Head) -> usize {
-    if head.has(Marks::RANKED) { RANK_BYTES } else { 0 }
+    if head.has(Flags::RANKED) { RANK_BYTES } else { 0 }
 }
 
 /// The place of the length of the name in the texts of a record.
 #[inline(always)]
 const fn name_place(head: &Head) -> usize {
-    rank_len(head) + if head.has(Marks::IPV6) { 16 } else { 0 }
+    rank_len(head) + if head.has(Flags::IPV6) { 16 } else { 0 }
 }
 
 /// The rank in a record of this epoch, whose texts begin with it if it is marked. Else it is that of a process that has found its id
 /// unused.
 #[inline(always)]
 fn rank(head: &Head, epoch: u64, text: &[u8]) -> Rank {
-    let Some(rank) = text.first_chunk::<RANK_BYTES>().filter(|_| head.has(Marks::RANKED)) else {
+    let Some(rank) = text.first_chunk::<RANK_BYTES>().filter(|_| head.has(Flags::RANKED)) else {
         return Rank { seniority: epoch, draws: 0, boot: head.boot };
     };
     let [seniority @ .., low, high] = *rank;

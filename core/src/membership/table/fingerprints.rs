@@ -1,4 +1,4 @@
-//! The fingerprints of the entries, as the reconciliation sees them (rule B4).
+//! Fingerprints of the table entries, for reconciliation (rule B4).
 
 use alloc::vec::Vec;
 
@@ -6,22 +6,22 @@ use serde::{Deserialize, Serialize};
 
 use super::Table;
 use super::entry::Entry;
-use super::head::Marks;
+use super::head::Flags;
 use super::rows::Rows;
 use crate::base::id::{HASH_OF_NOTHING, MemberState, NodeId, hash64};
 use crate::reconcile::{Fingerprints, Part, position};
 use crate::wire::{KeyRange, RecordBuffer, WAYS};
 
-/// The sums of the leaves in each part of the line, so that the first answer to a difference costs no walk.
+/// The sum of the leaves in each range of the index, so that the first response to a mismatch needs no scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Sums {
+pub(super) struct FingerprintSums {
     root: u64,
     parts: [Part; WAYS],
     /// The parts of each part, once the table has been large.
     finer: Vec<[Part; WAYS]>,
 }
 
-impl Sums {
+impl FingerprintSums {
     /// Replaces a leaf at this position.
     fn replace(&mut self, position: u64, before: Option<u64>, now: Option<u64>) {
         let change = now.unwrap_or(0).wrapping_sub(before.unwrap_or(0));
@@ -49,28 +49,28 @@ impl Table {
     }
 
     /// Gives an entry its fingerprint: its record, and the verdict of a tombstone that is still spread.
-    pub(super) fn hash(&mut self, place: u32) {
-        match fingerprint(self.entry(place)) {
-            Some(fingerprint) => self.set_leaf(place, Some(fingerprint)),
-            None => self.unlist(place),
+    pub(super) fn hash(&mut self, row: u32) {
+        match fingerprint(self.entry(row)) {
+            Some(fingerprint) => self.set_leaf(row, Some(fingerprint)),
+            None => self.unlist(row),
         }
     }
 
     /// Gives an entry its fingerprint, whose record has this hash.
-    pub(super) fn list(&mut self, place: u32, content: u64) {
-        let entry = self.entry(place);
-        if entry.is_live() { self.set_leaf(place, Some(content)) } else { self.hash(place) }
+    pub(super) fn list(&mut self, row: u32, content: u64) {
+        let entry = self.entry(row);
+        if entry.is_live() { self.set_leaf(row, Some(content)) } else { self.hash(row) }
     }
 
-    pub(super) fn unlist(&mut self, place: u32) {
-        self.set_leaf(place, None);
+    pub(super) fn unlist(&mut self, row: u32) {
+        self.set_leaf(row, None);
     }
 
-    fn set_leaf(&mut self, place: u32, leaf: Option<u64>) {
-        let head = self.rows.head_mut(place);
-        let before = head.has(Marks::LISTED).then_some(head.leaf);
+    fn set_leaf(&mut self, row: u32, leaf: Option<u64>) {
+        let head = self.rows.head_mut(row);
+        let before = head.has(Flags::HAS_LEAF).then_some(head.leaf);
         head.leaf = leaf.unwrap_or(0);
-        head.set(Marks::LISTED, leaf.is_some());
+        head.set(Flags::HAS_LEAF, leaf.is_some());
         self.sums.replace(position(head.id), before, leaf);
     }
 
@@ -83,7 +83,7 @@ impl Table {
 
     pub(super) fn check_sums(&self) {
         let finer = alloc::vec![[Part::default(); WAYS]; self.sums.finer.len()];
-        let mut sums = Sums { finer, ..Sums::default() };
+        let mut sums = FingerprintSums { finer, ..FingerprintSums::default() };
         for entry in self.iter() {
             let (id, leaf) = (entry.id(), self.leaf(entry.id()));
             assert_eq!(leaf, fingerprint(entry), "{id} has its leaf");
@@ -114,9 +114,9 @@ fn fingerprint(entry: Entry<'_>) -> Option<u64> {
 }
 
 #[inline]
-fn leaf_at(rows: &Rows, place: u32) -> Option<(NodeId, u64)> {
-    let head = rows.head(place);
-    head.has(Marks::LISTED).then_some((head.id, head.leaf))
+fn leaf_at(rows: &Rows, row: u32) -> Option<(NodeId, u64)> {
+    let head = rows.head(row);
+    head.has(Flags::HAS_LEAF).then_some((head.id, head.leaf))
 }
 
 impl Fingerprints for Table {
@@ -130,7 +130,7 @@ impl Fingerprints for Table {
 
     fn items(&self, range: KeyRange) -> impl Iterator<Item = (NodeId, u64)> {
         let places = self.line.range(range.first(), range.last(), &self.rows);
-        places.filter_map(|place| leaf_at(&self.rows, place))
+        places.filter_map(|row| leaf_at(&self.rows, row))
     }
 
     fn parts(&self, range: KeyRange) -> [Part; WAYS] {

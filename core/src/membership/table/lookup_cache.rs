@@ -1,16 +1,16 @@
-//! The members that were looked for last, with their places.
+//! Cache of the rows of recently accessed members.
 //!
-//! A message is about one member, and looks at it many times; and the member that is probed answers soon. In a large group, or in a
-//! simulation of many nodes, each look-up that is saved saves the processor two waits for memory.
+//! Handling a message looks up the same member many times, and a probed member responds soon. In a large
+//! cluster, or a simulation of many nodes, each avoided lookup saves two CPU cache misses.
 
 use crate::base::id::NodeId;
 
 /// One member is remembered for each of so many kinds of ids.
 const KINDS: usize = 4;
 
-/// Some members and their places in the table, and the last id that was looked for in vain.
+/// A few member ids with their rows, and the last id that was not found.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Near {
+pub(super) struct LookupCache {
     places: [(NodeId, u32); KINDS],
     absent: NodeId,
 }
@@ -19,17 +19,17 @@ const fn kind(id: NodeId) -> usize {
     id.0.to_le_bytes()[0] as usize % KINDS
 }
 
-impl Near {
+impl LookupCache {
     /// The place of a member, if it is remembered.
     #[inline(always)]
     pub(super) fn find(&self, id: NodeId) -> Option<u32> {
-        let (near, place) = self.places[kind(id)];
-        (near == id && id != NodeId::NOBODY).then_some(place)
+        let (near, row) = self.places[kind(id)];
+        (near == id && id != NodeId::NOBODY).then_some(row)
     }
 
     #[inline(always)]
-    pub(super) const fn note(&mut self, id: NodeId, place: u32) {
-        self.places[kind(id)] = (id, place);
+    pub(super) const fn note(&mut self, id: NodeId, row: u32) {
+        self.places[kind(id)] = (id, row);
     }
 
     /// Whether the table is known to have no entry with this id.
@@ -43,9 +43,9 @@ impl Near {
     }
 
     /// Notes an entry that is new.
-    pub(super) const fn note_added(&mut self, id: NodeId, place: u32) {
+    pub(super) const fn note_added(&mut self, id: NodeId, row: u32) {
         self.absent = NodeId::NOBODY;
-        self.note(id, place);
+        self.note(id, row);
     }
 
     /// Forgets a member that leaves its place.

@@ -13,18 +13,18 @@ const LEAF_BYTES: usize = 8;
 /// What stands before a record.
 const FRONT_BYTES: usize = LEAF_BYTES + MESSAGE_BYTES;
 
-/// The messages in the order in which they came.
+/// Encoded messages in order of arrival.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Came {
+pub(super) struct RecordCache {
     bytes: Vec<u8>,
     /// The number of the first byte, among all that were ever kept.
     first: u64,
 }
 
-/// The number of the first byte of a message, more by one; 0 if there is none.
+/// The offset of a message's first byte plus one, or 0 for no message.
 pub(super) type Number = u64;
 
-impl Came {
+impl RecordCache {
     /// Keeps the message of a record with this fingerprint.
     #[inline]
     pub(super) fn keep(&mut self, leaf: u64, record: &[u8]) -> Number {
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn a_message_is_found_until_its_record_changes_or_room_is_needed() {
-        let mut came = Came::default();
+        let mut came = RecordCache::default();
         let numbers = [came.keep(7, b"one"), came.keep(8, b"three")];
         assert_eq!(came.get(numbers[0], 7), Some(&[6, 3, 0, b'o', b'n', b'e'][..]));
         assert_eq!(came.get(numbers[1], 8).map(<[u8]>::len), Some(MESSAGE_BYTES + 5));

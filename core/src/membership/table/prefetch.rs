@@ -1,7 +1,8 @@
-//! Reading ahead in a large table.
+//! Prefetching for large member tables.
 //!
-//! A datagram is about some twenty members, and each of them is three waits for memory, one after the other: its cell, its head, its
-//! texts. A loop that only reads waits for all twenty at once. Nothing here changes what a node does.
+//! A datagram refers to about twenty members, and each costs three dependent cache misses: its index cell,
+//! its head and its strings. A read-only loop overlaps the misses of all twenty. Prefetching does not affect
+//! behaviour.
 
 use core::hint::black_box;
 
@@ -35,8 +36,8 @@ impl Table {
         let mut seen = ids.iter().fold(0, |seen, id| seen ^ self.line.home(*id));
         for id in ids {
             match self.line.guess(*id) {
-                Some(place) => {
-                    places[known] = place;
+                Some(row) => {
+                    places[known] = row;
                     known += 1;
                 }
                 None => seen ^= self.by_id.home(*id),
@@ -49,12 +50,12 @@ impl Table {
     /// Fetches the entries whose updates will be sent next.
     pub(super) fn fetch_queued(&self) {
         let mut places = [0; AHEAD];
-        let len = places.iter_mut().zip(self.queue.next()).map(|(slot, place)| *slot = place).count();
+        let len = places.iter_mut().zip(self.queue.next()).map(|(slot, row)| *slot = row).count();
         self.fetch_rows(&places[..len]);
     }
 
     fn fetch_rows(&self, places: &[u32]) {
-        let heads = || places.iter().map(|place| self.rows.head(*place));
+        let heads = || places.iter().map(|row| self.rows.head(*row));
         black_box(heads().fold(0, |seen, head| seen ^ head.text));
         black_box(heads().fold(0, |seen, head| seen ^ self.rows.first_byte(head)));
     }

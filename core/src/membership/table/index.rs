@@ -1,8 +1,9 @@
-//! Entries in the order of a key: the index of the table, and the line on which the reconciliation places all ids.
+//! An ordered index of the member table, used for lookups and for the range scans of reconciliation.
 //!
-//! An entry stands in the cell that its key has as a share of all keys, or as few cells behind it as there are others before it: all
-//! entries stand in the order of their keys, with gaps. So one array of four bytes a member finds a member, takes a new one without
-//! moving many others, and walks a range. That is fastest if keys are spread evenly, as the *position* of an id always is.
+//! A key's home cell is proportional to its value. An entry is stored in its home cell, or in the first cell
+//! after the entries that precede it, so the array is sorted and has gaps. With four bytes per member, it
+//! supports lookups, insertions that move few entries, and range scans. It is fastest when keys are evenly
+//! distributed, which always holds for the *position* of an id.
 
 use alloc::vec::Vec;
 use core::marker::PhantomData;
@@ -16,11 +17,11 @@ use crate::reconcile::position;
 
 /// A cell holds the place of an entry and, above it, its *lag*: how far the end of the cell is behind the point to which the key leads,
 /// in [`STEPS`] of a cell. Lags put neighbours in order without a look at their entries, each of which is a wait for memory.
-const PLACE_BITS: u32 = 22;
-const PLACE: u32 = (1 << PLACE_BITS) - 1;
+const ROW_BITS: u32 = 22;
+const ROW: u32 = (1 << ROW_BITS) - 1;
 const STEPS: usize = 16;
 /// The lag of all entries that are this far behind, or further.
-const LAG_MAX: usize = (u32::MAX >> PLACE_BITS) as usize;
+const LAG_MAX: usize = (u32::MAX >> ROW_BITS) as usize;
 /// No entry has the lag 0, so an empty cell comes behind all keys.
 const EMPTY: u32 = 0;
 /// A look-up passes this many cells one by one. A peer can choose ids that all want one cell; what stands further behind is searched
@@ -29,7 +30,7 @@ const NEAR: usize = 16;
 /// So many cells beside those that are needed keep a small table fast.
 const CELLS_MIN: usize = 64;
 
-/// The order of a line. No two ids have the same key.
+/// The sort key of an index. Different ids have different keys.
 pub(super) trait Key {
     /// The most cells for each entry, where entries crowd.
     const ROOM_MAX: usize;
@@ -39,7 +40,8 @@ pub(super) trait Key {
     fn of(id: NodeId) -> u64;
 }
 
-/// A newcomer is sent one range of positions after the other. They crowd until the line has the cells for the whole group.
+/// Orders by position. A joining member receives one range of positions at a time, so entries cluster until
+/// the index has grown to the size of the whole cluster.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ByPosition;
 
@@ -53,7 +55,7 @@ impl Key for ByPosition {
     }
 }
 
-/// Ids are hashes of names, or members are numbered from 1.
+/// Orders by id. Ids are hashes of names, or are numbered from 1.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ById;
 
@@ -67,9 +69,9 @@ impl Key for ById {
     }
 }
 
-/// The entries in the order of their keys.
+/// Table rows sorted by key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Line<K> {
+pub(super) struct OrderedIndex<K> {
     /// The cells, and behind them those that the last ones have pushed out.
     cells: Vec<u32>,
     /// The number of cells that keys lead to.
@@ -84,8 +86,8 @@ pub(super) struct Line<K> {
 /// The cell for an entry with this lag.
 #[expect(clippy::cast_possible_truncation, reason = "the greatest lag fits")]
 #[inline(always)]
-fn cell(lag: usize, place: u32) -> u32 {
-    (lag.min(LAG_MAX) as u32) << PLACE_BITS | place
+fn cell(lag: usize, row: u32) -> u32 {
+    (lag.min(LAG_MAX) as u32) << ROW_BITS | row
 }
 
 /// The lag of an entry that stands in the cell `at`, and whose key leads to this point.
@@ -96,10 +98,10 @@ const fn lag(point: usize, at: usize) -> usize {
 
 /// The places in some cells.
 fn places(cells: &[u32]) -> impl DoubleEndedIterator<Item = u32> {
-    cells.iter().filter(|cell| **cell != EMPTY).map(|cell| cell & PLACE)
+    cells.iter().filter(|cell| **cell != EMPTY).map(|cell| cell & ROW)
 }
 
-impl<K: Key> Line<K> {
+impl<K: Key> OrderedIndex<K> {
     pub(super) const fn len(&self) -> usize {
         self.len
     }
@@ -113,8 +115,8 @@ impl<K: Key> Line<K> {
     }
 
     /// The point to which the key of an entry leads.
-    fn point_of(&self, place: u32, rows: &Rows) -> usize {
-        self.point(K::of(rows.head(place).id))
+    fn point_of(&self, row: u32, rows: &Rows) -> usize {
+        self.point(K::of(rows.head(row).id))
     }
 
     /// The place of the entry with this id.
@@ -122,10 +124,10 @@ impl<K: Key> Line<K> {
         let point = self.point(K::of(id));
         let mut wanted = cell(STEPS - point % STEPS, 0);
         for held in self.cells.get(point / STEPS..)? {
-            let place = held.checked_sub(wanted)?;
-            if place <= PLACE || wanted > cell(NEAR * STEPS, 0) {
-                return if place <= PLACE && rows.has(place, id) {
-                    Some(place)
+            let row = held.checked_sub(wanted)?;
+            if row <= ROW || wanted > cell(NEAR * STEPS, 0) {
+                return if row <= ROW && rows.has(row, id) {
+                    Some(row)
                 } else {
                     self.find_among_many(id, rows)
                 };
@@ -148,7 +150,7 @@ impl<K: Key> Line<K> {
         let cells = self.cells.get(point / STEPS..)?.iter().take(NEAR);
         let mut beyond =
             (1..).zip(cells).map(|(nth, held)| held.checked_sub(cell(nth * STEPS - point % STEPS, 0)));
-        beyond.find(|place| place.is_none_or(|place| place <= PLACE))?
+        beyond.find(|row| row.is_none_or(|row| row <= ROW))?
     }
 
     /// As [`find`](Self::find), where entries crowd.
@@ -156,7 +158,7 @@ impl<K: Key> Line<K> {
     #[inline(never)]
     fn find_among_many(&self, id: NodeId, rows: &Rows) -> Option<u32> {
         let held = self.cells.get(self.search(id, rows)).filter(|held| **held != EMPTY)?;
-        Some(held & PLACE).filter(|place| rows.head(*place).id == id)
+        Some(held & ROW).filter(|row| rows.head(*row).id == id)
     }
 
     /// The cell of an id, or the one where it belongs.
@@ -169,7 +171,7 @@ impl<K: Key> Line<K> {
         let point = self.point(key);
         let is_before = |at: usize| {
             let (held, wanted) = (self.cells.get(at).copied().unwrap_or(EMPTY), cell(lag(point, at), 0));
-            if held & !PLACE == wanted { K::of(rows.head(held & PLACE).id) < key } else { held > wanted }
+            if held & !ROW == wanted { K::of(rows.head(held & ROW).id) < key } else { held > wanted }
         };
         let mut low = point / STEPS;
         let mut step = 1;
@@ -191,8 +193,8 @@ impl<K: Key> Line<K> {
     }
 
     /// Adds an entry.
-    pub(super) fn insert(&mut self, place: u32, rows: &Rows) {
-        let key = K::of(rows.head(place).id);
+    pub(super) fn insert(&mut self, row: u32, rows: &Rows) {
+        let key = K::of(rows.head(row).id);
         if (self.len + 1) * 8 > self.homes * 7 {
             self.spread(self.homes_needed(), key, rows);
         } else if key.checked_mul(self.stretch).is_none() {
@@ -201,7 +203,7 @@ impl<K: Key> Line<K> {
         self.len += 1;
         let at = self.search_key(key, rows);
         let lag = lag(self.point(key), at);
-        self.put(at, cell(lag, place));
+        self.put(at, cell(lag, row));
         if lag >= LAG_MAX / 4 && self.homes * 3 / 2 <= self.len * K::ROOM_MAX {
             self.spread(self.homes * 3 / 2, key, rows);
         }
@@ -219,19 +221,19 @@ impl<K: Key> Line<K> {
             if former == EMPTY {
                 return;
             }
-            moving = cell((former >> PLACE_BITS) as usize + STEPS, former & PLACE);
+            moving = cell((former >> ROW_BITS) as usize + STEPS, former & ROW);
         }
         grow(&mut self.cells, 1);
         self.cells.push(moving);
     }
 
     /// Removes the entry at this place.
-    pub(super) fn remove(&mut self, place: u32, rows: &Rows) {
-        let mut at = self.search(rows.head(place).id, rows);
-        assert_eq!(self.cells[at] & PLACE, place, "every entry stands on the line");
+    pub(super) fn remove(&mut self, row: u32, rows: &Rows) {
+        let mut at = self.search(rows.head(row).id, rows);
+        assert_eq!(self.cells[at] & ROW, row, "every entry stands on the line");
         // What was moved because of it moves back.
         while let Some(next) = self.cells.get(at + 1).filter(|next| **next >= cell(STEPS + 1, 0)) {
-            let next = next & PLACE;
+            let next = next & ROW;
             self.cells[at] = cell(lag(self.point_of(next, rows), at), next);
             at += 1;
         }
@@ -245,24 +247,24 @@ impl<K: Key> Line<K> {
     /// Gives the entries another number of cells, on which the key `next` has its home, too.
     fn spread(&mut self, homes: usize, next: u64, rows: &Rows) {
         if K::MAY_BE_SMALL {
-            let last = places(&self.cells).next_back().map_or(0, |place| K::of(rows.head(place).id));
+            let last = places(&self.cells).next_back().map_or(0, |row| K::of(rows.head(row).id));
             let greatest = last.max(next);
             self.stretch = u64::MAX / greatest.saturating_add(greatest / 8 + 8);
         }
         self.homes = homes;
         // A loop that does nothing else waits for many entries at a time.
-        let mut entries: Vec<_> = self.iter().map(|place| (0, place)).collect();
-        entries.iter_mut().for_each(|(point, place)| *point = self.point_of(*place, rows));
+        let mut entries: Vec<_> = self.iter().map(|row| (0, row)).collect();
+        entries.iter_mut().for_each(|(point, row)| *point = self.point_of(*row, rows));
         self.cells = Vec::with_capacity(room(homes, homes + NEAR));
         self.cells.resize(homes, EMPTY);
         let mut free = 0;
-        for (point, place) in entries {
+        for (point, row) in entries {
             let at = (point / STEPS).max(free);
             if at == self.cells.len() {
                 grow(&mut self.cells, 1);
                 self.cells.push(EMPTY);
             }
-            self.cells[at] = cell(lag(point, at), place);
+            self.cells[at] = cell(lag(point, at), row);
             free = at + 1;
         }
     }
@@ -287,10 +289,10 @@ impl<K: Key> Line<K> {
     /// Checks that the entries are in order, and that each has its lag.
     pub(super) fn check(&self, rows: &Rows) {
         assert_eq!(self.iter().count(), self.len, "the entries are counted");
-        assert!(self.iter().is_sorted_by_key(|place| K::of(rows.head(place).id)), "the keys are in order");
+        assert!(self.iter().is_sorted_by_key(|row| K::of(rows.head(row).id)), "the keys are in order");
         for (at, held) in self.cells.iter().enumerate().filter(|(_, held)| **held != EMPTY) {
-            let place = held & PLACE;
-            assert_eq!(*held, cell(lag(self.point_of(place, rows), at), place), "an entry has its lag");
+            let row = held & ROW;
+            assert_eq!(*held, cell(lag(self.point_of(row, rows), at), row), "an entry has its lag");
         }
     }
 }
@@ -316,21 +318,22 @@ mod tests {
         ]
     }
 
-    fn add<K: Key>(line: &mut Line<K>, rows: &mut Rows, id: NodeId) -> u32 {
-        let place = rows.insert(Head::new(id, Claim::new(Incarnation::first(1), MemberState::Alive), 0));
-        line.insert(place, rows);
-        place
+    fn add<K: Key>(line: &mut OrderedIndex<K>, rows: &mut Rows, id: NodeId) -> u32 {
+        let row = rows.insert(Head::new(id, Claim::new(Incarnation::first(1), MemberState::Alive), 0));
+        line.insert(row, rows);
+        row
     }
 
     /// Entries that come and go in any order are found, and stand in order.
     fn is_a_sorted_map<K: Key + Default>(ids: &[NodeId]) {
-        let (mut line, mut rows, mut model) = (Line::<K>::default(), Rows::default(), BTreeMap::new());
+        let (mut line, mut rows, mut model) =
+            (OrderedIndex::<K>::default(), Rows::default(), BTreeMap::new());
         for id in ids {
             let held = model.remove(&K::of(*id));
             assert_eq!(line.find(*id, &rows), held);
-            if let Some(place) = held {
-                line.remove(place, &rows);
-                rows.remove(place);
+            if let Some(row) = held {
+                line.remove(row, &rows);
+                rows.remove(row);
             } else {
                 model.insert(K::of(*id), add(&mut line, &mut rows, *id));
             }
@@ -339,9 +342,9 @@ mod tests {
         line.check(&rows);
         for keys in [0..=u64::MAX, 17..=90, 0x1234_5678_9abc_0010..=0x1234_5678_9abc_0020] {
             let found = line.range(*keys.start(), *keys.end(), &rows);
-            assert!(found.eq(model.range(keys).map(|(_, place)| *place)));
+            assert!(found.eq(model.range(keys).map(|(_, row)| *row)));
         }
-        assert!(model.values().all(|place| line.find(rows.head(*place).id, &rows) == Some(*place)));
+        assert!(model.values().all(|row| line.find(rows.head(*row).id, &rows) == Some(*row)));
     }
 
     proptest! {
@@ -356,9 +359,9 @@ mod tests {
 
     /// The greatest number of cells by which an entry stands behind its home, once these ids have come.
     fn longest_way<K: Key + Default>(ids: impl Iterator<Item = NodeId>) -> usize {
-        let (mut line, mut rows) = (Line::<K>::default(), Rows::default());
+        let (mut line, mut rows) = (OrderedIndex::<K>::default(), Rows::default());
         ids.for_each(|id| _ = add(&mut line, &mut rows, id));
-        line.cells.iter().map(|cell| (cell >> PLACE_BITS) as usize / STEPS).max().unwrap_or(0)
+        line.cells.iter().map(|cell| (cell >> ROW_BITS) as usize / STEPS).max().unwrap_or(0)
     }
 
     #[test]
@@ -369,7 +372,7 @@ mod tests {
 
     #[test]
     fn a_cell_that_everybody_wants_is_searched_in_few_steps() {
-        let (mut line, mut rows) = (Line::<ByPosition>::default(), Rows::default());
+        let (mut line, mut rows) = (OrderedIndex::<ByPosition>::default(), Rows::default());
         (0..5_000).for_each(|near| _ = add(&mut line, &mut rows, id_at(near)));
         assert!((0..5_000).all(|near| line.find(id_at(near), &rows).is_some()));
         assert_eq!(line.find(id_at(5_000), &rows), None);
