@@ -16,23 +16,23 @@
 //!
 //! # Source layout
 //!
-//! Files: `entry` (a key's last write, and conflict resolution), `table` (all entries), `compare`
-//! (anti-entropy), `complete` (initial sync), `hand_over` (replication before a leave), `remembered`
-//! (tombstones), `write` (the command), `send` (store payloads), `disk` (persistence), `unsaved` (dirty
-//! keys), `read` (public views).
+//! Files: `entry` (the last write of a key, and the order of writes), `table` (all entries), `compare`
+//! (anti-entropy), `initial_sync` (whether this member has all keys), `hand_over` (the handover before
+//! leaving), `tombstones` (deleted and expired keys), `write` (the command), `send` (store payloads), `disk`
+//! (the slots), `dirty` (changes missing from the larger slots), `read` (the application's view).
 
 mod compare;
-mod complete;
+mod dirty;
 mod disk;
 mod entry;
 mod hand_over;
+mod initial_sync;
 mod read;
-mod remembered;
 mod send;
 mod table;
 #[cfg(test)]
 mod tests;
-mod unsaved;
+mod tombstones;
 mod write;
 
 use alloc::collections::VecDeque;
@@ -58,13 +58,13 @@ use crate::error::{ConfigError, Misbehavior};
 use crate::membership::Peers;
 use crate::reconcile::{Comparison, KV, Partner};
 use crate::wire::{KvEntries, KvPurpose, KvTold, StoreWrite};
-use complete::{Completeness, Question};
 use disk::Disk;
 use entry::STAMP_END;
 use hand_over::HandOver;
-use send::Fresh;
-use table::{Due, Table, Taken, id_of};
-use write::Stamps;
+use initial_sync::{Completeness, SyncRequest};
+use send::UnsentWrites;
+use table::{Due, MergeResult, Table, id_of};
+use write::TimestampSource;
 
 pub use crate::base::changes::{Cursor, Resync};
 pub use read::{Change, Entry, Keys, Usage};
@@ -116,16 +116,16 @@ pub(crate) struct Kv {
     /// Whether this node asks and answers members that have just started (rule D12). Members of earlier versions do not.
     compares_recent: bool,
     table: Table,
-    stamps: Stamps,
+    stamps: TimestampSource,
     comparison: Comparison,
     completeness: Completeness,
     /// Until this time the table does not become complete while this node has no live peer (rule D16).
     lone_until: Time,
-    question: Question,
+    question: SyncRequest,
     hand_over: Option<HandOver>,
     /// Whether this process has written a key.
     has_written: bool,
-    fresh: Fresh,
+    fresh: UnsentWrites,
     disk: Disk,
     changes: Changes<Key>,
     /// Whether the table has become complete, and the application was not told.
@@ -154,14 +154,14 @@ impl Kv {
             is_kept: true,
             compares_recent: true,
             table: Table::default(),
-            stamps: Stamps::new(epoch, now),
+            stamps: TimestampSource::new(epoch, now),
             comparison: Comparison::new(KV),
             completeness: Completeness::Stopped,
             lone_until: Time::ZERO,
-            question: Question::new(),
+            question: SyncRequest::new(),
             hand_over: None,
             has_written: false,
-            fresh: Fresh::default(),
+            fresh: UnsentWrites::default(),
             disk: Disk::default(),
             changes: Changes::new(rng.next_u64()),
             is_news: false,
@@ -246,8 +246,8 @@ impl Kv {
     }
 
     pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.completeness = Completeness::Unmet;
-        self.lone_until = cx.now + complete::lone_wait(cx.config);
+        self.completeness = Completeness::NoContact;
+        self.lone_until = cx.now + initial_sync::lone_wait(cx.config);
         self.follow(peers, cx);
         self.arm_entries(cx);
         self.arm_persist(cx);
@@ -279,19 +279,19 @@ impl Kv {
     /// A member that was alone, and is told of others now, is no cluster of its own any more: it may lack what they have (rule D16).
     pub(crate) fn on_contacts(&mut self, peers: Peers<'_>) {
         if self.completeness.is_complete() && peers.is_in_group() && peers.may_publish().is_err() {
-            self.completeness = Completeness::Unmet;
+            self.completeness = Completeness::NoContact;
         }
     }
 
     /// Whether this node asks others for what it may lack. It exchanges nothing else with them then: all would come twice.
     fn is_asking(&self) -> bool {
-        let is_young = matches!(self.completeness, Completeness::Young { .. });
+        let is_young = matches!(self.completeness, Completeness::Syncing { .. });
         self.compares_recent && (is_young || self.hand_over.is_some())
     }
 
     /// Whether this node has started and met nobody yet.
     pub(crate) const fn has_met_nobody(&self) -> bool {
-        matches!(self.completeness, Completeness::Unmet)
+        matches!(self.completeness, Completeness::NoContact)
     }
 
     /// Stops when the node stops. The keys stay readable.
@@ -434,21 +434,21 @@ impl Kv {
         let taken = self.table.take(key, entry);
         let is_shown = || self.table.get(key.as_str()).is_some_and(entry::Entry::is_value);
         let is_news = match taken {
-            Taken::Older => return false,
-            Taken::Same => was_shown && !is_shown(),
-            Taken::Newer => was_shown || is_visible,
+            MergeResult::Older => return false,
+            MergeResult::Same => was_shown && !is_shown(),
+            MergeResult::Newer => was_shown || is_visible,
         };
         if is_news {
             self.changes.push(key.clone());
         }
-        if taken == Taken::Newer {
+        if taken == MergeResult::Newer {
             self.on_changed(key, purpose, cx);
         } else if self.disk.waits {
             // It is not only on this disk.
             self.compare(id_of(key));
         }
         self.arm_entries(cx);
-        taken == Taken::Newer
+        taken == MergeResult::Newer
     }
 
     /// Notes that a key has another entry. One that was written a moment ago leaves the comparison until it is quiet: a key that

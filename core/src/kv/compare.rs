@@ -16,12 +16,12 @@ use crate::membership::Peers;
 use crate::reconcile::{ItemFate, Partner, Table};
 use crate::wire::{KvPurpose, Reconcile};
 
-/// The keys that an exchange hands over. Their entries do not fit into datagrams and travel in parcels, so the keys are
-/// collected here.
+/// Collects the keys to transfer in an exchange. Their entries do not fit in datagrams and are sent as store
+/// payloads.
 #[derive(Debug, Default)]
-pub(super) struct Handed(pub(super) RefCell<Vec<NodeId>>);
+pub(super) struct RequestedKeys(pub(super) RefCell<Vec<NodeId>>);
 
-impl Table for Handed {
+impl Table for RequestedKeys {
     fn push_item(&self, id: NodeId, _: Time, _: &mut DatagramWriter<'_>) -> ItemFate {
         self.0.borrow_mut().push(id);
         ItemFate::Empty
@@ -38,7 +38,7 @@ impl Kv {
         if cx.now < self.full_until {
             return;
         }
-        let handed = Handed::default();
+        let handed = RequestedKeys::default();
         self.comparison.on_message(&handed, from, message, cx);
         self.serve(from.id, &handed.0.into_inner(), cx);
     }

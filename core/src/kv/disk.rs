@@ -6,9 +6,9 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::dirty::{DirtyKeys, Since};
 use super::entry::{Entry, STAMP_END, State};
 use super::table::id_of;
-use super::unsaved::{Since, Unsaved};
 use super::{Kv, Timer};
 use crate::api::boot::Boot;
 use crate::base::id::{NodeId, Slot};
@@ -43,7 +43,7 @@ pub(super) struct Disk {
     pub(super) waits: bool,
     /// What the whole table on the disk lacks. There is none if the driver may not know the small slots, and then the whole table is
     /// written after each change (rule D14).
-    unsaved: Option<Unsaved>,
+    unsaved: Option<DirtyKeys>,
 }
 
 impl Disk {
@@ -67,7 +67,7 @@ impl Disk {
     }
 
     pub(super) fn check(&self) {
-        self.unsaved.iter().for_each(Unsaved::check);
+        self.unsaved.iter().for_each(DirtyKeys::check);
     }
 }
 
@@ -93,14 +93,15 @@ impl Kv {
         let small = [Slot::KvRecent, Slot::KvLatest].map(|slot| (slot, content(slot)));
         let keeps_all = small.iter().all(|(_, content)| content.is_some());
         self.disk.written = now;
-        self.disk.unsaved = (keeps_all && config.store.persist_after > Duration::ZERO).then(Unsaved::default);
+        self.disk.unsaved =
+            (keeps_all && config.store.persist_after > Duration::ZERO).then(DirtyKeys::default);
         let Some(table) = content(Slot::Kv) else { return Ok(()) };
         self.disk.waits = content(Slot::Roster).is_some();
         let entries = KvEntries::read(table).map_err(|_| ConfigError::Restored { slot: Slot::Kv })?;
         check_stamps(Slot::Kv, entries)?;
         entries.iter().for_each(|item| self.restore_entry(&item, config, now));
         let hash = KvChanges::hash_of(table);
-        self.disk.unsaved = self.disk.unsaved.take().map(|_| Unsaved::restored(hash));
+        self.disk.unsaved = self.disk.unsaved.take().map(|_| DirtyKeys::restored(hash));
         for (slot, bytes) in small {
             // An empty one was never written.
             let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { continue };
@@ -114,7 +115,7 @@ impl Kv {
             }
             if slot == Slot::KvRecent {
                 self.disk.recent_bytes = if changes.belong_to(hash) { bytes.len() } else { 0 };
-                self.disk.unsaved.iter_mut().for_each(Unsaved::restored_recent);
+                self.disk.unsaved.iter_mut().for_each(DirtyKeys::restored_recent);
             }
         }
         self.forget_excess(now);
@@ -174,7 +175,7 @@ impl Kv {
 
     /// Writes the whole table if [`Slot::KvRecent`] has changes, which older releases cannot read.
     pub(super) fn compact(&mut self, cx: &mut Ctx<'_>) {
-        let is_writing = self.disk.unsaved.as_ref().is_some_and(Unsaved::awaits_table);
+        let is_writing = self.disk.unsaved.as_ref().is_some_and(DirtyKeys::awaits_table);
         if self.disk.recent_bytes > 0 && !is_writing {
             self.write_table(cx);
         }
@@ -183,7 +184,7 @@ impl Kv {
 
     /// Writes the whole table when the node stops, so that a member of an earlier version finds it, too.
     pub(super) fn persist_last(&mut self, cx: &mut Ctx<'_>) {
-        let lacks = self.disk.unsaved.as_ref().is_some_and(Unsaved::has_changes);
+        let lacks = self.disk.unsaved.as_ref().is_some_and(DirtyKeys::has_changes);
         let is_due = self.disk.has_changed || lacks || self.table.remembered_len() > 0;
         if is_due && cx.config.store.persist_after > Duration::ZERO {
             let before = self.disk.serial;

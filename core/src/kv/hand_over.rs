@@ -1,6 +1,6 @@
 //! A member that leaves hands over the keys that nobody else may have (rule D15).
 //!
-//! Before it announces its leave it asks another member the question of a newcomer (`complete`). That one requests what it lacks, and says
+//! Before it announces its leave it asks another member the question of a newcomer (`initial_sync`). That one requests what it lacks, and says
 //! at last that its table is equal. Members that leave at the same time could confirm each other, and all would go: so of two of them only
 //! the one with the greater id answers, and goes later.
 

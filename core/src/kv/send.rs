@@ -20,16 +20,16 @@ const REPAIR_BYTES: usize = 32 * 1_024;
 /// The most bytes that one message of an exchange brings. If there is more, the receiver compares again.
 const SERVED_BYTES: usize = 256 * 1_024;
 
-/// The keys that were written here and not sent yet. Of several writes of one key only the last one travels.
+/// Keys that were written locally and have not been sent. Only the last write of each key is sent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Fresh {
+pub(super) struct UnsentWrites {
     keys: BTreeSet<Key>,
     /// The same keys in the order of their first unsent write, so that a busy key cannot starve the others.
     order: VecDeque<Key>,
     pace: Pace,
 }
 
-impl Fresh {
+impl UnsentWrites {
     pub(super) fn push(&mut self, key: Key) {
         if self.keys.insert(key.clone()) {
             self.order.push_back(key);

@@ -7,7 +7,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Entry, State};
-use super::remembered::{Balance, Remembered};
+use super::tombstones::{Balance, Tombstones};
 use crate::base::id::{NodeId, hash64};
 use crate::base::key::Key;
 use crate::base::time::Time;
@@ -24,14 +24,14 @@ pub(super) struct Table {
     /// The keys whose value ends, or that are forgotten, by the time at which that happens.
     times: BTreeSet<(Time, Key)>,
     /// The keys without a value.
-    pub(super) remembered: Remembered,
+    pub(super) remembered: Tombstones,
     /// The bytes of all values, as they count against the quota.
     bytes: usize,
 }
 
-/// What has become of an entry of another member.
+/// The result of merging another member's entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum MergeResult {
     /// The local entry is newer.
     Older,
     /// Both are of one write, and have the earlier end now.
@@ -122,14 +122,14 @@ impl Table {
     }
 
     /// Takes the entry of another member: the later write stays, and of two copies of one write the one that ends earlier.
-    pub(super) fn take(&mut self, key: &Key, entry: Entry) -> Taken {
+    pub(super) fn take(&mut self, key: &Key, entry: Entry) -> MergeResult {
         let own = self.entries.get(key);
         let order = own.map_or(core::cmp::Ordering::Greater, |own| entry.rank().cmp(&own.rank()));
         match order {
-            core::cmp::Ordering::Less => Taken::Older,
+            core::cmp::Ordering::Less => MergeResult::Older,
             core::cmp::Ordering::Greater => {
                 self.set(key, entry);
-                Taken::Newer
+                MergeResult::Newer
             }
             core::cmp::Ordering::Equal => {
                 if let Some(mut own) = self.remove(key) {
@@ -137,7 +137,7 @@ impl Table {
                     own.is_restored = false;
                     self.set(key, own);
                 }
-                Taken::Same
+                MergeResult::Same
             }
         }
     }
@@ -185,7 +185,7 @@ impl Table {
 
     /// Remembers only so many deleted keys from here on.
     pub(super) fn remember(&mut self, deleted: usize) {
-        self.remembered = Remembered::new(deleted);
+        self.remembered = Tombstones::new(deleted);
         for (key, entry) in self.entries.iter().filter(|(_, entry)| !entry.is_value()) {
             self.remembered.insert(key, entry);
         }

@@ -7,7 +7,7 @@ use std::vec::Vec;
 use proptest::prelude::*;
 
 use super::entry::{Entry, STAMP_END, State};
-use super::table::{Due, Table, Taken};
+use super::table::{Due, MergeResult, Table};
 use super::{Cursor, Resync};
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command, Expect, Write};
@@ -499,7 +499,7 @@ fn key(text: &str) -> Key {
 
 #[test]
 fn no_write_has_a_stamp_that_others_refuse() {
-    let mut stamps = super::write::Stamps::new(u64::MAX, Time::ZERO);
+    let mut stamps = super::write::TimestampSource::new(u64::MAX, Time::ZERO);
     stamps.see(u64::MAX);
     let mut lan = Lan::with(1, &config());
     let (version, _) = lan.kv(1, [Write::put("k", "a")]);
@@ -545,11 +545,17 @@ proptest! {
 fn of_two_copies_of_one_write_the_one_that_ends_earlier_stays() {
     let mut table = Table::default();
     let copy = |life| entry((1, 5, life));
-    assert_eq!(table.take(&key("k"), copy(9)), Taken::Newer);
-    assert_eq!((table.take(&key("k"), copy(4)), table.next_due()), (Taken::Same, Some(Time::from_millis(4))));
-    assert_eq!((table.take(&key("k"), copy(7)), table.next_due()), (Taken::Same, Some(Time::from_millis(4))));
+    assert_eq!(table.take(&key("k"), copy(9)), MergeResult::Newer);
+    assert_eq!(
+        (table.take(&key("k"), copy(4)), table.next_due()),
+        (MergeResult::Same, Some(Time::from_millis(4)))
+    );
+    assert_eq!(
+        (table.take(&key("k"), copy(7)), table.next_due()),
+        (MergeResult::Same, Some(Time::from_millis(4)))
+    );
     let due = table.pop_due(Time::from_millis(4)).expect("it ends");
     assert_eq!(table.end(&due, Duration::from_secs(1)), Some(Due::Ended));
-    assert_eq!(table.take(&key("k"), copy(7)), Taken::Same);
+    assert_eq!(table.take(&key("k"), copy(7)), MergeResult::Same);
     assert_eq!(table.get("k").map(|own| own.state.clone()), Some(State::Ended), "what has ended stays so");
 }

@@ -17,9 +17,9 @@ use crate::error::Rejected;
 use crate::membership::Peers;
 use crate::wire::KvPurpose;
 
-/// The stamps of the writes of this node: its clock, and above all that it has seen (rule D9).
+/// Generates write timestamps from the clock, always above every timestamp seen so far (rule D9).
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Stamps {
+pub(super) struct TimestampSource {
     /// The first epoch of this process, in nanoseconds since 1970, and the time at which it began.
     epoch: u64,
     since: Time,
@@ -27,7 +27,7 @@ pub(super) struct Stamps {
     last: u64,
 }
 
-impl Stamps {
+impl TimestampSource {
     pub(super) fn new(epoch: u64, since: Time) -> Self {
         Self { epoch: epoch.min(EPOCH_CREDIBLE), since, last: 0 }
     }

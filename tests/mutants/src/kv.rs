@@ -54,7 +54,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-delete-of-another-member-is-no-news",
         checks: &["CK6"],
-        patches: &[(KV, "Taken::Newer => was_shown || is_visible", "Taken::Newer => is_visible")],
+        patches: &[(KV, "MergeResult::Newer => was_shown || is_visible", "MergeResult::Newer => is_visible")],
         by: By::WideSweep,
     },
     Mutant {

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::kv::entry::Entry;
-use crate::kv::table::{Table, Taken};
+use crate::kv::table::{MergeResult, Table};
 use crate::wire::{KvItem, KvState};
 
 const ENDED: KvState<'_> = KvState::Ended { hash: 0, rest: 9 };
@@ -34,7 +34,7 @@ enum Design {
 
 /// Returns whether the table had a later write, which members of earlier versions have forgotten.
 fn take(table: &mut Table, key: &Key, entry: &Entry) -> bool {
-    let is_older = table.take(key, entry.clone()) == Taken::Older;
+    let is_older = table.take(key, entry.clone()) == MergeResult::Older;
     while table.balance().is_some() {}
     is_older && table.get(key.as_str()).is_some_and(|own| table.is_earlier(key, own))
 }

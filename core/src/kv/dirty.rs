@@ -1,12 +1,14 @@
-//! What the larger slots on the disk lack, so that a small change writes little (rule D14).
+//! Tracks the changes that are missing from the larger disk slots, so that a small change needs only a small
+//! write (rule D14).
 //!
 //! ```text
 //! a change ─► kv-latest, 64 KiB ─► kv-recent ─► kv, the whole table
 //! ```
 //!
-//! A slot has all that has changed since the next larger one was written, and that one is written instead once the slot is full. No slot
-//! is ever emptied. The later write of a key wins when they are read, so after a crash between any two writes nothing is missing. The
-//! small slots name the tables to which they belong, because another program may replace the table alone, or remove it.
+//! Each slot holds all changes since the next larger slot was written. When a slot is full, the larger one is
+//! written instead. Slots are never cleared, and on loading the later write of a key wins, so a crash between
+//! any two writes loses nothing. The small slots identify the tables that they extend, because another
+//! program may replace or remove only the table.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -26,9 +28,9 @@ const TABLES_MAX: usize = 8;
 /// The bytes of an entry beside its key and value: some numbers, and the names of the tables.
 const SPARE_BYTES: usize = 128;
 
-/// The changes that the larger slots lack. Each has a number.
+/// The changes that are missing from the larger slots, each with a sequence number.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Unsaved {
+pub(super) struct DirtyKeys {
     /// The table on the disk, if there is one, and those that are being written.
     tables: Vec<Written>,
     /// The serial of the latest table that is known to be on the disk.
@@ -45,7 +47,7 @@ pub(super) struct Unsaved {
     forgotten: BTreeMap<Key, Entry>,
 }
 
-/// A table that was handed to the disk.
+/// A table that has been submitted to the disk.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Written {
     serial: u64,
@@ -54,7 +56,7 @@ struct Written {
     number: u64,
 }
 
-/// The changes that a slot has.
+/// Selects the changes that a slot contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Since {
     /// Those since the table was written.
@@ -63,7 +65,7 @@ pub(super) enum Since {
     Recent,
 }
 
-impl Unsaved {
+impl DirtyKeys {
     /// Begins with the table of this hash on the disk.
     pub(super) fn restored(hash: u64) -> Self {
         Self { tables: Vec::from([Written { serial: 0, hash, number: 0 }]), ..Self::default() }

@@ -1,22 +1,22 @@
-//! Initial sync: whether a member has a complete replica of the KV store (rule D12).
+//! The initial sync, which determines when a member has all KV keys (rule D12).
 //!
-//! A member that has just started asks others whether they have more than it. Their tables take part as a whole, with the keys that
-//! have changed a moment ago, which no other comparison has.
+//! A member that has just started compares its table with those of other members. Unlike any other
+//! comparison, this one covers the whole table, including recently changed keys.
 //!
 //! ```text
-//! newcomer ── Compare: the fingerprints of all that it has ─► complete member
-//!     ◄── what it lacks; then it asks again ─────────────────────┤
-//!     ◄── Compare that grants nothing: the fingerprints of the same parts
+//! new member ── Compare: fingerprints of its whole table ─► synced member
+//!     ◄── the missing entries; the request is then repeated ───┤
+//!     ◄── Compare without a grant: fingerprints of the same parts
 //! ```
 //!
-//! The newcomer is complete once each part was equal in one of these answers. All parts are hardly ever equal at once in a group that
-//! writes all the time, because some writes are on their way.
+//! The sync is complete once every part has matched in at least one response. Under continuous writes all
+//! parts rarely match at the same time, because some writes are always in flight.
 
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::compare::{Handed, fingerprint_of};
+use super::compare::{RequestedKeys, fingerprint_of};
 use super::{Kv, Timer};
 use crate::base::deadlines::Deadlines;
 use crate::base::id::NodeId;
@@ -46,16 +46,16 @@ const OF_COMPLETE: u32 = 0;
 /// The same from a member that may lack keys itself.
 const OF_YOUNG: u32 = 1;
 
-/// Whether the table of this node has all keys, as far as it can tell.
+/// The progress of the initial sync, as far as this node can determine it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Completeness {
     /// The node does not run.
     Stopped,
     /// The node runs, and has met no member yet.
-    Unmet,
+    NoContact,
     /// It may lack keys. From this time on it is complete as soon as its table is equal to that of a complete member of an earlier
     /// version: by then all earlier writes take part in the comparison, and later ones reach this node.
-    Young {
+    Syncing {
         comparable: Time,
     },
     Complete,
@@ -65,7 +65,7 @@ impl Completeness {
     /// The state after the first contact, and the time at which the table counts as complete although no other one was.
     pub(super) fn met(config: &Config, now: Time) -> (Self, Time) {
         let comparable = now + config.broadcast.quiet_after * 2;
-        (Self::Young { comparable }, comparable.max(now + config.membership.probe_interval * PERIODS))
+        (Self::Syncing { comparable }, comparable.max(now + config.membership.probe_interval * PERIODS))
     }
 
     pub(super) const fn is_complete(self) -> bool {
@@ -74,13 +74,13 @@ impl Completeness {
 
     /// Whether the table becomes complete if it is equal to a complete one of an earlier version.
     pub(super) fn may_end(self, now: Time) -> bool {
-        matches!(self, Self::Young { comparable } if now >= comparable)
+        matches!(self, Self::Syncing { comparable } if now >= comparable)
     }
 }
 
-/// The question of a member that has just started, and the exchange about it.
+/// The sync request of a member that has just started, and the state of its exchange.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Question {
+pub(super) struct SyncRequest {
     exchange: Exchange,
     /// Whom to ask next: the member that has sent something new.
     next: Option<Partner>,
@@ -94,7 +94,7 @@ pub(super) struct Question {
     pause: Duration,
 }
 
-impl Question {
+impl SyncRequest {
     pub(super) const fn new() -> Self {
         let exchange = Exchange::new(KV_RECENT);
         Self { exchange, next: None, asked: None, equal: 0, heard: None, pause: Duration::ZERO }
@@ -105,7 +105,7 @@ impl Kv {
     /// Begins to ask, after the first contact.
     pub(super) fn start_asking(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let exchange = self.question.exchange.clone();
-        self.question = Question { exchange, ..Question::new() };
+        self.question = SyncRequest { exchange, ..SyncRequest::new() };
         self.question.pause = cx.config.membership.reconcile_interval;
         self.ask(peers, cx);
     }
@@ -171,7 +171,7 @@ impl Kv {
         if cx.now < self.full_until {
             return;
         }
-        let handed = Handed::default();
+        let handed = RequestedKeys::default();
         let is_asked = matches!(message, Reconcile::Compare(asked) if asked.parts().is_some());
         let tells = is_asked && self.may_confirm(from.id);
         let credit = if self.completeness.is_complete() { OF_COMPLETE } else { OF_YOUNG };
@@ -230,7 +230,7 @@ impl Kv {
 
     /// Leaves time for the initial sync if the first contact comes just before the timeout (rule D16).
     pub(crate) fn on_first_contact(&mut self, cx: &Ctx<'_>) {
-        if let (Completeness::Young { .. }, Some(due)) =
+        if let (Completeness::Syncing { .. }, Some(due)) =
             (self.completeness, self.deadlines.at(Timer::Complete))
         {
             let synced = cx.now + cx.config.membership.probe_interval * PERIODS_AFTER_CONTACT;

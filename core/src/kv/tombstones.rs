@@ -1,11 +1,12 @@
-//! Which keys without a value are remembered (rule D10).
+//! Tombstone retention for deleted and expired keys (rule D10).
 //!
 //! ```text
-//! earlier: only what lasts ◄── latest: whatever it is ◄── a key is deleted, or its value ends
+//! earlier: lasting tombstones only ◄── latest: any tombstone ◄── a key is deleted or expires
 //! ```
 //!
-//! Values that end in great numbers, such as sessions, push each other out, and no delete. Whatever the order in which two members hear of
-//! the same keys, they remember the same ones.
+//! Values that expire in large numbers, such as sessions, evict each other's tombstones but never that of a
+//! delete. Two members that receive the same keys retain the same tombstones, in whatever order the keys
+//! arrive.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -15,24 +16,25 @@ use super::entry::Entry;
 use crate::base::key::Key;
 use crate::base::limits::KV_REMEMBERED_MAX;
 
-/// The place of a key: the stamp of its last write, and the key itself.
-type Place = (u64, Key);
+/// Orders tombstones by the timestamp of the key's last write, then by key.
+type SortKey = (u64, Key);
 
+/// The retained tombstones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Remembered {
+pub(super) struct Tombstones {
     /// The most keys of each kind.
     max: usize,
     /// Whether only the latest ones are kept, as by members of earlier versions.
     only_latest: bool,
     /// The latest ones, and whether each [lasts](Entry::lasts). Members of earlier versions have only these.
-    latest: BTreeMap<Place, bool>,
+    latest: BTreeMap<SortKey, bool>,
     /// Earlier ones, which all last.
-    earlier: BTreeSet<Place>,
+    earlier: BTreeSet<SortKey>,
     /// How many of both last.
     lasting: usize,
 }
 
-/// What [`Remembered::balance`] has found.
+/// The result of [`Tombstones::balance`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Balance {
     /// The key is one of the earlier ones now, or is none of them any more.
@@ -41,13 +43,13 @@ pub(super) enum Balance {
     Excess(Key),
 }
 
-impl Default for Remembered {
+impl Default for Tombstones {
     fn default() -> Self {
         Self::new(KV_REMEMBERED_MAX)
     }
 }
 
-impl Remembered {
+impl Tombstones {
     pub(super) const fn new(max: usize) -> Self {
         Self { max, only_latest: false, latest: BTreeMap::new(), earlier: BTreeSet::new(), lasting: 0 }
     }
