@@ -1,17 +1,17 @@
 //! Which roster counts here.
 //!
 //! ```text
-//! a command (`change`) ───────────┐           ┌─► the own record names it, and others ask for it (`spread`)
-//! another member (`spread`) ──────┼─► `own` ──┼─► the disk, beside the life of the cluster (`disk`)
-//! the disk, if it wakes (`sleep`) ┘           └─► who votes, who is shown, and who must be silent
+//! a command (`change`) ───────────┐           ┌─► the own record names it, and others ask for it (`fetch`)
+//! another member (`fetch`) ──────┼─► `local` ──┼─► the disk, beside the life of the cluster (`disk`)
+//! the disk, if it wakes (`verify`) ┘           └─► who votes, who is shown, and who must be silent
 //! ```
 
 mod change;
 mod disk;
-mod given_up;
-mod own;
-mod sleep;
-mod spread;
+mod fetch;
+mod local;
+mod verify;
+mod vote_removal;
 
 use alloc::vec::Vec;
 
@@ -32,9 +32,9 @@ use crate::context::Ctx;
 use crate::error::{ConfigError, Rejected};
 use crate::membership::{Peers, RosterNews};
 use disk::Disk;
-use spread::{Fetch, Served};
+use fetch::{Fetch, Served};
 
-pub(crate) use own::OwnRoster;
+pub(crate) use local::LocalRoster;
 
 /// The deadlines of the roster. Those that are due together fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -49,9 +49,9 @@ pub(super) enum Timer {
     GivenUp,
 }
 
-/// A change of the roster of which membership was not told.
+/// A roster change that has not yet been passed to membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum News {
+pub(crate) enum RosterEvent {
     /// This node has made it.
     Own,
     /// It comes from another member, from the disk or with the time.
@@ -61,10 +61,10 @@ pub(crate) enum News {
 /// The roster of one node, and all that decides which one that is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Rosters {
-    pub(crate) own: OwnRoster,
+    pub(crate) own: LocalRoster,
     /// The roster that the local record advertises.
     named: RosterRef,
-    pub(crate) news: Option<News>,
+    pub(crate) news: Option<RosterEvent>,
     /// Whether the quorum must look at the roster again.
     pub(super) has_changed: bool,
     /// The time from which on this node is silent, if its domain is inactive.
@@ -81,7 +81,7 @@ pub(crate) struct Rosters {
     /// Whether the map of the disk may be shown to others: it belongs to the life of this roster.
     pub(crate) trusts_disk: bool,
     /// The roster that has just given way to that of another life, and the member that holds this one.
-    left: Option<(OwnRoster, NodeId)>,
+    left: Option<(LocalRoster, NodeId)>,
     /// The cluster of which the application was told last that it has joined this one.
     met: Life,
     pub(super) deadlines: Deadlines<Timer>,
@@ -93,11 +93,11 @@ impl Rosters {
         let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
         let lives = slot(Slot::Life).map_or(Ok(Lives::default()), Lives::read);
         let lives = lives.map_err(|_| ConfigError::Restored { slot: Slot::Life })?;
-        let own = OwnRoster::new(boot.id, slot(Slot::Roster), &lives);
+        let own = LocalRoster::new(boot.id, slot(Slot::Roster), &lives);
         let own = own.ok_or(ConfigError::Restored { slot: Slot::Roster })?;
         Ok(Self {
             named: own.held,
-            news: own.roster.as_ref().map(|_| News::Heard),
+            news: own.roster.as_ref().map(|_| RosterEvent::Heard),
             has_changed: false,
             silent_from: None,
             fetch: None,
@@ -145,7 +145,7 @@ impl Rosters {
     /// Takes the news of a changed roster. If votes are `durable`, the record names a version once it is on
     /// the disk: the leader counts on it (rule E2).
     pub(crate) fn take_news(&mut self, durable: bool) -> Option<RosterNews<'_>> {
-        let is_own = self.news.take()? == News::Own;
+        let is_own = self.news.take()? == RosterEvent::Own;
         let held = self.own.held;
         if !durable || self.disk.has(held.version) {
             self.named = held;
@@ -158,7 +158,7 @@ impl Rosters {
     pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
         self.disk.on_stored(slot, serial, cx);
         if self.named != self.own.held {
-            self.news.get_or_insert(News::Heard);
+            self.news.get_or_insert(RosterEvent::Heard);
         }
         self.has_changed = true;
     }
@@ -178,9 +178,16 @@ impl Rosters {
     }
 
     /// Holds another roster from now on.
-    fn adopt(&mut self, roster: Roster, held: RosterRef, bytes: Vec<u8>, news: News, cx: &mut Ctx<'_>) {
+    fn adopt(
+        &mut self,
+        roster: Roster,
+        held: RosterRef,
+        bytes: Vec<u8>,
+        news: RosterEvent,
+        cx: &mut Ctx<'_>,
+    ) {
         let overruled = held.version.number() == self.own.held.version.number();
-        self.own = OwnRoster { me: self.own.me, roster: Some(roster), held, bytes };
+        self.own = LocalRoster { me: self.own.me, roster: Some(roster), held, bytes };
         self.news = Some(news);
         self.has_changed = true;
         self.silent_from = None;
@@ -196,7 +203,7 @@ impl Rosters {
     pub(super) fn on_tick(&mut self, token: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         while let Some(timer) = self.deadlines.pop_due(cx.now) {
             match timer {
-                Timer::Silence => self.news = Some(News::Heard),
+                Timer::Silence => self.news = Some(RosterEvent::Heard),
                 Timer::Fetch => self.find_later(peers, cx),
                 Timer::Asleep => self.on_long_sleep(peers, cx),
                 Timer::GivenUp => self.on_given_up(token, peers, cx),

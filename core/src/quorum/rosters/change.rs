@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::{News, Rosters};
+use super::{RosterEvent, Rosters};
 use crate::api::command::Answer;
 use crate::api::life::Life;
 use crate::api::roster::{Roster, RosterChange, RosterVersion, Rule, Seat};
@@ -58,7 +58,7 @@ impl Rosters {
         let held =
             RosterRef { life: Some(life), version: RosterVersion::of(number, &bytes), is_verified: true }
                 .in_place_of(self.own.held);
-        self.adopt(roster, held, bytes, News::Own, cx);
+        self.adopt(roster, held, bytes, RosterEvent::Own, cx);
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! The roster that this node holds, and what follows from it and the members alone.
+//! This node's roster, and the values derived solely from it and the member table.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -13,9 +13,9 @@ use crate::error::Rejected;
 use crate::membership::Peers;
 use crate::status::Tally;
 
-/// The roster that this node holds.
+/// This node's current roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct OwnRoster {
+pub(crate) struct LocalRoster {
     pub(crate) me: NodeId,
     pub(crate) roster: Option<Roster>,
     pub(crate) held: RosterRef,
@@ -23,7 +23,7 @@ pub(crate) struct OwnRoster {
     pub(super) bytes: Vec<u8>,
 }
 
-impl OwnRoster {
+impl LocalRoster {
     /// Reads the roster from its slot on the disk, if there is one. It sleeps: it may be an old one.
     pub(super) fn new(me: NodeId, slot: Option<&[u8]>, lives: &Lives) -> Option<Self> {
         let Some(slot) = slot else {

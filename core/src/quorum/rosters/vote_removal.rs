@@ -1,10 +1,11 @@
-//! Vote removal: a voter that leaves permanently flags this, and the leader removes its vote (rule E18).
+//! Vote removal: a member that leaves permanently requests it, and the leader changes the roster (rule E18).
 //!
 //! ```text
-//! GiveUpVote ─► flag in the local record ─► roster without the vote ─► a majority holds it ─► flag cleared
+//! GiveUpVote ─► flag in the local record ─► roster without the vote ─► a majority has it ─► flag cleared
 //! ```
 //!
-//! The flag outlasts a leave as long as the record is spread. Each vote is a change of its own (rule E2).
+//! The flag survives a leave for as long as the record is gossiped. Each vote is removed in a separate roster
+//! change (rule E2).
 
 use super::{Rosters, Timer};
 use crate::api::command::Answer;

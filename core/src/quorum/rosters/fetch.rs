@@ -1,5 +1,5 @@
-//! How a roster reaches all members: each record names the version that its member holds, and members with an
-//! earlier one ask for it, part by part.
+//! Roster distribution. Each member's record carries its roster version, and members with an older version
+//! fetch the roster in parts.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{News, Rosters, Timer};
+use super::{RosterEvent, Rosters, Timer};
 use crate::api::action::Notice;
 use crate::api::roster::{Roster, RosterVersion};
 use crate::api::roster_ref::RosterRef;
@@ -23,7 +23,7 @@ use crate::wire::{RosterAsk, RosterPart};
 /// The number of parts that answer one question.
 const PARTS: usize = 8;
 
-/// A roster that is being fetched.
+/// A roster fetch in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fetch {
     /// What the member that is asked names.
@@ -75,7 +75,7 @@ impl Fetch {
     }
 }
 
-/// The bytes of rosters that members were sent since a time.
+/// The number of roster bytes sent to each member since a given time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Served {
     since: Time,
@@ -109,7 +109,7 @@ impl Rosters {
         if theirs.version == own.version {
             self.leave_aside(theirs, id, cx);
             self.own.held = own.replaced_by(theirs, &self.own.bytes);
-            self.news.get_or_insert(News::Heard);
+            self.news.get_or_insert(RosterEvent::Heard);
         } else if self.fetch.as_ref().is_none_or(|fetch| theirs.supersedes(fetch.held)) {
             let failures = self.fetch.as_ref().map_or(0, |fetch| fetch.failures);
             self.read(Fetch::new(theirs, id, failures), peers, cx);
@@ -226,7 +226,7 @@ impl Rosters {
         if own.gives_way_to(theirs) {
             self.leave_aside(theirs, from, cx);
             let held = own.replaced_by(theirs, &bytes);
-            self.adopt(roster, held, bytes, News::Heard, cx);
+            self.adopt(roster, held, bytes, RosterEvent::Heard, cx);
         }
     }
 }

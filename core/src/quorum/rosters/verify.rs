@@ -1,12 +1,13 @@
-//! The sleep of a roster from a disk, and what happens to it when another life takes its place (rule E17).
+//! Verification of a roster loaded from disk, and its replacement by another generation (rule E17).
 //!
-//! An old disk must change nobody. So its roster is shown and kept, and nothing follows from it, until most
-//! of its voters are together again or a live member of the same life is awake.
+//! Stale state must not affect other members. A loaded roster is therefore visible and retained, but has no
+//! effect until a majority of its voters are in contact again or a live member of the same generation has a
+//! verified roster.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::{News, OwnRoster, Rosters, Timer};
+use super::{LocalRoster, RosterEvent, Rosters, Timer};
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::roster::Seat;
@@ -52,7 +53,7 @@ impl Rosters {
     fn wake(&mut self, peers: Peers<'_>) {
         let held = self.own.held;
         self.own.held.is_verified = true;
-        self.news.get_or_insert(News::Heard);
+        self.news.get_or_insert(RosterEvent::Heard);
         self.deadlines.cancel(Timer::Asleep);
         if held.known_life().is_unknown() {
             let same = peers.live_held().filter(|(_, other)| other.version == held.version);
@@ -98,7 +99,9 @@ impl Rosters {
     /// Reports what was archived: the roster and, if it was unverified, `keys` keys of the map. Returns
     /// whether it was unverified.
     pub(crate) fn tell_left(&mut self, keys: usize, cx: &mut Ctx<'_>) -> bool {
-        let Some((OwnRoster { roster: Some(roster), held, .. }, to)) = self.left.take() else { return false };
+        let Some((LocalRoster { roster: Some(roster), held, .. }, to)) = self.left.take() else {
+            return false;
+        };
         let keys = if held.is_unverified() { keys } else { 0 };
         let stays = held == self.own.held;
         if stays && keys == 0 {

@@ -1,4 +1,4 @@
-//! Voters that are named on every machine alike, for a cluster that has no roster yet.
+//! Creates the first roster of a cluster from a list of voters that is configured identically on every host.
 
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
