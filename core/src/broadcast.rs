@@ -21,21 +21,21 @@
 //! - First phases: `relay`, `push` and `collect`.
 //! - `repair` fetches missed messages, `reports` tracks delivery, and `unattributed` buffers messages from
 //!   unknown origins.
-//! - Coordination: `submit` (the command), `delivery` (receiving and delivering), `parcel` (store payloads),
-//!   `question` (queries) and `read` (public views).
+//! - Coordination: `submit` (the command), `delivery` (receiving and delivering), `store_payload` (store payloads),
+//!   `queries` (queries) and `read` (public views).
 
 mod by_member;
 mod collect;
 mod delivery;
 mod log;
-mod parcel;
 mod push;
-mod question;
+mod queries;
 mod queue;
 mod read;
 mod relay;
 mod repair;
 mod reports;
+mod store_payload;
 mod submit;
 mod unattributed;
 
@@ -65,7 +65,7 @@ use collect::Collector;
 use log::Log;
 use log::cache::Handle;
 use push::Pushes;
-use question::Questions;
+use queries::DeliveredQueries;
 use queue::{Queue, member_hash};
 use relay::Relay;
 use relay::links::Links;
@@ -73,8 +73,8 @@ use repair::Repairs;
 use reports::Reports;
 use unattributed::Unattributed;
 
-pub(crate) use parcel::{Flow, Pace, Parcel};
 pub use read::{Mark, Pending, Report, Usage};
+pub(crate) use store_payload::{Flow, Pace, StorePayload};
 
 pub use crate::api::action::Reached;
 pub use crate::config::{FirstPhase, History, Order, PersistSeen, Ratio, Repair, Rounds};
@@ -118,16 +118,16 @@ pub(crate) struct Broadcast {
     unattributed: Unattributed,
     /// The parcels that have arrived in this call, and who sent them.
     arrived: VecDeque<(NodeId, Handle)>,
-    questions: Questions,
+    questions: DeliveredQueries,
     deadlines: Deadlines<Timer>,
     rng: Rng,
     /// Whether the node is not running.
     stopped: bool,
 }
 
-/// The machines of the broadcast.
+/// The components of the broadcast subsystem.
 #[derive(Debug)]
-struct Machines<'a> {
+struct BroadcastParts<'a> {
     relay: &'a mut Relay,
     pushes: &'a mut Pushes,
     collector: &'a mut Collector,
@@ -135,9 +135,9 @@ struct Machines<'a> {
     reports: &'a mut Reports,
 }
 
-/// The context of one call of a machine of the broadcast: all that the machine is given beside its own state.
+/// Everything that a broadcast component may access during one call, apart from its own state.
 #[derive(Debug)]
-struct Tools<'a, 'c> {
+struct BroadcastCtx<'a, 'c> {
     log: &'a mut Log,
     queue: &'a mut Queue,
     links: &'a mut Links,
@@ -149,7 +149,7 @@ struct Tools<'a, 'c> {
     cx: &'a mut Ctx<'c>,
 }
 
-impl<'c> Tools<'_, 'c> {
+impl<'c> BroadcastCtx<'_, 'c> {
     const fn settings(&self) -> &'c BroadcastConfig {
         &self.cx.config.broadcast
     }
@@ -211,7 +211,7 @@ impl Broadcast {
             reports: Reports::default(),
             unattributed: Unattributed::default(),
             arrived: VecDeque::new(),
-            questions: Questions::default(),
+            questions: DeliveredQueries::default(),
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Broadcast),
             stopped: true,
@@ -234,7 +234,7 @@ impl Broadcast {
         &'a mut self,
         peers: Peers<'a>,
         cx: &'a mut Ctx<'c>,
-    ) -> (Machines<'a>, Tools<'a, 'c>) {
+    ) -> (BroadcastParts<'a>, BroadcastCtx<'a, 'c>) {
         let Self {
             log,
             queue,
@@ -249,8 +249,8 @@ impl Broadcast {
             stopped,
             ..
         } = self;
-        let machines = Machines { relay, pushes, collector, repair, reports };
-        (machines, Tools { log, queue, links, deadlines, rng, stopped: *stopped, peers, cx })
+        let machines = BroadcastParts { relay, pushes, collector, repair, reports };
+        (machines, BroadcastCtx { log, queue, links, deadlines, rng, stopped: *stopped, peers, cx })
     }
 
     /// The root of the fingerprint tree of the marks.

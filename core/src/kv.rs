@@ -51,7 +51,7 @@ use crate::base::key::Key;
 use crate::base::limits::KV_RETURNS_TOLD_MAX;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::{Time, nanos};
-use crate::broadcast::Parcel;
+use crate::broadcast::StorePayload;
 use crate::config::Config;
 use crate::context::Ctx;
 use crate::error::{ConfigError, Misbehavior};
@@ -140,7 +140,7 @@ pub(crate) struct Kv {
     forgetful: Option<Time>,
     /// The returned values of which the application was told, and since when they are counted.
     returns: (Time, usize),
-    parcels: VecDeque<Parcel>,
+    parcels: VecDeque<StorePayload>,
     deadlines: Deadlines<Timer>,
     rng: Rng,
 }

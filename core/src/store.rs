@@ -45,7 +45,7 @@ use crate::base::id::{NodeId, Slot};
 use crate::base::key::Key;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
-use crate::broadcast::Parcel;
+use crate::broadcast::StorePayload;
 use crate::config::Config;
 use crate::context::Ctx;
 use crate::error::{ConfigError, Misbehavior};
@@ -109,7 +109,7 @@ pub(crate) struct Store {
     changes: Changes<(NodeId, Key)>,
     keeps_left: bool,
     /// Segments that the broadcast is to bring to others.
-    parcels: VecDeque<Parcel>,
+    parcels: VecDeque<StorePayload>,
     deadlines: Deadlines<Timer>,
     rng: Rng,
 }
@@ -174,7 +174,7 @@ impl Store {
     }
 
     /// Removes and returns the next parcel that the broadcast is to send.
-    pub(crate) fn pop_parcel(&mut self) -> Option<Parcel> {
+    pub(crate) fn pop_parcel(&mut self) -> Option<StorePayload> {
         self.parcels.pop_front()
     }
 
@@ -367,7 +367,7 @@ impl Store {
             let from = if from >= map.floor || floor == map.floor { from } else { 0 };
             let bytes = map.cut(from, share, cx.now);
             let id = StoreWrite::new(owner, epoch, self.rng.next_u64());
-            self.parcels.push_back(Parcel { id, to: Some(to.id), bytes });
+            self.parcels.push_back(StorePayload { id, to: Some(to.id), bytes });
             cx.stats.maps_served += 1;
         }
     }

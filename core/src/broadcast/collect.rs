@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::log::cache::{Cached, Handle};
 use super::queue::{Transmission, member_hash};
 use super::relay::Relay;
-use super::{Timer, Tools};
+use super::{BroadcastCtx, Timer};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::{Errand, Payload};
@@ -43,7 +43,7 @@ impl Collector {
         handle: Handle,
         every: Duration,
         relay: &mut Relay,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         let pieces = tools.log.cache.get(handle).map_or(0, Cached::pieces);
         if pieces != 1 {
@@ -66,7 +66,13 @@ impl Collector {
     }
 
     /// Adds a message to the next batch.
-    pub(super) fn add(&mut self, id: Payload, handle: Handle, every: Duration, tools: &mut Tools<'_, '_>) {
+    pub(super) fn add(
+        &mut self,
+        id: Payload,
+        handle: Handle,
+        every: Duration,
+        tools: &mut BroadcastCtx<'_, '_>,
+    ) {
         let due = tools.cx.now + every;
         self.due = if self.batch.is_empty() { due } else { self.due.min(due) };
         tools.arm_by(Timer::Collect, self.due);
@@ -75,7 +81,7 @@ impl Collector {
     }
 
     /// Notes that the hub has sent an own message on.
-    pub(super) fn on_collected(&mut self, id: Payload, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_collected(&mut self, id: Payload, tools: &mut BroadcastCtx<'_, '_>) {
         if let Some(place) = self.awaited.iter().position(|(_, awaited, ..)| *awaited == id) {
             self.awaited.remove(place);
             if let Some(handle) = tools.log.find(id) {
@@ -85,13 +91,13 @@ impl Collector {
     }
 
     /// Sends the batch now, because the node leaves.
-    pub(super) fn flush(&mut self, relay: &mut Relay, tools: &mut Tools<'_, '_>) {
+    pub(super) fn flush(&mut self, relay: &mut Relay, tools: &mut BroadcastCtx<'_, '_>) {
         self.due = tools.cx.now;
         self.on_due(relay, tools);
     }
 
     /// Sends the batch, and relays own messages that did not come back in one.
-    pub(super) fn on_due(&mut self, relay: &mut Relay, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_due(&mut self, relay: &mut Relay, tools: &mut BroadcastCtx<'_, '_>) {
         let now = tools.cx.now;
         if !self.batch.is_empty() && self.due <= now {
             let batch = core::mem::take(&mut self.batch);
@@ -121,7 +127,7 @@ impl Collector {
     }
 
     /// Forgets everything, because the node stops.
-    pub(super) fn stop(&mut self, tools: &mut Tools<'_, '_>) {
+    pub(super) fn stop(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
         let awaited = self.awaited.iter().map(|(_, _, handle, _)| *handle);
         let held = self.batch.iter().map(|(_, handle)| *handle).chain(awaited);
         held.for_each(|handle| tools.log.cache.release(handle));

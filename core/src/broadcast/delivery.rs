@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::log::cache::{Fresh, Handle};
-use super::log::{Event, Taken};
+use super::log::{Event, InsertResult};
 use super::{Broadcast, Received, Timer, relay, repair};
 use crate::api::action::Notice;
 use crate::base::id::{Incarnation, MemberState, NodeId, Slot};
@@ -105,7 +105,7 @@ impl Broadcast {
         let hidden = !is_visible && id.origin() != self.log.me();
         let fresh = Fresh { id, item: item.bytes(), age, hops: received.hops.max(1), hidden };
         match self.log.take(&fresh, cx) {
-            Taken::New(handle) => {
+            InsertResult::New(handle) => {
                 self.settle(peers, cx);
                 let (machines, tools) = &mut self.parts(peers, cx);
                 match id {
@@ -115,11 +115,11 @@ impl Broadcast {
                 self.run_errand(from, id, errand, Some(handle), peers, cx);
                 self.log.shrink(cx.config.broadcast.cache_bytes_max as usize);
             }
-            Taken::Known => {
+            InsertResult::Known => {
                 cx.stats.broadcasts_duplicate += 1;
                 self.run_errand(from, id, errand, None, peers, cx);
             }
-            Taken::Full => {
+            InsertResult::Full => {
                 if let Payload::Broadcast(id) = id {
                     self.repair.on_unwanted(id);
                 }

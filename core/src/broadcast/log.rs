@@ -7,16 +7,19 @@
 //! ```
 //!
 //! The log sends nothing and draws no random numbers. The consequences of a change are left as [`Event`]s, which its owner
-//! pops in the order in which they arose. Files: [`epoch`] (one of them), [`seen`] (numbers), [`ages`] (times), [`cache`] (payloads), [`reassembly`]
-//! (items that came in pieces), [`disk`] (the seen set that survives a restart), [`parcels`] (what is relayed for other machines).
+//! pops in the order in which they arose.
+//!
+//! Files: [`epoch`] (one epoch), [`seen`] (sequence numbers), [`ages`] (times), [`cache`] (payloads),
+//! [`reassembly`] (fragmented items), [`disk`] (the persisted seen set), [`store_payloads`] (data relayed for
+//! other subsystems).
 
 mod ages;
 pub(super) mod cache;
 mod disk;
 mod epoch;
-mod parcels;
 mod reassembly;
 pub(super) mod seen;
+mod store_payloads;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -35,9 +38,9 @@ use crate::wire::{Payload, Run, State};
 use cache::{Cache, Cached, Fresh, Handle};
 use disk::SeenSet;
 pub(super) use epoch::Epoch;
-use parcels::Parcels;
 use reassembly::Reassembly;
 use seen::{Seen, Take};
+use store_payloads::StorePayloads;
 
 /// What was sent so soon after this node has joined may have been sent before: the times of two members differ by that of a datagram.
 const SAME_MOMENT: Duration = Duration::from_millis(50);
@@ -65,7 +68,7 @@ pub(super) struct Log {
     largest: (NodeId, usize),
     pub(super) cache: Cache,
     pub(super) reassembly: Reassembly,
-    pub(super) parcels: Parcels,
+    pub(super) parcels: StorePayloads,
     pub(super) disk: SeenSet,
     events: VecDeque<Event>,
 }
@@ -79,9 +82,9 @@ struct Origin {
     bytes: usize,
 }
 
-/// The result of taking a message.
+/// The result of inserting a message into the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum InsertResult {
     /// The message is new, and kept from now on.
     New(Handle),
     /// The message has been received before, or is not wanted.
@@ -123,7 +126,7 @@ impl Log {
             largest: (me, 0),
             cache: Cache::default(),
             reassembly: Reassembly::new(),
-            parcels: Parcels::default(),
+            parcels: StorePayloads::default(),
             disk: SeenSet::default(),
             events: VecDeque::new(),
         }
@@ -332,20 +335,20 @@ impl Log {
     }
 
     /// Takes a message that was received.
-    pub(super) fn take(&mut self, fresh: &Fresh<'_>, cx: &Ctx<'_>) -> Taken {
+    pub(super) fn take(&mut self, fresh: &Fresh<'_>, cx: &Ctx<'_>) -> InsertResult {
         let id = match fresh.id {
             Payload::Broadcast(id) => id,
             Payload::StoreWrite(id) => {
                 if self.parcels.find(id).is_some() {
-                    return Taken::Known;
+                    return InsertResult::Known;
                 }
                 self.reassembly.remove(fresh.id);
-                return Taken::New(self.parcels.keep(id, fresh, &mut self.cache, cx.now));
+                return InsertResult::New(self.parcels.keep(id, fresh, &mut self.cache, cx.now));
             }
         };
         let MessageId { origin, epoch, seq } = id;
         if self.is_own(origin, epoch) || !self.open(origin, epoch, cx) {
-            return Taken::Known;
+            return InsertResult::Known;
         }
         let age = fresh.age;
         let predates = age > Duration::ZERO
@@ -354,19 +357,19 @@ impl Log {
         if predates || self.is_ended(origin, epoch, cx) {
             self.compare_with_former(origin);
             self.learn(id, age, cx);
-            return Taken::Known;
+            return InsertResult::Known;
         }
         // The next message in order may free others, so it has room for longer.
         let [is_full, is_brimful] = [4, 1].map(|share| self.is_full(fresh.cost(), share, cx));
-        let Some(known) = self.get_mut(origin, epoch) else { return Taken::Known };
+        let Some(known) = self.get_mut(origin, epoch) else { return InsertResult::Known };
         let is_next = seq == known.seen.contiguous() + 1;
         if !known.seen.has(seq) && (is_brimful || is_full && !is_next) {
-            return Taken::Full;
+            return InsertResult::Full;
         }
         let news = seq > known.seen.top();
         match known.seen.take(seq) {
-            Take::Known => return Taken::Known,
-            Take::Full => return Taken::Full,
+            Take::Known => return InsertResult::Known,
+            Take::Full => return InsertResult::Full,
             Take::New => {}
         }
         known.received = known.received.max(seq);
@@ -374,7 +377,7 @@ impl Log {
         if news {
             self.events.push_back(Event::News(origin));
         }
-        Taken::New(self.keep(id, fresh, cx))
+        InsertResult::New(self.keep(id, fresh, cx))
     }
 
     /// Whether so many messages wait for their order or for the disk that one more must not wait, too.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::log::cache::{Cached, Handle};
 use super::queue::Transmission;
 use super::relay::Relay;
-use super::{Timer, Tools};
+use super::{BroadcastCtx, Timer};
 use crate::api::action::Notice;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -45,7 +45,7 @@ impl Pushes {
         handle: Handle,
         from: Option<NodeId>,
         fanout: u8,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         let mut contacted = Vec::new();
         tools
@@ -66,7 +66,7 @@ impl Pushes {
     }
 
     /// Notes that a message was new to a member. Returns false if no push has this number.
-    pub(super) fn on_new(&mut self, from: NodeId, tag: u32, tools: &mut Tools<'_, '_>) -> bool {
+    pub(super) fn on_new(&mut self, from: NodeId, tag: u32, tools: &mut BroadcastCtx<'_, '_>) -> bool {
         let Some(push) = self.open.get_mut(&tag) else { return false };
         if push.contacted.contains(&from) && !push.acked.contains(&from) {
             push.acked.push(from);
@@ -80,7 +80,7 @@ impl Pushes {
     }
 
     /// Ends the pushes that too few members have acknowledged in time, and offers their messages to twice as many others.
-    pub(super) fn on_due(&mut self, relay: &mut Relay, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_due(&mut self, relay: &mut Relay, tools: &mut BroadcastCtx<'_, '_>) {
         let is_late = |(_, push): &(&u32, &Push)| push.ends <= tools.cx.now;
         let late: Vec<u32> = self.open.iter().filter(is_late).map(|(tag, _)| *tag).collect();
         for push in late.into_iter().filter_map(|tag| self.open.remove(&tag)) {
@@ -103,7 +103,7 @@ impl Pushes {
 
 impl Push {
     /// Tells the application of the end of an own push.
-    fn tell(&self, tools: &mut Tools<'_, '_>) {
+    fn tell(&self, tools: &mut BroadcastCtx<'_, '_>) {
         if self.id.origin() == tools.log.me() {
             let count = |members: &[NodeId]| u8::try_from(members.len()).unwrap_or(u8::MAX);
             let (acked, contacted) = (count(&self.acked), count(&self.contacted));

@@ -30,9 +30,9 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::log::cache::{Cached, Handle};
-use super::parcel::Flow;
 use super::queue::{COMPANY_OF_ANSWERS, Queue, Transmission, member_hash};
-use super::{Timer, Tools};
+use super::store_payload::Flow;
+use super::{BroadcastCtx, Timer};
 use crate::base::collections::Slab;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::ERRANDS_MAX;
@@ -41,7 +41,7 @@ use crate::config::{FirstPhase, PersistSeen};
 use crate::context::Signal;
 use crate::wire::{Errand, PUBLISH_BYTES, Payload, Progress, RingArc, Tally};
 use children::{Child, Children};
-use ring::{Cut, Part, Ring, position};
+use ring::{Part, Ring, Split, position};
 use stall::{Outcome, STALL_AFTER, Stall};
 use window::{AWAITED_FOR, Window};
 
@@ -193,7 +193,7 @@ impl Relay {
     }
 
     /// The ring of the other members.
-    pub(super) fn ring(&mut self, tools: &Tools<'_, '_>) -> &Ring {
+    pub(super) fn ring(&mut self, tools: &BroadcastCtx<'_, '_>) -> &Ring {
         self.ring.follow(tools.peers, tools.log.me());
         &self.ring
     }
@@ -204,7 +204,7 @@ impl Relay {
         id: Payload,
         handle: Handle,
         parts: Option<u8>,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         tools.log.cache.hold(handle);
         let parts = parts.unwrap_or_else(|| fanout(tools));
@@ -231,7 +231,7 @@ impl Relay {
     }
 
     /// Starts as many of this node's waiting messages as there is room for, or `all`.
-    pub(super) fn start_waiting(&mut self, all: bool, tools: &mut Tools<'_, '_>) {
+    pub(super) fn start_waiting(&mut self, all: bool, tools: &mut BroadcastCtx<'_, '_>) {
         self.start_in_window(all, tools);
         // One store payload at a time bypasses the window, so that writes do not wait behind a flood (rule C13).
         if self.parcels_waiting > 0
@@ -245,7 +245,7 @@ impl Relay {
         }
     }
 
-    fn start_in_window(&mut self, all: bool, tools: &mut Tools<'_, '_>) {
+    fn start_in_window(&mut self, all: bool, tools: &mut BroadcastCtx<'_, '_>) {
         while let Some(Waiting { id, handle, parts, .. }) = self.waiting.front().copied() {
             let len = tools.log.cache.get(handle).map_or(0, Cached::len);
             if !all && (!self.window.has_room(len) || self.len() >= OPEN_MAX) {
@@ -263,7 +263,7 @@ impl Relay {
     }
 
     /// Offers a message that went out in another way to all members, so that those who have it are counted.
-    pub(super) fn offer(&mut self, id: Payload, handle: Handle, tools: &mut Tools<'_, '_>) {
+    pub(super) fn offer(&mut self, id: Payload, handle: Handle, tools: &mut BroadcastCtx<'_, '_>) {
         tools.log.cache.hold(handle);
         self.begin_own(id, handle, None, fanout(tools), true, tools);
     }
@@ -275,7 +275,7 @@ impl Relay {
         counted: Option<usize>,
         parts: u8,
         offers: bool,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         let offset = counted.map_or(0, |_| self.window.offset());
         let task = self.tasks.insert(Task { holds: true, counted, offset, ..Task::new(None, id, handle) });
@@ -293,7 +293,7 @@ impl Relay {
         handle: Handle,
         members: &[NodeId],
         offers: bool,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         tools.log.cache.hold(handle);
         let place =
@@ -315,7 +315,7 @@ impl Relay {
         arc: RingArc,
         id: Payload,
         handle: Handle,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         // A process resumed from a snapshot generates the same numbers for different messages. A leaf of the
         // relay tree keeps no task for the message. A store payload may have been dropped and received again.
@@ -364,12 +364,12 @@ impl Relay {
         around: Option<u64>,
         parts: usize,
         offers: bool,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         let Self { ring, tasks, children, window, .. } = self;
         let Some(task) = tasks.get_mut(place) else { return };
         ring.follow(tools.peers, tools.log.me());
-        ring.split(arc, Cut { around, parts, by_zone: tools.settings().prefer_zone });
+        ring.split(arc, Split { around, parts, by_zone: tools.settings().prefer_zone });
         let may_go_round = around.is_none() && ring.is_on(arc);
         let mut behind: SmallVec<[Child; 1]> = SmallVec::new();
         for part in ring.parts() {
@@ -384,7 +384,7 @@ impl Relay {
     }
 
     /// Sends a child its message again, these fragments of it, or an offer.
-    fn send_again(&mut self, tag: u32, pieces: Option<u128>, tools: &mut Tools<'_, '_>) {
+    fn send_again(&mut self, tag: u32, pieces: Option<u128>, tools: &mut BroadcastCtx<'_, '_>) {
         self.children.update(tag, |child| {
             if let Some(task) = self.tasks.get(child.task) {
                 send(tag, child, task, pieces, &mut self.window, tools);
@@ -392,7 +392,7 @@ impl Relay {
         });
     }
 
-    fn set_due(&mut self, tag: u32, due: Time, tools: &mut Tools<'_, '_>) {
+    fn set_due(&mut self, tag: u32, due: Time, tools: &mut BroadcastCtx<'_, '_>) {
         self.children.update(tag, |child| child.due = due);
         tools.arm_by(Timer::Relay, due);
     }
@@ -403,7 +403,7 @@ impl Relay {
         from: NodeId,
         tag: u32,
         progress: Progress,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         let is_theirs = |child: &Child| child.to == from;
         let child = if matches!(progress, Progress::Done(_)) {
@@ -442,14 +442,14 @@ impl Relay {
     }
 
     /// Makes room for as much as has arrived without a repetition.
-    fn on_arrived(&self, child: &Child, tools: &mut Tools<'_, '_>) {
+    fn on_arrived(&self, child: &Child, tools: &mut BroadcastCtx<'_, '_>) {
         let payload = self.tasks.get(child.task).and_then(|task| tools.log.cache.get(task.handle));
         let bytes = payload.map_or(0, |payload| payload.item().bytes().len());
         tools.queue.on_arrived(bytes, tools.settings(), tools.cx.now);
     }
 
     /// Asks a delegate that has the message for the end of its task, ever more rarely, and at last gives its part to others.
-    fn on_held(&mut self, tag: u32, tools: &mut Tools<'_, '_>) {
+    fn on_held(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(Child { to, answers, .. }) = self.children.get(tag).copied() else { return };
         if answers >= TRIES {
             self.split_around(tag, tools);
@@ -461,7 +461,7 @@ impl Relay {
     }
 
     /// Sends a member what it lacks. If the payload was dropped meanwhile, somebody else must serve it.
-    fn on_wanted(&mut self, tag: u32, pieces: u128, tools: &mut Tools<'_, '_>) {
+    fn on_wanted(&mut self, tag: u32, pieces: u128, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(Child { task, to, sends, .. }) = self.children.get(tag).copied() else { return };
         let held = self.tasks.get(task).is_some_and(|task| tools.log.find(task.id) == Some(task.handle));
         if !held {
@@ -472,7 +472,7 @@ impl Relay {
     }
 
     /// Gives the part of a child to others, and leaves the delegate to answer for itself.
-    fn split_around(&mut self, tag: u32, tools: &mut Tools<'_, '_>) {
+    fn split_around(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(child) = self.children.get(tag).copied().filter(|child| !child.alone) else { return };
         self.children.update(tag, |child| child.alone = true);
         let around = position(child.to, tools.peers.zone(child.to));
@@ -484,14 +484,14 @@ impl Relay {
     }
 
     /// Ends a child with what is known of its part.
-    fn close(&mut self, tag: u32, tally: Tally, tools: &mut Tools<'_, '_>) {
+    fn close(&mut self, tag: u32, tally: Tally, tools: &mut BroadcastCtx<'_, '_>) {
         if let Some(child) = self.children.remove(tag) {
             self.count(&child, tally, tools);
         }
     }
 
     /// Counts what is known of the part of a child that has ended.
-    fn count(&mut self, child: &Child, tally: Tally, tools: &mut Tools<'_, '_>) {
+    fn count(&mut self, child: &Child, tally: Tally, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(task) = self.tasks.get_mut(child.task) else { return };
         task.open -= 1;
         task.prompt -= u32::from(!child.late);
@@ -511,7 +511,7 @@ impl Relay {
     }
 
     /// Ends the first phase of an own message when only members that are late remain: nobody waits for a sleeper.
-    fn end_phase_if_late(&mut self, place: u32, tools: &mut Tools<'_, '_>) {
+    fn end_phase_if_late(&mut self, place: u32, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(task) = self.tasks.get_mut(place).filter(|task| task.holds && task.prompt == 0) else {
             return;
         };
@@ -530,7 +530,7 @@ impl Relay {
         }
     }
 
-    fn end_if_done(&mut self, place: u32, tools: &mut Tools<'_, '_>) {
+    fn end_if_done(&mut self, place: u32, tools: &mut BroadcastCtx<'_, '_>) {
         let is_done = |task: &&mut Task| task.open == 0 && !task.awaits_disk && !task.ended;
         let Some(task) = self.tasks.get_mut(place).filter(is_done) else { return };
         if let Some(giver) = task.giver {
@@ -551,7 +551,7 @@ impl Relay {
 
     /// Tells the member that gave a forward task that it is done. Twice if much is lost on the way, or if it has `asked` already:
     /// its next question is far off then (rule C10).
-    fn tell_end(&mut self, key: Key, tally: Tally, asked: bool, tools: &mut Tools<'_, '_>) {
+    fn tell_end(&mut self, key: Key, tally: Tally, asked: bool, tools: &mut BroadcastCtx<'_, '_>) {
         if asked || tools.links.is_lossy(key.0) {
             let at = tools.cx.now + AGAIN;
             self.again.push_back((at, key, tally.clone()));
@@ -575,7 +575,7 @@ impl Relay {
     }
 
     /// Ends the forward tasks that waited until a message was durable.
-    pub(super) fn on_durable(&mut self, id: Payload, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_durable(&mut self, id: Payload, tools: &mut BroadcastCtx<'_, '_>) {
         let waits = |(_, task): &(u32, &Task)| task.awaits_disk && task.id == id;
         let places: Vec<u32> = self.tasks.iter().filter(waits).map(|(place, _)| place).collect();
         for place in places {
@@ -587,7 +587,7 @@ impl Relay {
     }
 
     /// Repeats what was not answered in time.
-    pub(super) fn on_due(&mut self, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_due(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
         let now = tools.cx.now;
         while let Some((at, key, tally)) = self.again.pop_front() {
             if at > now {
@@ -608,7 +608,7 @@ impl Relay {
         }
     }
 
-    fn on_late(&mut self, tag: u32, tools: &mut Tools<'_, '_>) {
+    fn on_late(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(Child { task, to, held, sends, late, .. }) = self.children.get(tag).copied() else {
             return;
         };
@@ -646,7 +646,7 @@ impl Relay {
     }
 
     /// Repeats a message that was not answered, and slows down; the window, too, if the message was `counted` there (rule C13).
-    fn repeat(&mut self, tag: u32, counted: bool, tools: &mut Tools<'_, '_>) {
+    fn repeat(&mut self, tag: u32, counted: bool, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(Child { task, to, sends, .. }) = self.children.get(tag).copied() else { return };
         let is_worth_it = tools.links.on_repeat(to) || sends == 1;
         if sends > 1 {
@@ -666,7 +666,7 @@ impl Relay {
     }
 
     /// Gives a short message for a delegate that has stayed silent to another member, which may reach it (rule B17). Returns whether one has it.
-    fn go_round(&mut self, tag: u32, tools: &mut Tools<'_, '_>) -> bool {
+    fn go_round(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) -> bool {
         let Some(Child { task: place, to, may_go_round: true, held: false, .. }) =
             self.children.get(tag).copied()
         else {
@@ -683,7 +683,7 @@ impl Relay {
     }
 
     /// Gives the parts of a member that is gone to others.
-    pub(super) fn on_member_gone(&mut self, id: NodeId, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_member_gone(&mut self, id: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
         for tag in self.children.of(id) {
             self.split_around(tag, tools);
             self.close(tag, Tally::missing(id), tools);
@@ -691,7 +691,7 @@ impl Relay {
     }
 
     /// Ends all forward tasks, because the node stops.
-    pub(super) fn stop(&mut self, tools: &mut Tools<'_, '_>) {
+    pub(super) fn stop(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
         let own = self.tasks.iter().filter(|(_, task)| task.holds);
         own.for_each(|(_, task)| tools.log.cache.release(task.handle));
         self.waiting.iter().for_each(|waiting| tools.log.cache.release(waiting.handle));
@@ -708,7 +708,7 @@ impl Relay {
     }
 }
 
-fn fanout(tools: &Tools<'_, '_>) -> u8 {
+fn fanout(tools: &BroadcastCtx<'_, '_>) -> u8 {
     match tools.settings().first {
         FirstPhase::Relay { fanout } => fanout,
         FirstPhase::Collect { .. }
@@ -719,19 +719,19 @@ fn fanout(tools: &Tools<'_, '_>) -> u8 {
 }
 
 /// Whether the delegate of a child is not on its arc, but reaches the members there.
-fn is_behind(child: &Child, tools: &Tools<'_, '_>) -> bool {
+fn is_behind(child: &Child, tools: &BroadcastCtx<'_, '_>) -> bool {
     !child.arc.contains(position(child.to, tools.peers.zone(child.to)))
 }
 
 /// The member that reaches a silent one for this node. Until the probes have found that one, or have doubts, any member may.
-fn bridge_to(silent: NodeId, tools: &mut Tools<'_, '_>) -> Option<NodeId> {
+fn bridge_to(silent: NodeId, tools: &mut BroadcastCtx<'_, '_>) -> Option<NodeId> {
     let now = tools.cx.now;
     let lately = now - tools.timeout(silent) * u32::from(TRIES);
     // In an overload, more messages make all later still (rule D3).
     if tools.peers.is_heard_since(silent, lately) || !tools.queue.lateness(now).is_zero() {
         return None;
     }
-    let Tools { peers, links, rng, .. } = tools;
+    let BroadcastCtx { peers, links, rng, .. } = tools;
     let is_fit = |id| peers.is_responsive(id) && !links.is_silent(id);
     let any = || peers.is_responsive(silent).then(|| peers.partner(rng, is_fit))?.map(|other| other.id);
     peers.bridge_to(silent).or_else(any)
@@ -739,7 +739,7 @@ fn bridge_to(silent: NodeId, tools: &mut Tools<'_, '_>) -> Option<NodeId> {
 
 /// The delegate of a part. Consecutive messages of an origin have the same ones, so that they share datagrams; after 64 of
 /// them the load moves (rule B17).
-fn delegate(ring: &Ring, part: &Part, id: Payload, tools: &Tools<'_, '_>) -> NodeId {
+fn delegate(ring: &Ring, part: &Part, id: Payload, tools: &BroadcastCtx<'_, '_>) -> NodeId {
     const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
     let id = MessageId::from(id);
     let series = id.origin.0 ^ id.epoch.rotate_left(32) ^ part.arc.first ^ (id.seq / 64).wrapping_mul(ODD);
@@ -755,7 +755,7 @@ fn add_child(
     task: &mut Task,
     children: &mut Children,
     window: &mut Window,
-    tools: &mut Tools<'_, '_>,
+    tools: &mut BroadcastCtx<'_, '_>,
 ) {
     (task.open, task.prompt) = (task.open + 1, task.prompt + 1);
     loop {
@@ -777,7 +777,7 @@ fn send(
     task: &Task,
     pieces: Option<u128>,
     window: &mut Window,
-    tools: &mut Tools<'_, '_>,
+    tools: &mut BroadcastCtx<'_, '_>,
 ) {
     let all = tools.log.cache.get(task.handle).map_or(0, Cached::pieces);
     // A long message is offered when it is repeated: the member says which fragments it lacks.
@@ -800,7 +800,7 @@ fn send(
 }
 
 /// Counts a try that begins at `start`, and sets the time of the next one.
-fn await_answer(child: &mut Child, start: Time, tools: &mut Tools<'_, '_>) {
+fn await_answer(child: &mut Child, start: Time, tools: &mut BroadcastCtx<'_, '_>) {
     let timeout = tools.timeout(child.to);
     let timeout = match child.sends {
         0..=2 => timeout,

@@ -22,7 +22,7 @@ use smallvec::SmallVec;
 use super::log::Epoch;
 use super::log::seen::Ranges;
 use super::queue::Transmission;
-use super::{Timer, Tools};
+use super::{BroadcastCtx, Timer};
 use crate::base::collections::one_by_one;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
@@ -89,7 +89,7 @@ struct Poll {
 
 impl Wanted {
     /// Notes that a member holds some of the messages. They are requested from it at `due` at the latest.
-    fn add_source(&mut self, id: NodeId, due: Time, tools: &mut Tools<'_, '_>) {
+    fn add_source(&mut self, id: NodeId, due: Time, tools: &mut BroadcastCtx<'_, '_>) {
         if self.sources.last() != Some(&id) {
             self.sources.retain(|source| *source != id);
             if self.sources.len() == SOURCES_MAX {
@@ -112,7 +112,7 @@ impl Poll {
     }
 
     /// Whether a member may still answer that it holds something.
-    fn may_hold(&self, id: NodeId, tools: &Tools<'_, '_>) -> bool {
+    fn may_hold(&self, id: NodeId, tools: &BroadcastCtx<'_, '_>) -> bool {
         let lately = tools.cx.now - tools.settings().lost_after;
         let is_asked_enough = self.asked.get(&id).is_some_and(|times| *times >= ASKS);
         !self.refused.contains(&id) && (!is_asked_enough || tools.peers.is_heard_since(id, lately))
@@ -156,7 +156,7 @@ impl Repairs {
     }
 
     /// Starts the repair when the node starts or rejoins.
-    pub(super) fn start(&mut self, tools: &mut Tools<'_, '_>) {
+    pub(super) fn start(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
         self.marks.sync.start(tools.cx);
         self.greeted = 0;
         self.greets = GREETED;
@@ -168,14 +168,14 @@ impl Repairs {
     }
 
     /// Notes that something new is known of an origin.
-    pub(super) fn on_news(&mut self, origin: NodeId, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_news(&mut self, origin: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
         self.touch(origin, tools);
         self.want(origin, tools);
         self.arm_round(tools);
     }
 
     /// Makes sure that the missing messages of an origin are asked for.
-    pub(super) fn want(&mut self, origin: NodeId, tools: &mut Tools<'_, '_>) {
+    pub(super) fn want(&mut self, origin: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
         for epoch in tools.log.epochs(origin).iter().filter(|epoch| !epoch.seen.missing().is_empty()) {
             let due = tools.cx.now + tools.settings().request_delay;
             let new = || Wanted { due, ..Wanted::default() };
@@ -196,7 +196,7 @@ impl Repairs {
     }
 
     /// Notes that a message was received from this member. If it was the last one that was requested, the next ones follow.
-    pub(super) fn on_received(&mut self, id: MessageId, from: NodeId, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_received(&mut self, id: MessageId, from: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
         let now = tools.cx.now;
         let Some(wanted) = self.wanted.get_mut(&(id.origin, id.epoch)) else { return };
         if let Some(poll) = &mut wanted.poll {
@@ -214,7 +214,7 @@ impl Repairs {
     }
 
     /// Asks for what has been missing for long enough, and gives up what is lost.
-    pub(super) fn on_request_due(&mut self, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_request_due(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
         let is_due = |(_, wanted): &(&(NodeId, u64), &Wanted)| wanted.due <= tools.cx.now;
         let due: Vec<(NodeId, u64)> = self.wanted.iter().filter(is_due).map(|(key, _)| *key).collect();
         let mut asks: BTreeMap<NodeId, Vec<Run>> = BTreeMap::new();
@@ -239,7 +239,7 @@ impl Repairs {
         &mut self,
         origin: NodeId,
         epoch: u64,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) -> Option<(NodeId, Vec<Run>)> {
         let (now, settings) = (tools.cx.now, tools.settings());
         let known = tools.log.get(origin, epoch);
@@ -302,7 +302,7 @@ impl Repairs {
 
     /// Goes on with the last questions for messages that have been missing for so long, and gives them up if enough members do
     /// not hold them. Returns whether more members are to be asked.
-    fn poll(&mut self, origin: NodeId, epoch: u64, tools: &mut Tools<'_, '_>) -> bool {
+    fn poll(&mut self, origin: NodeId, epoch: u64, tools: &mut BroadcastCtx<'_, '_>) -> bool {
         let (after, now) = (tools.settings().lost_after, tools.cx.now);
         let Some(wanted) = self.wanted.get_mut(&(origin, epoch)) else { return false };
         let old = || Ranges::of(tools.log.missing_for(origin, epoch, after, now).collect());
@@ -348,7 +348,7 @@ impl Repairs {
         from: NodeId,
         purpose: Purpose,
         states: &[State],
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         for state in states {
             self.on_state(from, purpose, state, tools);
@@ -360,7 +360,7 @@ impl Repairs {
         }
     }
 
-    fn on_state(&mut self, from: NodeId, purpose: Purpose, state: &State, tools: &mut Tools<'_, '_>) {
+    fn on_state(&mut self, from: NodeId, purpose: Purpose, state: &State, tools: &mut BroadcastCtx<'_, '_>) {
         let State { origin, epoch, before, top, idle, .. } = *state;
         let idle = Duration::from_millis(idle.into());
         let mark = tools.log.fingerprint(origin);
@@ -388,7 +388,7 @@ impl Repairs {
     }
 
     /// Handles the answer of a member that could not send all that it was asked for.
-    fn on_refused(&mut self, from: NodeId, states: &[State], tools: &mut Tools<'_, '_>) {
+    fn on_refused(&mut self, from: NodeId, states: &[State], tools: &mut BroadcastCtx<'_, '_>) {
         let now = tools.cx.now;
         let asked = |wanted: &Wanted| {
             // The answer to a last question may come after the next one was sent. It counts once, however often it comes.
@@ -426,7 +426,7 @@ impl Repairs {
     }
 
     /// States to some random members what was received lately, or asks them for what they have.
-    pub(super) fn on_round(&self, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_round(&self, tools: &mut BroadcastCtx<'_, '_>) {
         let (rounds, purpose) = match tools.settings().repair {
             Repair::None => return,
             Repair::Tell(rounds) => (rounds, Purpose::Tell),
@@ -441,7 +441,7 @@ impl Repairs {
         self.arm_round(tools);
     }
 
-    fn arm_round(&self, tools: &mut Tools<'_, '_>) {
+    fn arm_round(&self, tools: &mut BroadcastCtx<'_, '_>) {
         let rounds = match tools.settings().repair {
             Repair::Tell(rounds) if !self.marks.busy().is_empty() => rounds,
             Repair::Ask(rounds) => rounds,
@@ -456,7 +456,7 @@ impl Repairs {
 
     /// Tells a member that asks what was received here lately, and what it has not. What came within the last `request_delay` is
     /// probably on its way to that member, too, and it would not ask for it yet.
-    fn tell_news(&self, to: NodeId, asked: &[State], tools: &mut Tools<'_, '_>) {
+    fn tell_news(&self, to: NodeId, asked: &[State], tools: &mut BroadcastCtx<'_, '_>) {
         let (now, delay) = (tools.cx.now, tools.settings().request_delay);
         let mut states = self.recent(Duration::MAX, Purpose::Tell, tools);
         states.retain(|state| {
@@ -474,7 +474,7 @@ impl Repairs {
     }
 
     /// Asks the first members that a newcomer meets what was sent so far: they may be the last ones that know it (rule C4).
-    pub(super) fn on_met(&mut self, id: NodeId, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_met(&mut self, id: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
         if self.greeted < self.greets && tools.peers.receiver(id).is_some() {
             self.greeted += 1;
             send_states(id, Purpose::Ask, &[], tools);
@@ -483,14 +483,14 @@ impl Repairs {
 
     /// Notes that a member has told of an origin whose record is missing here. A newcomer then asks the next members that it meets as
     /// well (rule C4).
-    pub(super) fn on_unknown_origin(&mut self, tools: &Tools<'_, '_>) {
+    pub(super) fn on_unknown_origin(&mut self, tools: &BroadcastCtx<'_, '_>) {
         if tools.log.membership(tools.cx.now) < tools.settings().quiet_after {
             self.greets = (self.greeted + GREETED).min(GREETED_MAX);
         }
     }
 
     /// Tells a member that was silent, and is heard again, what it may have missed.
-    pub(super) fn on_member_heard(&self, id: NodeId, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_member_heard(&self, id: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
         let states = self.recent(Duration::MAX, Purpose::Tell, tools);
         if !states.is_empty() {
             send_states(id, Purpose::Tell, &states, tools);
@@ -510,7 +510,7 @@ impl Repairs {
 }
 
 /// Asks for the last messages of an origin's former epoch: with [`Order::Origin`] those of its new one wait for them.
-pub(super) fn ask_for_the_last(origin: NodeId, tools: &mut Tools<'_, '_>) {
+pub(super) fn ask_for_the_last(origin: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
     if let [former, latest] = tools.log.epochs(origin)
         && let Some(until) = latest.waits
     {
@@ -524,7 +524,7 @@ pub(super) fn ask_for_the_last(origin: NodeId, tools: &mut Tools<'_, '_>) {
 }
 
 /// Ends the waits for the last messages of former epochs that have lasted long enough.
-pub(super) fn on_order_due(tools: &mut Tools<'_, '_>) {
+pub(super) fn on_order_due(tools: &mut BroadcastCtx<'_, '_>) {
     let over = tools.log.waiting().filter(|(_, until)| *until <= tools.cx.now);
     let over: Vec<NodeId> = over.map(|(origin, _)| origin).collect();
     over.into_iter().for_each(|origin| tools.log.end_waiting(origin, tools.cx));
@@ -534,7 +534,7 @@ pub(super) fn on_order_due(tools: &mut Tools<'_, '_>) {
 }
 
 /// Sends a member what it asks for, within its share, and tells it what is not held here.
-pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut Tools<'_, '_>) {
+pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut BroadcastCtx<'_, '_>) {
     let (now, rate) = (tools.cx.now, tools.settings().served_rate());
     let age = Duration::from_millis(request.age.into());
     let (mut refuses, mut left, mut long) = (false, SERVED_AT_ONCE, 0);
@@ -595,7 +595,7 @@ pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut Tools<
 }
 
 /// How long a member has to answer a request: `request_timeout`, and no less than the round trips that the probes show.
-fn answer_time(tools: &Tools<'_, '_>) -> Duration {
+fn answer_time(tools: &BroadcastCtx<'_, '_>) -> Duration {
     tools.settings().request_timeout.max(tools.peers.timeout().unwrap_or_default())
 }
 
@@ -613,7 +613,7 @@ fn next_runs(
     epoch: u64,
     ranges: Vec<(u64, u64)>,
     tries: u8,
-    tools: &Tools<'_, '_>,
+    tools: &BroadcastCtx<'_, '_>,
 ) -> Vec<Run> {
     let (mut rest, mut runs, mut is_coming) = (Ranges::of(ranges), Vec::new(), false);
     for (seq, is_fresh) in tools.log.reassembly.begun(origin, epoch, tools.cx.now) {
@@ -653,7 +653,7 @@ fn first_runs(origin: NodeId, epoch: u64, ranges: &[(u64, u64)], order: Order) -
 }
 
 /// Sends a request for these messages, and one more for each of which only some fragments are missing.
-fn request(to: NodeId, runs: &[Run], tools: &mut Tools<'_, '_>) {
+fn request(to: NodeId, runs: &[Run], tools: &mut BroadcastCtx<'_, '_>) {
     let age = u32::try_from(tools.log.horizon(tools.cx).as_millis()).unwrap_or(u32::MAX);
     let history = tools.settings().history == History::Cached;
     let room = (tools.cx.config.payload_max() - REQUEST_BYTES) / RUN_BYTES;
@@ -675,7 +675,7 @@ fn request(to: NodeId, runs: &[Run], tools: &mut Tools<'_, '_>) {
 }
 
 /// Sends states to a member, in as many datagrams as they need; one without any if there are none.
-fn send_states(to: NodeId, purpose: Purpose, states: &[State], tools: &mut Tools<'_, '_>) {
+fn send_states(to: NodeId, purpose: Purpose, states: &[State], tools: &mut BroadcastCtx<'_, '_>) {
     let room = tools.cx.config.payload_max() - 8;
     let mut bytes = Vec::new();
     for state in states {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::queue::member_hash;
 use super::read::Report;
 use super::relay::Relay;
-use super::{Timer, Tools};
+use super::{BroadcastCtx, Timer};
 use crate::api::action::{Notice, Reached};
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
@@ -80,7 +80,7 @@ impl Reports {
         within: Duration,
         after: Option<Duration>,
         relay: &mut Relay,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         let members = relay.ring(tools).members().iter().map(|(at, id)| (*at, *id, false)).collect();
         let ends = tools.cx.now + within;
@@ -121,7 +121,7 @@ impl Reports {
         id: MessageId,
         arc: RingArc,
         tally: &Tally,
-        tools: &mut Tools<'_, '_>,
+        tools: &mut BroadcastCtx<'_, '_>,
     ) {
         let Some(report) = self.open.get_mut(&id) else { return };
         let on_arc = || report.members.iter().filter(|(at, ..)| arc.contains(*at));
@@ -137,14 +137,14 @@ impl Reports {
     }
 
     /// Handles the completion of a forward task. Members that are still missing are contacted next.
-    pub(super) fn on_ended(&mut self, id: MessageId, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_ended(&mut self, id: MessageId, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(report) = self.open.get_mut(&id) else { return };
         report.asks = tools.cx.now + tools.settings().request_delay * report.turns.min(10);
         tools.arm_by(Timer::Report, report.asks);
     }
 
     /// Removes a member that has failed or left from all reports, so that none waits for it.
-    pub(super) fn on_member_gone(&mut self, id: NodeId, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_member_gone(&mut self, id: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
         for report in self.open.values_mut() {
             if let Some(place) = report.members.iter().position(|(_, member, has)| *member == id && !has) {
                 report.members.remove(place);
@@ -155,7 +155,7 @@ impl Reports {
     }
 
     /// Asks some of the members that are missing in reports, and closes the reports that have ended.
-    pub(super) fn on_due(&mut self, relay: &mut Relay, tools: &mut Tools<'_, '_>) {
+    pub(super) fn on_due(&mut self, relay: &mut Relay, tools: &mut BroadcastCtx<'_, '_>) {
         self.tell(tools.cx);
         let now = tools.cx.now;
         for (id, report) in self.open.iter_mut().filter(|(_, report)| report.asks <= now) {

@@ -3,7 +3,7 @@
 use super::log::cache::{Cached, ENTRY_BYTES, Handle};
 use super::queue::Transmission;
 use super::read::Pending;
-use super::{Broadcast, Tools};
+use super::{Broadcast, BroadcastCtx};
 use crate::api::command::{self, Answer};
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{REPORTS_MAX, TOPIC_BYTES_MAX};
@@ -129,7 +129,7 @@ impl Broadcast {
 }
 
 /// Sends a message to the group address, or to every member, once (pbcast's first phase).
-fn multicast(handle: Handle, tools: &mut Tools<'_, '_>) {
+fn multicast(handle: Handle, tools: &mut BroadcastCtx<'_, '_>) {
     let due = tools.cx.now + tools.settings().batch;
     let pieces = tools.log.cache.get(handle).map_or(0, Cached::pieces);
     let transmission = Transmission { handle, errand: Errand::Keep { age: 0 }, pieces };

@@ -9,7 +9,7 @@ use super::{Kv, Timer};
 use crate::base::id::NodeId;
 use crate::base::key::Key;
 use crate::base::time::Time;
-use crate::broadcast::{Flow, Pace, Parcel};
+use crate::broadcast::{Flow, Pace, StorePayload};
 use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::wire::{KvPurpose, KvWriter, StoreWrite};
@@ -48,7 +48,7 @@ impl Kv {
     }
 
     /// Removes and returns the next parcel that the broadcast is to send.
-    pub(crate) fn pop_parcel(&mut self) -> Option<Parcel> {
+    pub(crate) fn pop_parcel(&mut self) -> Option<StorePayload> {
         self.parcels.pop_front()
     }
 
@@ -139,6 +139,6 @@ impl Kv {
     /// not wait for the record of a departed writer.
     fn post(&mut self, writer: KvWriter, to: Option<NodeId>) {
         let id = StoreWrite::new(self.me, self.epoch, self.rng.next_u64());
-        self.parcels.push_back(Parcel { id, to, bytes: writer.finish() });
+        self.parcels.push_back(StorePayload { id, to, bytes: writer.finish() });
     }
 }

@@ -15,7 +15,7 @@ use crate::base::id::{Slot, Version};
 use crate::base::key::{ENTRY_BYTES, Key};
 use crate::base::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
 use crate::base::time::Time;
-use crate::broadcast::{Flow, Pace, Parcel};
+use crate::broadcast::{Flow, Pace, StorePayload};
 use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::membership::Peers;
@@ -152,7 +152,7 @@ impl Store {
             self.own.sent = Segment::read(&bytes).expect("it was just written").to;
             self.own.unsent = self.own.sent < replica.map.version;
             let id = StoreWrite::new(self.me, self.own.epoch, self.rng.next_u64());
-            self.parcels.push_back(Parcel { id, to: None, bytes });
+            self.parcels.push_back(StorePayload { id, to: None, bytes });
         }
         if self.own.unsent {
             self.deadlines.arm_by(Timer::Spread, self.own.pace.next(flow, cx.now), cx.now);

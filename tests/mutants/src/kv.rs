@@ -61,7 +61,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-full-cache-drops-store-payloads",
         checks: &["CK4", "CK8", "CM7"],
         patches: &[(
-            "core/src/broadcast/parcel.rs",
+            "core/src/broadcast/store_payload.rs",
             "if to.is_some_and(|to| is_full ||",
             "if self.log.cache.bytes() + bytes.len() + 130 > cx.config.broadcast.cache_bytes_max as usize || to.is_some_and(|to| is_full ||",
         )],

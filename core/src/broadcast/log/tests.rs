@@ -46,14 +46,14 @@ impl Harness {
     }
 
     /// Takes a message that was sent `age` seconds ago.
-    fn take_old(&mut self, epoch: u64, seq: u64, age: u64) -> Taken {
+    fn take_old(&mut self, epoch: u64, seq: u64, age: u64) -> InsertResult {
         let (id, item) = (id(epoch, seq).into(), encode_item("t", b"x"));
         let fresh = Fresh { id, item: &item, age: Duration::from_secs(age), hops: 1, hidden: false };
         self.with(|log, cx| log.take(&fresh, cx))
     }
 
     fn take(&mut self, epoch: u64, seq: u64) -> bool {
-        matches!(self.take_old(epoch, seq, 0), Taken::New(_))
+        matches!(self.take_old(epoch, seq, 0), InsertResult::New(_))
     }
 
     /// Hears that the messages up to `top` exist, and have for `age` seconds.
@@ -154,7 +154,7 @@ fn nobody_is_told_of_the_loss_of_what_was_sent_before_this_node_joined() {
         assert!(harness.events().is_empty(), "6 waits for 5");
         harness.give_up(1, (1, u64::MAX));
         assert_eq!(harness.events(), ["lost 1:5-5", "1:6"]);
-        assert_eq!(matches!(harness.take_old(2, 3, 2_000), Taken::New(_)), wanted);
+        assert_eq!(matches!(harness.take_old(2, 3, 2_000), InsertResult::New(_)), wanted);
     }
 }
 

@@ -33,7 +33,7 @@ pub(in crate::broadcast) struct Ring {
     /// The arc on which nobody was found last, and the version of the view then. The next message mostly comes with the same arc.
     empty: Option<(RingArc, u64)>,
     /// The arc that was split last, and its parts.
-    split: Option<(RingArc, Cut)>,
+    split: Option<(RingArc, Split)>,
     parts: Vec<Part>,
 }
 
@@ -47,7 +47,7 @@ pub(in crate::broadcast) struct Part {
 
 /// How an arc is split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::broadcast) struct Cut {
+pub(in crate::broadcast) struct Split {
     /// A position that belongs to no part, beside that of the node that splits.
     pub(in crate::broadcast) around: Option<u64>,
     /// About how many parts there may be at most.
@@ -131,7 +131,7 @@ impl Ring {
     }
 
     /// Splits an arc into [`parts`](Self::parts) of about equally many members. Parts without a known member are left out (rule C9).
-    pub(in crate::broadcast) fn split(&mut self, arc: RingArc, cut: Cut) {
+    pub(in crate::broadcast) fn split(&mut self, arc: RingArc, cut: Split) {
         if self.split != Some((arc, cut)) {
             self.parts = self.compute(arc, cut);
             self.split = Some((arc, cut));
@@ -143,7 +143,7 @@ impl Ring {
         &self.parts
     }
 
-    fn compute(&self, arc: RingArc, cut: Cut) -> Vec<Part> {
+    fn compute(&self, arc: RingArc, cut: Split) -> Vec<Part> {
         let around = [Some(self.own), cut.around].into_iter().flatten();
         let mut around: SmallVec<[u64; 2]> = around.filter(|position| arc.contains(*position)).collect();
         around.sort_unstable();
@@ -274,7 +274,7 @@ mod tests {
             // A node is not on its own ring.
             ring.own = own;
             ring.members.retain(|(position, _)| *position != own);
-            ring.split(arc, Cut { around, parts, by_zone });
+            ring.split(arc, Split { around, parts, by_zone });
             let split = ring.parts();
             for (position, id) in &ring.members {
                 let holders = split.iter().filter(|part| part.arc.contains(*position)).count();
@@ -298,7 +298,7 @@ mod tests {
         let mut ring = ring(5, 100);
         let own = ring.members.remove(0).0;
         ring.own = own;
-        ring.split(RingArc::RING, Cut { around: None, parts: 12, by_zone: true });
+        ring.split(RingArc::RING, Split { around: None, parts: 12, by_zone: true });
         let split = ring.parts();
         let zones_of = |part: &Part| {
             let mut zones: Vec<u64> =

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::super::log::Log;
-use super::super::{Timer, Tools};
+use super::super::{BroadcastCtx, Timer};
 use super::{Repairs, state_of};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -17,20 +17,20 @@ use crate::wire::{Purpose, State, States};
 
 impl Repairs {
     /// Notes that something new is known of an origin.
-    pub(super) fn touch(&mut self, origin: NodeId, tools: &mut Tools<'_, '_>) {
+    pub(super) fn touch(&mut self, origin: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
         if self.marks.touch(origin, tools.cx.now) {
             self.arm_quiet(tools);
         }
     }
 
-    pub(super) fn arm_quiet(&self, tools: &mut Tools<'_, '_>) {
+    pub(super) fn arm_quiet(&self, tools: &mut BroadcastCtx<'_, '_>) {
         if !tools.stopped {
             self.marks.arm_quiet(Timer::Quiet, tools.deadlines, tools.cx);
         }
     }
 
     /// Puts the present marks of the origins that have been silent for long enough into the comparison.
-    pub(in crate::broadcast) fn on_quiet_due(&mut self, tools: &mut Tools<'_, '_>) {
+    pub(in crate::broadcast) fn on_quiet_due(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
         while let Some(origin) = self.marks.pop_quiet(tools.cx) {
             self.compare(origin, tools.log);
         }
@@ -50,7 +50,12 @@ impl Repairs {
     }
 
     /// What is known of the origins of which something new was heard within this time.
-    pub(super) fn recent(&self, within: Duration, purpose: Purpose, tools: &Tools<'_, '_>) -> Vec<State> {
+    pub(super) fn recent(
+        &self,
+        within: Duration,
+        purpose: Purpose,
+        tools: &BroadcastCtx<'_, '_>,
+    ) -> Vec<State> {
         let now = tools.cx.now;
         let recent = self.marks.busy().iter().filter(|(_, heard)| now.since(*heard) <= within);
         let known =

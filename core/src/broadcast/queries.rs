@@ -1,4 +1,5 @@
-//! Broadcasts that are queries: they are handed to that machine, and not to the application (rule C14).
+//! Broadcasts that carry queries. They are delivered to the query subsystem instead of the application (rule
+//! C14).
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -15,15 +16,15 @@ use crate::error::Rejected;
 use crate::membership::Peers;
 use crate::wire::{Item, QUERY_TOPIC};
 
-/// The queries that were delivered in this call: each with the time since it was sent, and its payload.
+/// The queries delivered during this call, each with its age and payload.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Questions {
+pub(super) struct DeliveredQueries {
     delivered: VecDeque<(MessageId, Duration, Box<[u8]>)>,
     /// Whether this node plays a member that knows no queries, and takes them for messages.
     are_unknown: bool,
 }
 
-impl Questions {
+impl DeliveredQueries {
     pub(super) fn is_one(&self, item: &Item<'_>) -> bool {
         item.topic() == QUERY_TOPIC && !self.are_unknown
     }

@@ -1,5 +1,5 @@
-//! Parcels: bytes of another machine of the node, which the relay brings to the members as it does messages. They are no
-//! messages: no mark counts them, no repair asks for them, and they are dropped after a few seconds.
+//! Store payloads in the log. The relay delivers them like messages, but high-water marks do not count them,
+//! repair does not request them, and they are dropped after a few seconds.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
@@ -13,14 +13,14 @@ use crate::wire::StoreWrite;
 /// The time for which a parcel is kept to serve members that lack some of it.
 const KEPT: Duration = Duration::from_secs(30);
 
-/// The parcels whose bytes are in the cache.
+/// The store payloads whose bytes are in the cache.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::broadcast) struct Parcels {
+pub(in crate::broadcast) struct StorePayloads {
     places: BTreeMap<StoreWrite, Handle>,
     oldest_first: VecDeque<(Time, StoreWrite)>,
 }
 
-impl Parcels {
+impl StorePayloads {
     pub(super) fn find(&self, id: StoreWrite) -> Option<Handle> {
         self.places.get(&id).copied()
     }

@@ -1,4 +1,4 @@
-//! Parcels: what the relay brings to the members for another machine of this node.
+//! Store payloads: data that the relay delivers to other members on behalf of another subsystem.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -13,9 +13,9 @@ use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::wire::{Payload, StoreWrite, encode_item};
 
-/// Bytes of another machine, and whom they are for.
+/// Another subsystem's bytes, and their recipient.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Parcel {
+pub(crate) struct StorePayload {
     pub(crate) id: StoreWrite,
     /// The only receiver; all members if there is none.
     pub(crate) to: Option<NodeId>,
@@ -27,7 +27,8 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// The number of parcels under way from which on the pause grows.
 const UNDER_WAY: u32 = 4;
 
-/// How the members keep up with the parcels of this node for all of them. Those that are late do not count.
+/// How well the members keep up with the store payloads that this node sends to all of them. Lagging members
+/// are excluded.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Flow {
     /// Whether a parcel has not been sent yet, because others are under way.
@@ -45,7 +46,8 @@ impl Flow {
     }
 }
 
-/// The pace at which a table sends its fresh writes to all members. The first write after a pause leaves at once (rule D3).
+/// Limits the rate at which a table sends new writes to all members. The first write after an idle period is
+/// sent immediately (rule D3).
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Pace {
     /// The time at which the last parcel was sent.
@@ -71,8 +73,8 @@ impl Pace {
 impl Broadcast {
     /// Sends a parcel, until its receivers have it or do not answer any more. One member is sent no more than its share of the rate
     /// (rule C12): what is beyond it is dropped, and asked for again.
-    pub(crate) fn send_parcel(&mut self, parcel: &Parcel, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let Parcel { id, to, ref bytes } = *parcel;
+    pub(crate) fn send_parcel(&mut self, parcel: &StorePayload, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let StorePayload { id, to, ref bytes } = *parcel;
         let share = cx.config.broadcast.served_rate();
         // Repairs pin at most half of the budget, so that the rest is free for new writes and for relaying.
         let is_full =
