@@ -11,7 +11,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::link::{DatagramWriter, Link, Outbox};
-use crate::wire::{Candidacy, Forward, KvTold, Message, TABLES};
+use crate::wire::{Candidacy, Forward, KvSummary, Message, TABLES};
 
 /// The context of one call: the time, the settings, and the places to which handlers write their results.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct Ctx<'a> {
     /// The roots of all tables that are reconciled, as they were when the call began.
     pub(crate) roots: [u64; TABLES],
     /// The KV summary that this node advertises at that time.
-    pub(crate) kv: KvTold,
+    pub(crate) kv: KvSummary,
     pub(crate) out: &'a mut Outbox,
     pub(crate) stats: &'a mut Stats,
     pub(crate) link: &'a mut Link,

@@ -57,7 +57,7 @@ use crate::context::Ctx;
 use crate::error::{ConfigError, Misbehavior};
 use crate::membership::Peers;
 use crate::reconcile::{Comparison, KV, Partner};
-use crate::wire::{KvEntries, KvPurpose, KvTold, StoreWrite};
+use crate::wire::{KvEntries, KvPurpose, KvSummary, StoreWrite};
 use disk::Disk;
 use entry::STAMP_END;
 use hand_over::HandOver;
@@ -209,11 +209,11 @@ impl Kv {
     }
 
     /// What pings and acks tell of the table.
-    pub(crate) const fn root(&self) -> KvTold {
+    pub(crate) const fn root(&self) -> KvSummary {
         if self.is_kept {
-            KvTold::new(self.comparison.root(), self.completeness.is_complete())
+            KvSummary::new(self.comparison.root(), self.completeness.is_complete())
         } else {
-            KvTold::Silent
+            KvSummary::Silent
         }
     }
 
@@ -336,12 +336,12 @@ impl Kv {
     }
 
     /// Compares the root that a member has sent with a ping or an ack.
-    pub(crate) fn on_root(&mut self, from: Partner, told: KvTold, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_root(&mut self, from: Partner, told: KvSummary, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let (root, is_complete) = match told {
-            KvTold::Silent => return,
-            KvTold::Unused if self.comparison.root() == 0 && self.completeness.is_complete() => return,
-            KvTold::Unused => (0, true),
-            KvTold::Root { root, is_complete } => (root, is_complete),
+            KvSummary::Silent => return,
+            KvSummary::Unused if self.comparison.root() == 0 && self.completeness.is_complete() => return,
+            KvSummary::Unused => (0, true),
+            KvSummary::Root { root, is_complete } => (root, is_complete),
         };
         if !self.is_kept || cx.now < self.full_until || !peers.keeps_kv(from.id) {
             return;

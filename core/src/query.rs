@@ -6,10 +6,10 @@
 //!                                                      └── sent again until then, or until the deadline
 //! ```
 //!
-//! Files: `asked` (a query of this node, and who has responded), `open` (a query that waits for the response of this node).
+//! Files: `outgoing` (a query of this node, and who has responded), `incoming` (a query that waits for the response of this node).
 
-mod asked;
-mod open;
+mod incoming;
+mod outgoing;
 #[cfg(test)]
 mod tests;
 
@@ -36,9 +36,9 @@ use crate::context::Ctx;
 use crate::error::{Field, Rejected};
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
-use crate::wire::{self, Question, Response, Says};
-use asked::{Asked, Taken};
-use open::Open;
+use crate::wire::{self, QueryPayload, Response, Says};
+use incoming::IncomingQuery;
+use outgoing::{OutgoingQuery, Taken};
 
 /// How far apart the responses of a group come on average. The buffer of the asker's socket has room for those of half a second, so a
 /// short pause of the asker loses none.
@@ -57,11 +57,11 @@ enum Timer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Queries {
     me: NodeId,
-    asked: Vec<Asked>,
+    asked: Vec<OutgoingQuery>,
     asked_max: usize,
     /// The epoch and the number of the latest own query.
     latest: (u64, u64),
-    open: Vec<Open>,
+    open: Vec<IncomingQuery>,
     deadlines: Deadlines<Timer>,
     rng: Rng,
 }
@@ -111,7 +111,7 @@ impl Queries {
             return Err(Rejected::TooMany { what: Field::Queries, len, max: self.asked_max });
         }
         let within = u32::try_from(within.as_millis()).expect("an hour");
-        Ok(Question::encode(within, name, zone, &tags, payload))
+        Ok(QueryPayload::encode(within, name, zone, &tags, payload))
     }
 
     /// Collects the responses to a query that was just sent.
@@ -121,7 +121,7 @@ impl Queries {
         let own = peers.has(&query.zone, &tags).then_some((self.me, true));
         let members = peers.to_query(&query.zone, &tags).chain(own);
         self.latest = (id.epoch, id.seq);
-        self.asked.push(Asked::new(id, cx.now + query.within, members, cx.now));
+        self.asked.push(OutgoingQuery::new(id, cx.now + query.within, members, cx.now));
         self.arm(cx);
     }
 
@@ -134,7 +134,7 @@ impl Queries {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        let question = match Question::read(bytes) {
+        let question = match QueryPayload::read(bytes) {
             Ok(question) => question,
             Err(error) => return cx.stats.count_undecodable(error),
         };
@@ -157,7 +157,7 @@ impl Queries {
         let members = u32::try_from(peers.others() + 1).unwrap_or(u32::MAX);
         let spread = RESPONSE_EVERY.saturating_mul(members).min(whole / 2);
         let first = cx.now + self.rng.jitter(spread.saturating_sub(age));
-        self.open.push(Open::new(id, first, cx.now + within));
+        self.open.push(IncomingQuery::new(id, first, cx.now + within));
         self.arm(cx);
         let (name, payload) = (question.name.to_string(), question.payload.to_vec());
         cx.out.notify(Notice::Query { id, name: name.into(), payload: payload.into(), within });
@@ -262,7 +262,7 @@ impl Queries {
         self.deadlines.clear();
     }
 
-    fn end_where(&mut self, is_over: impl Fn(&Asked) -> bool, out: &mut crate::link::Outbox) {
+    fn end_where(&mut self, is_over: impl Fn(&OutgoingQuery) -> bool, out: &mut crate::link::Outbox) {
         for asked in self.asked.extract_if(.., |asked| is_over(asked)) {
             out.notify(asked.end());
         }
@@ -297,7 +297,7 @@ impl Queries {
     }
 
     fn arm(&mut self, cx: &Ctx<'_>) {
-        let respond = self.open.iter().map(Open::next_wake).min();
+        let respond = self.open.iter().map(IncomingQuery::next_wake).min();
         let end = self.asked.iter().map(|asked| asked.ends).min();
         for (timer, at) in [(Timer::Respond, respond), (Timer::End, end)] {
             match at {

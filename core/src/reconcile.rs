@@ -20,10 +20,10 @@
 //! [`Comparison`]. Membership has fingerprints of its own, and holds a [`Sync`].
 //!
 //! Files: [`tree`] (fingerprints), [`exchange`] (what the messages carry, and how much a partner gets), [`sync`] (when
-//! an exchange starts), [`busy`] (items that change all the time), [`comparison`] (the state of one table).
+//! an exchange starts), [`debounce`] (items that change all the time), [`comparison`] (the state of one table).
 
-mod busy;
 mod comparison;
+mod debounce;
 mod exchange;
 mod sync;
 mod tree;

@@ -19,12 +19,12 @@
 //! # Source layout
 //!
 //! Files: `map` (one map at one version), `replica` (a copy, and partly received updates), `frontiers` (which
-//! maps differ), `pulls` (what to request), `own` (commands and the local map), `read` (public views).
+//! maps differ), `pulls` (what to request), `local` (commands and the local map), `read` (public views).
 
 mod entries;
 mod frontiers;
+mod local;
 mod map;
-mod own;
 mod pulls;
 mod read;
 mod replica;
@@ -52,10 +52,10 @@ use crate::error::{ConfigError, Misbehavior};
 use crate::membership::Peers;
 use crate::reconcile::{Comparison, FRONTIERS, Partner};
 use crate::wire::{Position, Scuttle, Segment, StoreWrite};
+use local::LocalMap;
 use map::Map;
-use own::Own;
 use pulls::Pulls;
-use replica::{Replica, Taken};
+use replica::{ApplyResult, Replica};
 
 pub use crate::base::changes::{Cursor, Resync};
 pub use read::{Change, Holding, Maps, Snapshot, Usage, Value};
@@ -101,7 +101,7 @@ pub(crate) struct Store {
     maps: BTreeMap<NodeId, Replica>,
     /// The key of the hashes of all maps.
     secret: u64,
-    own: Own,
+    own: LocalMap,
     /// The greatest Lamport stamp that was given here or received.
     stamp: u64,
     frontiers: Comparison,
@@ -121,7 +121,7 @@ impl Store {
             me: boot.id,
             maps: BTreeMap::new(),
             secret: rng.next_u64(),
-            own: Own::new(epoch),
+            own: LocalMap::new(epoch),
             stamp: 0,
             frontiers: Comparison::new(FRONTIERS),
             pulls: Pulls::default(),
@@ -249,15 +249,15 @@ impl Store {
         self.stamp = self.stamp.max(greatest.min(followed_max));
         let was_asked = self.pulls.has_asked(owner);
         match self.take(owner, epoch, &segment, cx.now, cx) {
-            Taken::Known => {}
-            Taken::Gap => {
+            ApplyResult::Known => {}
+            ApplyResult::Gap => {
                 let wait = cx.config.broadcast.request_delay;
                 self.pulls.note(owner, (epoch, segment.until), from, wait, cx);
                 if let Some(replica) = self.maps.get_mut(&owner) {
                     replica.keep_early(epoch, segment.from, bytes, cx.now);
                 }
             }
-            Taken::Part | Taken::Complete(_) => {
+            ApplyResult::Part | ApplyResult::Complete(_) => {
                 self.take_early(owner, epoch, cx);
                 self.pulls.note(owner, (epoch, segment.until), from, Duration::ZERO, cx);
                 self.pulls.on_part(owner, from, cx);
@@ -282,17 +282,17 @@ impl Store {
         segment: &Segment<'_>,
         came: Time,
         cx: &mut Ctx<'_>,
-    ) -> Taken {
+    ) -> ApplyResult {
         let replica = self.maps.entry(owner).or_insert_with(|| Replica::new(Map::new(0, self.secret)));
         if replica.bytes() > cx.config.store.quota_bytes as usize * 3 {
             // The visible map, and one that is on its way, whose parts were cut at different times. A correct owner never has
             // more, and what is too much is dropped.
             replica.abandon();
             cx.stats.count_misbehavior(Misbehavior::Oversized);
-            return Taken::Known;
+            return ApplyResult::Known;
         }
         let taken = replica.take(epoch, segment, came, cx.now);
-        if let Taken::Complete(changed) = &taken {
+        if let ApplyResult::Complete(changed) = &taken {
             self.on_changed(owner, changed, cx);
         }
         taken

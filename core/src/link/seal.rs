@@ -4,14 +4,14 @@
 //! and becomes the datagram that an unsealed group would have received. On the way out, the finished datagrams of a call are sealed
 //! last. A node without keys has no [`Seal`], and never comes here.
 //!
-//! Files: [`datagram`] (the bytes), [`choice`] (under which key), [`rotation`] (new keys), [`history`] (what has come before), [`told`]
-//! (what the application is told).
+//! Files: [`datagram`] (the format), [`choice`] (key selection), [`rotation`] (new keys), [`replay`] (replay
+//! detection), [`notice_limit`] (the rate limit for notices).
 
 mod choice;
 mod datagram;
-mod history;
+mod notice_limit;
+mod replay;
 mod rotation;
-mod told;
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -29,18 +29,18 @@ use crate::base::time::Time;
 use crate::wire::{self, DecodeError, KeyIds, NewKey, Protection};
 
 pub(crate) use choice::Receiver;
-use history::{History, Seen};
+use notice_limit::NoticeLimiter;
+use replay::{ReplayFilter, Seen};
 use rotation::Rotations;
 pub(crate) use rotation::{ended, has_it_or_later, lacks};
-use told::Told;
 
 /// The keys of this node, and what it needs to use them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Seal {
     keyring: Keyring,
-    history: History,
+    history: ReplayFilter,
     rotations: Rotations,
-    told: Told,
+    told: NoticeLimiter,
     /// The datagram that this call handles.
     #[serde(skip)]
     question: Option<Question>,
@@ -80,9 +80,16 @@ pub(crate) enum Age {
 impl Seal {
     /// `secret` keys its look-ups.
     pub(crate) fn new(keyring: Keyring, secret: u64, now: Time) -> Self {
-        let (history, mut rotations) = (History::new(secret), Rotations::default());
+        let (history, mut rotations) = (ReplayFilter::new(secret), Rotations::default());
         rotations.begin(now);
-        Self { keyring, history, rotations, told: Told::default(), question: None, buffer: Vec::new() }
+        Self {
+            keyring,
+            history,
+            rotations,
+            told: NoticeLimiter::default(),
+            question: None,
+            buffer: Vec::new(),
+        }
     }
 
     pub(crate) const fn keyring(&self) -> &Keyring {

@@ -297,16 +297,16 @@ fn a_response_that_is_forged_late_repeated_or_unasked_is_counted_and_not_shown()
 fn a_question_survives_the_wire_and_grows() {
     let tags =
         crate::base::tags::encode(&[(String::from("role"), String::from("db"))].into()).expect("short");
-    let mut bytes = wire::Question::encode(7, "load", "eu", &tags, b"now");
+    let mut bytes = wire::QueryPayload::encode(7, "load", "eu", &tags, b"now");
     let golden = "07000000 04 6c6f6164 02 6575 08 04726f6c65026462 0300 6e6f77";
     let hex: String = bytes.iter().map(|byte| std::format!("{byte:02x}")).collect();
     assert_eq!(hex, golden.replace(' ', ""));
     bytes.push(9);
-    let question = wire::Question::read(&bytes).expect("just written");
+    let question = wire::QueryPayload::read(&bytes).expect("just written");
     assert_eq!(
         (question.within, question.name, question.zone, question.payload),
         (7, "load", "eu", &b"now"[..])
     );
     assert_eq!(question.tags.get("role"), Some("db"));
-    assert!((0..bytes.len() - 1).all(|len| wire::Question::read(&bytes[..len]).is_err()));
+    assert!((0..bytes.len() - 1).all(|len| wire::QueryPayload::read(&bytes[..len]).is_err()));
 }

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::busy::Busy;
+use super::debounce::Debounce;
 use super::{Fingerprints as _, Partner, Sync, Table, Tree};
 use crate::base::deadlines::Deadlines;
 use crate::base::id::NodeId;
@@ -23,13 +23,13 @@ use crate::wire::Reconcile;
 pub(crate) struct Comparison {
     tree: Tree,
     pub(crate) sync: Sync,
-    busy: Busy,
+    busy: Debounce,
 }
 
 impl Comparison {
     /// Makes the comparison of the table with this number.
     pub(crate) fn new(table: u8) -> Self {
-        Self { tree: Tree::new(), sync: Sync::new(table), busy: Busy::default() }
+        Self { tree: Tree::new(), sync: Sync::new(table), busy: Debounce::default() }
     }
 
     /// The fingerprint of the whole table, as pings and acks carry it.
@@ -53,7 +53,7 @@ impl Comparison {
     }
 
     /// The items that have changed since they were last quiet.
-    pub(crate) const fn busy(&self) -> &Busy {
+    pub(crate) const fn busy(&self) -> &Debounce {
         &self.busy
     }
 

@@ -56,9 +56,9 @@ struct Early {
     came: Time,
 }
 
-/// The result of taking a segment.
+/// The result of applying a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum ApplyResult {
     /// The copy has it already, or it is of an earlier epoch.
     Known,
     /// Versions before it are missing.
@@ -89,21 +89,21 @@ impl Replica {
     }
 
     /// Takes a segment of the map in this epoch, which `came` now or earlier.
-    pub(super) fn take(&mut self, epoch: u64, segment: &Segment<'_>, came: Time, now: Time) -> Taken {
+    pub(super) fn take(&mut self, epoch: u64, segment: &Segment<'_>, came: Time, now: Time) -> ApplyResult {
         let is_behind =
             epoch < self.map.epoch || (epoch == self.map.epoch && segment.until <= self.map.version);
         if is_behind {
-            return Taken::Known;
+            return ApplyResult::Known;
         }
         let (floor, at) = self.position(epoch);
         let goes_on = segment.from <= at
             && (segment.floor == floor || at >= segment.floor)
             && epoch_is_held(self, epoch);
         if goes_on && segment.to <= at {
-            return Taken::Known;
+            return ApplyResult::Known;
         }
         if !goes_on && segment.from > 0 {
-            return Taken::Gap;
+            return ApplyResult::Gap;
         }
         let begins = self.incoming.as_ref().is_none_or(|incoming| incoming.epoch != epoch) || !goes_on;
         if begins {
@@ -125,7 +125,11 @@ impl Replica {
         }
         (incoming.floor, incoming.to) = (segment.floor, segment.to);
         incoming.until = incoming.until.max(segment.until);
-        if incoming.to < incoming.until { Taken::Part } else { Taken::Complete(self.complete(now)) }
+        if incoming.to < incoming.until {
+            ApplyResult::Part
+        } else {
+            ApplyResult::Complete(self.complete(now))
+        }
     }
 
     /// Makes what has come visible.

@@ -7,7 +7,7 @@ use std::vec::Vec;
 
 use super::entries::Entry;
 use super::map::Map;
-use super::replica::{Replica, Taken};
+use super::replica::{ApplyResult, Replica};
 use super::{Change, Cursor, Resync};
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command, Expect, Write};
@@ -228,7 +228,7 @@ fn a_value_that_ends_as_it_is_deleted_is_told_to_be_gone() {
     let segment = Segment::read(&bytes).expect("it was just written");
     assert_eq!(
         reader.take(8, &segment, Time::from_nanos(20), Time::from_nanos(20)),
-        Taken::Complete(vec!["k".into()])
+        ApplyResult::Complete(vec!["k".into()])
     );
 }
 
@@ -333,15 +333,15 @@ fn nothing_is_visible_before_all_of_it_has_come() {
     let (first, now) = (own.cut(0, 700, Time::ZERO), Time::ZERO);
     let segment = Segment::read(&first).expect("just written");
     assert_eq!((segment.to, segment.until), (1, 2));
-    assert_eq!((reader.take(7, &segment, now, now), reader.map.len()), (Taken::Part, 0));
+    assert_eq!((reader.take(7, &segment, now, now), reader.map.len()), (ApplyResult::Part, 0));
     assert_eq!(reader.position(7), (0, 1));
     let rest = own.cut(1, 700, Time::ZERO);
     let taken = reader.take(7, &Segment::read(&rest).expect("just written"), now, now);
     assert!(
-        matches!(taken, Taken::Complete(_))
+        matches!(taken, ApplyResult::Complete(_))
             && reader.map.fingerprint(NodeId(1)) == own.fingerprint(NodeId(1))
     );
-    assert_eq!(reader.take(7, &segment, now, now), Taken::Known, "a replayed segment changes nothing");
+    assert_eq!(reader.take(7, &segment, now, now), ApplyResult::Known, "a replayed segment changes nothing");
 }
 
 #[test]

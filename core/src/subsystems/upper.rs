@@ -21,7 +21,7 @@ use crate::query::Queries;
 use crate::quorum::Quorum;
 use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Partner, TABLES};
 use crate::store::Store;
-use crate::wire::{KvTold, Message};
+use crate::wire::{KvSummary, Message};
 
 /// The subsystems above membership.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ struct IdleSummary {
     wake: Option<Time>,
     /// Those of their tables; that of membership is 0.
     roots: [u64; TABLES],
-    kv: KvTold,
+    kv: KvSummary,
 }
 
 impl CachedUpperLayers {
@@ -114,14 +114,14 @@ impl CachedUpperLayers {
     }
 
     /// Returns the KV summary that this node advertises.
-    pub(crate) fn kv_root(&self) -> KvTold {
+    pub(crate) fn kv_root(&self) -> KvSummary {
         self.rest.map_or_else(|| self.siblings.kv.root(), |rest| rest.kv)
     }
 
     /// Whether the siblings rest, and hear nothing new from a ping or an ack that tells this.
-    pub(super) fn rest_after(&self, roots: [u64; TABLES], kv: KvTold) -> bool {
+    pub(super) fn rest_after(&self, roots: [u64; TABLES], kv: KvSummary) -> bool {
         self.rest.is_some_and(|rest| {
-            let knows_keys = rest.kv == KvTold::Silent || kv == KvTold::Silent || kv == rest.kv;
+            let knows_keys = rest.kv == KvSummary::Silent || kv == KvSummary::Silent || kv == rest.kv;
             knows_keys && rest.roots[1..] == roots[1..]
         })
     }

@@ -1,7 +1,7 @@
 //! A probe that is alone in its datagram, read without a look at all other kinds of messages.
 
 use super::kind::Kind;
-use super::probe::{self, KvTold};
+use super::probe::{self, KvSummary};
 use super::sizes::TABLES;
 
 /// A ping, or an ack with roots, that is the only message of its datagram. In a settled group nearly all are.
@@ -28,7 +28,7 @@ impl LoneProbe {
     }
 
     /// Returns the sender's KV summary.
-    pub(crate) const fn kv_root(&self) -> KvTold {
-        if self.is_ping { KvTold::of_ping(self.kv) } else { KvTold::of_ack(self.kv) }
+    pub(crate) const fn kv_root(&self) -> KvSummary {
+        if self.is_ping { KvSummary::of_ping(self.kv) } else { KvSummary::of_ack(self.kv) }
     }
 }

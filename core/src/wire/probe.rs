@@ -42,7 +42,7 @@ pub struct Ack {
 /// The summary of the sender's KV store in a ping or an ack. It is encoded as an optional number: a root is
 /// even, and an odd number means that the store may be incomplete (rules D12 and D13).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum KvTold {
+pub(crate) enum KvSummary {
     /// Nothing: the sender keeps no such keys, or answers a ping without a number.
     Silent,
     /// The table has no entries and lacks none. A ping has no number for it, so that who uses no keys pays nothing.
@@ -53,7 +53,7 @@ pub(crate) enum KvTold {
     },
 }
 
-impl KvTold {
+impl KvSummary {
     pub(crate) const fn new(root: u64, is_complete: bool) -> Self {
         if root == 0 && is_complete { Self::Unused } else { Self::Root { root, is_complete } }
     }

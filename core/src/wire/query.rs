@@ -11,9 +11,9 @@ use crate::base::tags::{Tags, are_tags};
 /// The topic of the broadcasts that are questions.
 pub(crate) const QUERY_TOPIC: &str = "bruit.query";
 
-/// The payload of a broadcast that is a question.
+/// The payload of a broadcast that carries a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Question<'a> {
+pub(crate) struct QueryPayload<'a> {
     /// Until when the asker waits, in milliseconds since the broadcast was sent first.
     pub(crate) within: u32,
     pub(crate) name: &'a str,
@@ -24,7 +24,7 @@ pub(crate) struct Question<'a> {
     pub(crate) payload: &'a [u8],
 }
 
-impl<'a> Question<'a> {
+impl<'a> QueryPayload<'a> {
     /// Reads a question. Bytes behind the known fields are ignored: a newer version put them there (rule G5).
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);

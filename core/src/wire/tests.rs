@@ -305,12 +305,12 @@ fn unknown_messages_are_skipped_and_longer_bodies_read() {
 #[test]
 fn a_ping_and_its_ack_tell_the_same_of_the_keys() {
     for (told, in_ping) in [
-        (KvTold::new(0, true), None),
-        (KvTold::new(0, false), Some(1)),
-        (KvTold::new(6, true), Some(6)),
-        (KvTold::new(6, false), Some(7)),
+        (KvSummary::new(0, true), None),
+        (KvSummary::new(0, false), Some(1)),
+        (KvSummary::new(6, true), Some(6)),
+        (KvSummary::new(6, false), Some(7)),
     ] {
-        let read = KvTold::of_ping(told.to_ask());
+        let read = KvSummary::of_ping(told.to_ask());
         assert_eq!((told.to_ask(), read), (in_ping, told));
         assert_eq!(told.to_answer(true), Some(in_ping.unwrap_or(0)));
         assert_eq!(told.to_answer(false), None, "an ack is no longer than its ping");

@@ -36,7 +36,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-datagram-may-come-again-for-ten-seconds",
         checks: &["CF5"],
         patches: &[(
-            "core/src/link/seal/history.rs",
+            "core/src/link/seal/replay.rs",
             "|| number > oldest && self.tags.iter().all(|tags| tags.get(&tag).is_none())",
             "|| number > oldest",
         )],

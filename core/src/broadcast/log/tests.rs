@@ -35,7 +35,7 @@ impl Harness {
             now: self.now,
             config: &self.config,
             roots: [0; crate::reconcile::TABLES],
-            kv: crate::wire::KvTold::Silent,
+            kv: crate::wire::KvSummary::Silent,
             out: &mut out,
             stats: &mut stats,
             link: &mut link,

@@ -1,4 +1,4 @@
-//! A query of this node: who was asked, and who has responded (rule C14).
+//! A query sent by this node: its recipients and their responses (rule C14).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,7 +10,7 @@ use crate::base::collections::one_by_one;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 
-/// How far a member is with its response.
+/// The state of one recipient's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Progress {
     Awaited,
@@ -21,23 +21,23 @@ enum Progress {
     Unable,
 }
 
-/// What became of a response.
+/// Whether a response is new or a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Taken {
     New,
     Repeated,
 }
 
-/// A query of this node that waits for responses.
+/// A query that this node has sent and that is awaiting responses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Asked {
+pub(super) struct OutgoingQuery {
     pub(super) id: MessageId,
     /// No response counts from this time on.
     pub(super) ends: Time,
     members: BTreeMap<NodeId, Progress>,
 }
 
-impl Asked {
+impl OutgoingQuery {
     /// A query to these members; with each, whether it knows queries.
     pub(super) fn new(
         id: MessageId,

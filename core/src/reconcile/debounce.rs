@@ -1,6 +1,7 @@
-//! The items of a table that change at present. While an item changes, it differs between members all the time, and a
-//! difference means nothing. So it takes part in a comparison with its present state only once it has been quiet for a while;
-//! until then it takes part with the state of its last quiet time.
+//! Debounces table items that are changing.
+//!
+//! An item that keeps changing always differs between members, so a mismatch is meaningless. Comparisons
+//! therefore use the last stable state of an item until the item has been unchanged for a while.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -11,14 +12,14 @@ use crate::base::time::Time;
 
 /// The items that have changed since they were last compared.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Busy {
+pub(crate) struct Debounce {
     /// The items, and the times at which their changes were noticed, in the order of these times.
     queue: VecDeque<(Time, NodeId)>,
     /// The time of the last change of each of them.
     changed: BTreeMap<NodeId, Time>,
 }
 
-impl Busy {
+impl Debounce {
     /// Notes a change. Returns whether the item was quiet before.
     pub(crate) fn note(&mut self, id: NodeId, now: Time) -> bool {
         if let Some(changed) = self.changed.get_mut(&id) {

@@ -28,7 +28,7 @@ const DELETED_MAX: usize = WRITE_BYTES_MAX / (KEY_BYTES_MAX + ENTRY_BYTES);
 
 /// The state of the local map, apart from its contents.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Own {
+pub(super) struct LocalMap {
     /// The epoch in which this process writes.
     pub(super) epoch: u64,
     /// The version up to which the map was sent to all members, and whether there is more.
@@ -47,7 +47,7 @@ pub(super) struct Own {
     pub(super) waits: bool,
 }
 
-impl Own {
+impl LocalMap {
     pub(super) fn new(epoch: u64) -> Self {
         Self {
             epoch,

@@ -1,4 +1,5 @@
-//! What the application is told of keys. Anybody can send datagrams under any key, so a few notices are enough.
+//! Rate limit for notices about encryption keys. Any host can send datagrams under any key, so only a few
+//! notices are issued.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
@@ -17,15 +18,15 @@ const SENDERS_MAX: usize = 8;
 /// The most members that are remembered because they share no key with this node.
 const APART_MAX: usize = 64;
 
-/// What was told lately.
+/// The recently issued notices.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Told {
+pub(super) struct NoticeLimiter {
     senders: VecDeque<(NodeId, KeyId, Time)>,
     /// The members that share no key with this node, and what they read.
     apart: BTreeMap<NodeId, KeyIds>,
 }
 
-impl Told {
+impl NoticeLimiter {
     /// Whether the application is to be told of a datagram of this sender under this key, which cannot be read.
     pub(super) fn may_tell_of(&mut self, sender: NodeId, key: KeyId, now: Time) -> bool {
         self.senders.retain(|(.., at)| now.since(*at) < INTERVAL);
@@ -54,7 +55,7 @@ mod tests {
 
     #[test]
     fn a_flood_of_unknown_keys_makes_eight_notices_in_ten_minutes() {
-        let mut told = Told::default();
+        let mut told = NoticeLimiter::default();
         let mut count = |from: u32, now| {
             (from..from + 100).filter(|id| told.may_tell_of(NodeId(1), KeyId(*id), now)).count()
         };
@@ -65,7 +66,7 @@ mod tests {
 
     #[test]
     fn a_member_without_a_shared_key_is_told_of_once_for_each_change() {
-        let (mut told, id) = (Told::default(), NodeId(1));
+        let (mut told, id) = (NoticeLimiter::default(), NodeId(1));
         let [old, new] = [7, 8].map(|id| KeyIds::new([KeyId(id)]));
         let news = [(old, false), (old, false), (new, false), (new, true), (new, false)];
         assert_eq!(

@@ -1,8 +1,9 @@
-//! Which sealed datagrams have come before (rule F5).
+//! Replay detection for encrypted datagrams (rule F5).
 //!
-//! No window for each sender is needed. A datagram above the highest number of its process is new. The tags of the datagrams of
-//! the last periods tell whether one below it is late or has come before, and whatever is older than these periods has come
-//! before. One sequence serves all receivers, so that a window of numbers would lose late datagrams after each large fan-out.
+//! The filter needs no window per sender. A datagram numbered above the highest number from its process is
+//! new. For a lower number, the authentication tags of the recent periods distinguish a late datagram from a
+//! replay, and anything older than these periods counts as a replay. A sender uses one sequence for all
+//! receivers, so a sliding window would drop late datagrams after every large fan-out.
 
 use core::time::Duration;
 
@@ -17,9 +18,9 @@ use crate::base::time::Time;
 /// A datagram that is later than this may count as one that has come before.
 const PERIOD: Duration = Duration::from_secs(10);
 
-/// The datagrams that this node has read.
+/// The datagrams that this node has accepted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct History {
+pub(super) struct ReplayFilter {
     /// The number of the present period.
     period: u32,
     /// When it has begun.
@@ -31,7 +32,7 @@ pub(super) struct History {
     room: usize,
 }
 
-/// The highest numbers of a process.
+/// The highest sequence numbers received from one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Numbers {
     /// The period in which it was heard last.
@@ -43,7 +44,7 @@ struct Numbers {
     before: [u64; 2],
 }
 
-/// What is known of a datagram.
+/// Whether a datagram has been received before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Seen {
     Never,
@@ -68,7 +69,7 @@ impl Numbers {
     }
 }
 
-impl History {
+impl ReplayFilter {
     /// `secret` keys the look-ups.
     pub(super) fn new(secret: u64) -> Self {
         let tags = [Lookup::new(secret), Lookup::new(secret)];
@@ -138,7 +139,7 @@ mod tests {
     }
 
     /// Takes datagrams whose tags are their numbers.
-    fn take(history: &mut History, numbers: &[u64], now: Time) -> Vec<bool> {
+    fn take(history: &mut ReplayFilter, numbers: &[u64], now: Time) -> Vec<bool> {
         numbers
             .iter()
             .map(|number| history.take(ONE, *number, (KeyId(1), *number), now) == Seen::Never)
@@ -148,7 +149,7 @@ mod tests {
     // Rule F5.
     #[test]
     fn a_late_datagram_is_used_once() {
-        let mut history = History::new(1);
+        let mut history = ReplayFilter::new(1);
         assert_eq!(
             take(&mut history, &[1, 900, 2, 900, 2, 3], at(1)),
             [true, true, true, false, false, true]
@@ -159,14 +160,14 @@ mod tests {
 
     #[test]
     fn of_the_copies_under_several_keys_one_is_read() {
-        let mut history = History::new(1);
+        let mut history = ReplayFilter::new(1);
         let seen = [1, 2, 3, 1].map(|key| history.take(ONE, 7, (KeyId(key), key.into()), at(1)));
         assert_eq!(seen, [Seen::Never, Seen::Otherwise, Seen::Otherwise, Seen::Before]);
     }
 
     #[test]
     fn whatever_is_older_than_two_periods_has_come_before() {
-        let mut history = History::new(1);
+        let mut history = ReplayFilter::new(1);
         take(&mut history, &[900], at(1));
         assert_eq!(take(&mut history, &[5, 901], at(11)), [true, true]);
         assert_eq!(take(&mut history, &[6, 900, 902], at(21)), [false, false, true]);
@@ -176,7 +177,7 @@ mod tests {
 
     #[test]
     fn a_flood_shortens_the_period_and_lets_nothing_come_twice() {
-        let mut history = History::new(1);
+        let mut history = ReplayFilter::new(1);
         let flood: Vec<u64> = (1..=3 * REPEATS_MAX as u64).collect();
         assert!(take(&mut history, &flood, at(1)).iter().all(|is_new| *is_new));
         assert!(take(&mut history, &flood, at(1)).iter().all(|is_new| !is_new));
@@ -185,7 +186,7 @@ mod tests {
 
     #[test]
     fn processes_that_are_no_members_are_forgotten_when_there_are_many() {
-        let mut history = History::new(1);
+        let mut history = ReplayFilter::new(1);
         for id in 0..5 * SENDERS_MIN as u64 {
             history.take((NodeId(id), 7), 1, (KeyId(1), id), at(1));
             if history.is_full() {

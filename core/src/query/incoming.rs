@@ -1,4 +1,4 @@
-//! A query that waits for the response of this node.
+//! A received query that is awaiting this node's response.
 
 use core::time::Duration;
 
@@ -8,9 +8,10 @@ use crate::api::reply::Reply;
 use crate::base::id::MessageId;
 use crate::base::time::Time;
 
-/// A query that was shown to the application. It is kept until its response has arrived, or until its time has passed.
+/// A query that has been delivered to the application. It is kept until the response has reached the sender
+/// or the query times out.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Open {
+pub(super) struct IncomingQuery {
     pub(super) id: MessageId,
     pub(super) ends: Time,
     stage: Stage,
@@ -24,7 +25,7 @@ enum Stage {
     Responds { response: Reply, next: Time, sent: u32 },
 }
 
-impl Open {
+impl IncomingQuery {
     pub(super) const fn new(id: MessageId, first: Time, ends: Time) -> Self {
         Self { id, ends, stage: Stage::Waits { first } }
     }
