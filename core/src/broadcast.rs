@@ -60,7 +60,9 @@ use crate::context::{Ctx, Signal};
 use crate::error::ConfigError;
 use crate::membership::Peers;
 use crate::reconcile::Partner;
-use crate::wire::{Errand, Gossip, Item, Message, Payload, Progress, PublishAck, Reconcile, State, States};
+use crate::wire::{
+    ForwardTask, Gossip, Item, Message, Payload, Progress, PublishAck, Reconcile, State, States,
+};
 use collect::Collector;
 use log::Log;
 use log::cache::Handle;
@@ -188,7 +190,7 @@ struct Received<'a> {
     id: Payload,
     /// The number of nodes that have sent the message on its way here.
     hops: u8,
-    errand: Errand,
+    errand: ForwardTask,
     item: Item<'a>,
 }
 

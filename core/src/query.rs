@@ -36,7 +36,7 @@ use crate::context::Ctx;
 use crate::error::{Field, Rejected};
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
-use crate::wire::{self, QueryPayload, Response, Says};
+use crate::wire::{self, QueryPayload, Response, ResponseBody};
 use incoming::IncomingQuery;
 use outgoing::{OutgoingQuery, Taken};
 
@@ -193,12 +193,14 @@ impl Queries {
         }
         let wire::Queries::Response(Response { epoch, seq, says }) = *message;
         match says {
-            Says::This(bytes) => self.on_response(from, (epoch, seq), Reply::This(bytes.to_vec()), peers, cx),
-            Says::Nothing => self.on_response(from, (epoch, seq), Reply::Nothing, peers, cx),
-            Says::Failed(reason) => {
+            ResponseBody::This(bytes) => {
+                self.on_response(from, (epoch, seq), Reply::This(bytes.to_vec()), peers, cx)
+            }
+            ResponseBody::Nothing => self.on_response(from, (epoch, seq), Reply::Nothing, peers, cx),
+            ResponseBody::Failed(reason) => {
                 self.on_response(from, (epoch, seq), Reply::Failed(reason.to_string()), peers, cx);
             }
-            Says::Arrived => {
+            ResponseBody::Arrived => {
                 let id = MessageId { origin: from.id, epoch, seq };
                 self.open.retain(|open| open.id != id || !open.is_sent());
                 self.arm(cx);
@@ -221,7 +223,7 @@ impl Queries {
             return;
         }
         self.take(from.id, id, reply, cx);
-        cx.send(from.addr, from.id, &Response { epoch, seq, says: Says::Arrived }.into());
+        cx.send(from.addr, from.id, &Response { epoch, seq, says: ResponseBody::Arrived }.into());
     }
 
     /// Hands a response to the application, if it is the first one of its member and in time (rule C14).
@@ -313,11 +315,11 @@ impl Queries {
     }
 }
 
-fn says(reply: &Reply) -> Says<'_> {
+fn says(reply: &Reply) -> ResponseBody<'_> {
     match reply {
-        Reply::This(payload) => Says::This(payload),
-        Reply::Nothing => Says::Nothing,
-        Reply::Failed(reason) => Says::Failed(reason),
+        Reply::This(payload) => ResponseBody::This(payload),
+        Reply::Nothing => ResponseBody::Nothing,
+        Reply::Failed(reason) => ResponseBody::Failed(reason),
     }
 }
 

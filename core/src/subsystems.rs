@@ -25,7 +25,7 @@ use crate::error::{ConfigError, Rejected};
 use crate::link::{Packed, Shares};
 use crate::membership::{Arrival, Membership};
 use crate::reconcile::{MEMBERS, TABLES};
-use crate::wire::{Datagram, Kind, KvEntries, Message, Standing, Swim};
+use crate::wire::{Datagram, Kind, KvEntries, Message, Swim, Trust};
 use upper::CachedUpperLayers;
 
 pub(crate) use upper::UpperLayers;
@@ -115,7 +115,7 @@ impl Subsystems {
         // If a member sends its record from an address other than the advertised one, validate the advertised
         // address.
         let standing = arrival.standing();
-        let is_believed = standing >= Kind::Alive.standing() && standing != Standing::Member;
+        let is_believed = standing >= Kind::Alive.standing() && standing != Trust::Member;
         let (mut messages, mut place) = (datagram.messages, 0);
         loop {
             if is_believed {
@@ -143,10 +143,8 @@ impl Subsystems {
         let standing = arrival.standing();
         if standing < message.kind().standing() {
             let counter = match standing {
-                Standing::Stale => &mut cx.stats.ignored_stale,
-                Standing::Unknown | Standing::Member | Standing::Validated => {
-                    &mut cx.stats.ignored_unknown_sender
-                }
+                Trust::Stale => &mut cx.stats.ignored_stale,
+                Trust::Unknown | Trust::Member | Trust::Validated => &mut cx.stats.ignored_unknown_sender,
             };
             *counter += 1;
             return;
@@ -174,7 +172,7 @@ impl Subsystems {
             | Message::Locks(_)
             | Message::Election(_) => siblings.change().on_message(from, message, membership.peers(), cx),
         }
-        if let Some(roots) = message.roots().filter(|_| standing == Standing::Validated)
+        if let Some(roots) = message.roots().filter(|_| standing == Trust::Validated)
             && !siblings.rest_after(roots, message.kv_root())
         {
             siblings.change().on_roots(from, message, roots, membership.peers(), cx);

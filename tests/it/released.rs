@@ -75,3 +75,7 @@ mod core_internals {
         Step, Swim, Tally, Verdict, Want, compose, fragments, open,
     };
 }
+
+mod wire {
+    use bruit_core::wire::{Errand, LockSays, LockWord, LockWords, Says, Standing, Tally};
+}

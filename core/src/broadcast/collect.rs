@@ -19,7 +19,7 @@ use super::relay::Relay;
 use super::{BroadcastCtx, Timer};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::wire::{Errand, Payload};
+use crate::wire::{ForwardTask, Payload};
 
 /// The collector of one node, which may be the hub itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -57,7 +57,7 @@ impl Collector {
             return self.add(id, handle, every, tools);
         }
         tools.log.cache.hold(handle);
-        let transmission = Transmission { handle, errand: Errand::Collect, pieces };
+        let transmission = Transmission { handle, errand: ForwardTask::Collect, pieces };
         tools.queue.send(hub, transmission, tools.cx.now, &mut tools.log.cache);
         let late = tools.cx.now + every + tools.settings().ack_timeout;
         let place = self.awaited.partition_point(|(before, ..)| *before <= late);
@@ -106,7 +106,7 @@ impl Collector {
                     // The origin has its message: the offer of it says that it is on its way.
                     let pieces = u128::from(to != id.origin());
                     let transmission =
-                        Transmission { handle: *handle, errand: Errand::Keep { age: 0 }, pieces };
+                        Transmission { handle: *handle, errand: ForwardTask::Keep { age: 0 }, pieces };
                     tools.queue.send(to, transmission, now, &mut tools.log.cache);
                 }
             }

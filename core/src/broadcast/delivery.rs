@@ -12,7 +12,7 @@ use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
 use crate::membership::Peers;
 use crate::reconcile::Partner;
-use crate::wire::{Accused, Content, Errand, Item, Payload, Progress, Publish, Run, Tally};
+use crate::wire::{Accused, AckCount, Content, ForwardTask, Item, Payload, Progress, Publish, Run};
 
 /// The fan-out of a push that comes to a node whose settings name none.
 const PUSH_FAN_OUT: u8 = 3;
@@ -63,25 +63,32 @@ impl Broadcast {
     }
 
     /// Handles an own message that comes back.
-    fn on_own(&mut self, from: NodeId, id: Payload, errand: Errand, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    fn on_own(&mut self, from: NodeId, id: Payload, errand: ForwardTask, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let (machines, tools) = &mut self.parts(peers, cx);
         match errand {
-            Errand::Keep { .. } => machines.collector.on_collected(id, tools),
-            Errand::Relay { tag, .. } => {
-                let own = Progress::Done(Tally::one(tools.queue.own()));
+            ForwardTask::Keep { .. } => machines.collector.on_collected(id, tools),
+            ForwardTask::Relay { tag, .. } => {
+                let own = Progress::Done(AckCount::one(tools.queue.own()));
                 tools.queue.answer(from, tag, own, tools.cx.now);
             }
-            Errand::Push { .. } | Errand::Collect => {}
+            ForwardTask::Push { .. } | ForwardTask::Collect => {}
         }
     }
 
     /// Handles the offer of a message that is missing here.
-    fn on_offer(&mut self, from: Partner, id: Payload, errand: Errand, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    fn on_offer(
+        &mut self,
+        from: Partner,
+        id: Payload,
+        errand: ForwardTask,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         let (origin, epoch) = id.issued_by();
         if Self::shows(id, peers).is_none() && !self.is_accepted(origin, epoch, from, peers, cx) {
             return self.refuse(from.id, errand, cx);
         }
-        if let Errand::Relay { tag, .. } = errand {
+        if let ForwardTask::Relay { tag, .. } = errand {
             let pieces = self.log.reassembly.missing(id).unwrap_or(u128::MAX);
             self.queue.answer(from.id, tag, Progress::Want { pieces }, cx.now);
         }
@@ -97,7 +104,7 @@ impl Broadcast {
             self.unattributed.add(received, peers, cx);
             return self.refuse(from.id, errand, cx);
         };
-        let age = if let Errand::Keep { age } = errand {
+        let age = if let ForwardTask::Keep { age } = errand {
             Duration::from_millis(age.into())
         } else {
             Duration::ZERO
@@ -129,8 +136,8 @@ impl Broadcast {
     }
 
     /// Tells the member that has sent a message that it cannot be taken now.
-    fn refuse(&mut self, from: NodeId, errand: Errand, cx: &Ctx<'_>) {
-        if let Errand::Relay { tag, .. } = errand {
+    fn refuse(&mut self, from: NodeId, errand: ForwardTask, cx: &Ctx<'_>) {
+        if let ForwardTask::Relay { tag, .. } = errand {
             self.queue.answer(from, tag, Progress::Full, cx.now);
         }
     }
@@ -140,7 +147,7 @@ impl Broadcast {
         &mut self,
         from: Partner,
         id: Payload,
-        errand: Errand,
+        errand: ForwardTask,
         new: Option<Handle>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
@@ -148,7 +155,7 @@ impl Broadcast {
         let handle = new.or_else(|| self.log.find(id));
         let (machines, tools) = &mut self.parts(peers, cx);
         match (errand, new) {
-            (Errand::Relay { tag, arc }, _) => match handle {
+            (ForwardTask::Relay { tag, arc }, _) => match handle {
                 // An address that is not proven gets nobody to send much.
                 Some(_) if peers.receiver(from.id) != Some(from.addr) => {
                     tools.queue.answer(from.id, tag, Progress::Declined, tools.cx.now);
@@ -157,19 +164,19 @@ impl Broadcast {
                 // What is not held may never have been received.
                 None => tools.queue.answer(from.id, tag, Progress::Full, tools.cx.now),
             },
-            (Errand::Push { tag }, Some(handle)) => {
-                let own = Progress::Done(Tally::one(tools.queue.own()));
+            (ForwardTask::Push { tag }, Some(handle)) => {
+                let own = Progress::Done(AckCount::one(tools.queue.own()));
                 tools.queue.answer(from.id, tag, own, tools.cx.now);
                 let first = tools.settings().first;
                 let fanout = if let FirstPhase::Push { fanout } = first { fanout } else { PUSH_FAN_OUT };
                 machines.pushes.push(id, handle, Some(from.id), fanout, tools);
             }
-            (Errand::Collect, Some(handle)) => {
+            (ForwardTask::Collect, Some(handle)) => {
                 let first = tools.settings().first;
                 let every = if let FirstPhase::Collect { every } = first { every } else { COLLECT_EVERY };
                 machines.collector.add(id, handle, every, tools);
             }
-            (Errand::Push { .. } | Errand::Collect | Errand::Keep { .. }, _) => {}
+            (ForwardTask::Push { .. } | ForwardTask::Collect | ForwardTask::Keep { .. }, _) => {}
         }
     }
 

@@ -13,7 +13,7 @@ use super::{BroadcastCtx, Timer};
 use crate::api::action::Notice;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::wire::{Errand, Payload};
+use crate::wire::{ForwardTask, Payload};
 
 /// The most pushes that wait for acknowledgements; a further one does not wait.
 const OPEN_MAX: usize = 4_096;
@@ -54,7 +54,7 @@ impl Pushes {
         let tag = u32::try_from(tools.rng.next_u64() >> 32).expect("half of the bits");
         let pieces = tools.log.cache.get(handle).map_or(0, Cached::pieces);
         let due = tools.cx.now + tools.settings().batch;
-        let transmission = Transmission { handle, errand: Errand::Push { tag }, pieces };
+        let transmission = Transmission { handle, errand: ForwardTask::Push { tag }, pieces };
         for to in &contacted {
             tools.queue.send(*to, transmission, due, &mut tools.log.cache);
         }

@@ -19,14 +19,14 @@ use crate::base::limits::{FRAGMENT_BYTES, QUEUE_MAX};
 use crate::base::time::{Time, nanos};
 use crate::config::BroadcastConfig;
 use crate::context::Ctx;
-use crate::wire::{Content, Errand, Message, Progress, Publish, PublishAck, fragments, put_progress};
+use crate::wire::{Content, ForwardTask, Message, Progress, Publish, PublishAck, fragments, put_progress};
 
 /// A message that waits to be sent to one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Transmission {
     /// The payload, which may have been dropped since.
     pub(super) handle: Handle,
-    pub(super) errand: Errand,
+    pub(super) errand: ForwardTask,
     /// The fragments that are still to be sent, one bit for each. Without any the message is offered.
     pub(super) pieces: u128,
 }
@@ -91,7 +91,7 @@ const ANSWERS_MAX: usize = 256;
 /// The number of transmissions at the end of a queue that are searched for the same message.
 const SEARCHED_MAX: usize = 64;
 
-/// The hash by which a member counts in a [`Tally`](crate::wire::Tally).
+/// The hash by which a member counts in a [`AckCount`](crate::wire::AckCount).
 pub(super) fn member_hash(id: NodeId) -> u64 {
     hash64(&id.0.to_le_bytes())
 }
@@ -170,7 +170,7 @@ impl Queue {
         let is_same = |other: &&mut Transmission| {
             other.handle == handle
                 && (other.errand == errand
-                    || matches!((other.errand, errand), (Errand::Keep { .. }, Errand::Keep { .. })))
+                    || matches!((other.errand, errand), (ForwardTask::Keep { .. }, ForwardTask::Keep { .. })))
         };
         let waiting = self.peers.get_mut(to).map(|peer| &mut peer.transmissions);
         match waiting.and_then(|all| all.iter_mut().rev().take(SEARCHED_MAX).find(is_same)) {
@@ -393,10 +393,10 @@ impl Transmission {
     fn pack(&mut self, cached: &Cached, now: Time, push: &mut impl FnMut(&Message<'_>) -> bool) -> bool {
         let id = cached.id.into();
         let errand = match self.errand {
-            Errand::Keep { .. } => {
-                Errand::Keep { age: u32::try_from(cached.age(now).as_millis()).unwrap_or(u32::MAX) }
+            ForwardTask::Keep { .. } => {
+                ForwardTask::Keep { age: u32::try_from(cached.age(now).as_millis()).unwrap_or(u32::MAX) }
             }
-            errand @ (Errand::Relay { .. } | Errand::Push { .. } | Errand::Collect) => errand,
+            errand @ (ForwardTask::Relay { .. } | ForwardTask::Push { .. } | ForwardTask::Collect) => errand,
         };
         let publish = |content| Publish { id, hops: cached.hops.saturating_add(1), errand, content }.into();
         let item = cached.item();

@@ -39,7 +39,7 @@ use crate::base::limits::ERRANDS_MAX;
 use crate::base::time::Time;
 use crate::config::{FirstPhase, PersistSeen};
 use crate::context::Signal;
-use crate::wire::{Errand, PUBLISH_BYTES, Payload, Progress, RingArc, Tally};
+use crate::wire::{AckCount, ForwardTask, PUBLISH_BYTES, Payload, Progress, RingArc};
 use children::{Child, Children};
 use ring::{Part, Ring, Split, position};
 use stall::{Outcome, STALL_AFTER, Stall};
@@ -84,7 +84,7 @@ pub(super) struct Relay {
     /// The forward tasks of others that have ended, the first one first.
     ended: VecDeque<(Time, u32)>,
     /// Answers that are given twice, and when.
-    again: VecDeque<(Time, Key, Tally)>,
+    again: VecDeque<(Time, Key, AckCount)>,
     window: Window,
     /// Own messages that wait until others have arrived.
     waiting: VecDeque<Waiting>,
@@ -121,12 +121,12 @@ struct Task {
     counted: Option<usize>,
     /// Where it stands among all bytes that have gone through the window; 0 if it has not.
     offset: u64,
-    tally: Tally,
+    tally: AckCount,
 }
 
 impl Task {
     fn new(giver: Option<Key>, id: Payload, handle: Handle) -> Self {
-        let tally = Tally::default();
+        let tally = AckCount::default();
         Self {
             giver,
             id,
@@ -177,7 +177,7 @@ struct Waiting {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Event {
     /// These members of an arc have it.
-    Reached { id: Payload, arc: RingArc, tally: Tally },
+    Reached { id: Payload, arc: RingArc, tally: AckCount },
     /// A forward task with it has ended.
     Ended { id: Payload },
 }
@@ -337,7 +337,7 @@ impl Relay {
         let knows_all = tools.peers.is_settled();
         if knows_all && !awaits_disk && self.ring.is_empty(arc, tools.peers, me) {
             // A leaf of the relay tree keeps no state.
-            return self.tell_end(key, Tally::one(tools.queue.own()), false, tools);
+            return self.tell_end(key, AckCount::one(tools.queue.own()), false, tools);
         }
         cached.relays = cached.relays.saturating_add(1);
         if !knows_all || cached.relays > TASKS_OF_ONE || self.tasks.len() >= ERRANDS_MAX {
@@ -423,20 +423,20 @@ impl Relay {
         let alone = child.alone;
         match progress {
             Progress::Want { pieces } => self.on_wanted(tag, pieces, tools),
-            Progress::Held if alone => self.close(tag, Tally::one(member_hash(from)), tools),
+            Progress::Held if alone => self.close(tag, AckCount::one(member_hash(from)), tools),
             Progress::Held | Progress::Waits => self.on_held(tag, tools),
             Progress::Done(tally) if !alone && is_behind(&child, tools) => {
                 self.count(&child, tally.without(member_hash(from)), tools);
             }
             Progress::Done(tally) if !alone => self.count(&child, tally, tools),
-            Progress::Done(_) => self.count(&child, Tally::one(member_hash(from)), tools),
+            Progress::Done(_) => self.count(&child, AckCount::one(member_hash(from)), tools),
             Progress::Declined => {
                 self.split_around(tag, tools);
-                self.close(tag, Tally::one(member_hash(from)), tools);
+                self.close(tag, AckCount::one(member_hash(from)), tools);
             }
             Progress::Full => {
                 self.split_around(tag, tools);
-                self.close(tag, Tally::missing(from), tools);
+                self.close(tag, AckCount::missing(from), tools);
             }
         }
     }
@@ -453,7 +453,7 @@ impl Relay {
         let Some(Child { to, answers, .. }) = self.children.get(tag).copied() else { return };
         if answers >= TRIES {
             self.split_around(tag, tools);
-            return self.close(tag, Tally::missing(to), tools);
+            return self.close(tag, AckCount::missing(to), tools);
         }
         self.children.update(tag, |child| (child.held, child.sends, child.answers) = (true, 0, answers + 1));
         let pause = (tools.timeout(to) * 2 * (1 << answers.min(8))).min(PAUSE_MAX);
@@ -465,7 +465,7 @@ impl Relay {
         let Some(Child { task, to, sends, .. }) = self.children.get(tag).copied() else { return };
         let held = self.tasks.get(task).is_some_and(|task| tools.log.find(task.id) == Some(task.handle));
         if !held {
-            self.close(tag, Tally::missing(to), tools);
+            self.close(tag, AckCount::missing(to), tools);
         } else if sends < TRIES {
             self.send_again(tag, Some(pieces), tools);
         }
@@ -479,19 +479,19 @@ impl Relay {
         self.split(child.task, child.arc, Some(around), SPLIT_PARTS, true, tools);
         if is_behind(&child, tools) {
             // Its delegate is asked for itself elsewhere.
-            self.close(tag, Tally::default(), tools);
+            self.close(tag, AckCount::default(), tools);
         }
     }
 
     /// Ends a child with what is known of its part.
-    fn close(&mut self, tag: u32, tally: Tally, tools: &mut BroadcastCtx<'_, '_>) {
+    fn close(&mut self, tag: u32, tally: AckCount, tools: &mut BroadcastCtx<'_, '_>) {
         if let Some(child) = self.children.remove(tag) {
             self.count(&child, tally, tools);
         }
     }
 
     /// Counts what is known of the part of a child that has ended.
-    fn count(&mut self, child: &Child, tally: Tally, tools: &mut BroadcastCtx<'_, '_>) {
+    fn count(&mut self, child: &Child, tally: AckCount, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(task) = self.tasks.get_mut(child.task) else { return };
         task.open -= 1;
         task.prompt -= u32::from(!child.late);
@@ -535,7 +535,7 @@ impl Relay {
         let Some(task) = self.tasks.get_mut(place).filter(is_done) else { return };
         if let Some(giver) = task.giver {
             task.ended = true;
-            task.tally.add(&Tally::one(tools.queue.own()));
+            task.tally.add(&AckCount::one(tools.queue.own()));
             let (tally, asked) = (task.tally.clone(), task.asked);
             self.ended.push_back((tools.cx.now, place));
             return self.tell_end(giver, tally, asked, tools);
@@ -551,7 +551,7 @@ impl Relay {
 
     /// Tells the member that gave a forward task that it is done. Twice if much is lost on the way, or if it has `asked` already:
     /// its next question is far off then (rule C10).
-    fn tell_end(&mut self, key: Key, tally: Tally, asked: bool, tools: &mut BroadcastCtx<'_, '_>) {
+    fn tell_end(&mut self, key: Key, tally: AckCount, asked: bool, tools: &mut BroadcastCtx<'_, '_>) {
         if asked || tools.links.is_lossy(key.0) {
             let at = tools.cx.now + AGAIN;
             self.again.push_back((at, key, tally.clone()));
@@ -639,7 +639,7 @@ impl Relay {
                 tools.cx.signals.push(Signal::MemberSilent(to));
             }
             self.split_around(tag, tools);
-            let tally = if self.go_round(tag, tools) { Tally::default() } else { Tally::missing(to) };
+            let tally = if self.go_round(tag, tools) { AckCount::default() } else { AckCount::missing(to) };
             return self.close(tag, tally, tools);
         }
         if held { self.send_again(tag, None, tools) } else { self.repeat(tag, counted.is_some(), tools) }
@@ -686,7 +686,7 @@ impl Relay {
     pub(super) fn on_member_gone(&mut self, id: NodeId, tools: &mut BroadcastCtx<'_, '_>) {
         for tag in self.children.of(id) {
             self.split_around(tag, tools);
-            self.close(tag, Tally::missing(id), tools);
+            self.close(tag, AckCount::missing(id), tools);
         }
     }
 
@@ -784,7 +784,7 @@ fn send(
     let repeats_long = child.sends > 0 && all > 1;
     let pieces =
         pieces.map_or(if child.offers || child.held || repeats_long { 0 } else { all }, |some| some & all);
-    let errand = Errand::Relay { tag, arc: child.arc };
+    let errand = ForwardTask::Relay { tag, arc: child.arc };
     let transmission = Transmission { handle: task.handle, errand, pieces };
     let due = tools.cx.now + tools.settings().batch;
     // Nothing that waits has the number of a new child.

@@ -28,7 +28,9 @@ use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 use crate::config::{History, Order, Repair, Rounds};
 use crate::reconcile::{Comparison, MARKS};
-use crate::wire::{Errand, Purpose, REQUEST_BYTES, RUN_BYTES, Request, Run, Runs, State, States, put_run};
+use crate::wire::{
+    ForwardTask, Purpose, REQUEST_BYTES, RUN_BYTES, Request, Run, Runs, State, States, put_run,
+};
 
 /// The most messages that are requested at a time.
 const CHUNK: u64 = 256;
@@ -566,7 +568,7 @@ pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut Broadc
                 refuses = true;
                 break 'runs;
             }
-            let transmission = Transmission { handle, errand: Errand::Keep { age: 0 }, pieces };
+            let transmission = Transmission { handle, errand: ForwardTask::Keep { age: 0 }, pieces };
             tools.queue.send(from, transmission, now, &mut tools.log.cache);
             (served, left) = (served + 1, left - 1);
         }

@@ -18,7 +18,7 @@ use crate::api::action::{Notice, Reached};
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 use crate::context::Ctx;
-use crate::wire::{Payload, RingArc, Tally};
+use crate::wire::{AckCount, Payload, RingArc};
 
 /// The number of members that are asked at a time.
 const ASKED_MAX: usize = 32;
@@ -120,7 +120,7 @@ impl Reports {
         &mut self,
         id: MessageId,
         arc: RingArc,
-        tally: &Tally,
+        tally: &AckCount,
         tools: &mut BroadcastCtx<'_, '_>,
     ) {
         let Some(report) = self.open.get_mut(&id) else { return };

@@ -11,7 +11,7 @@ use crate::config::{Config, FirstPhase};
 use crate::context::Ctx;
 use crate::error::{Field, Rejected};
 use crate::membership::Peers;
-use crate::wire::{Errand, Payload, encode_item};
+use crate::wire::{ForwardTask, Payload, encode_item};
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -132,7 +132,7 @@ impl Broadcast {
 fn multicast(handle: Handle, tools: &mut BroadcastCtx<'_, '_>) {
     let due = tools.cx.now + tools.settings().batch;
     let pieces = tools.log.cache.get(handle).map_or(0, Cached::pieces);
-    let transmission = Transmission { handle, errand: Errand::Keep { age: 0 }, pieces };
+    let transmission = Transmission { handle, errand: ForwardTask::Keep { age: 0 }, pieces };
     if group(tools.cx.config).is_some() {
         tools.queue.send(NodeId::NOBODY, transmission, due, &mut tools.log.cache);
         return;

@@ -17,7 +17,7 @@ use crate::config::{BroadcastConfig, Config, FirstPhase, History, Order, Persist
 use crate::error::{Field, Rejected};
 use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
-use crate::wire::{Kind, Progress, Tally, describe};
+use crate::wire::{AckCount, Kind, Progress, describe};
 
 fn presets() -> [BroadcastConfig; 5] {
     [
@@ -728,8 +728,9 @@ fn a_member_that_sleeps_in_a_flood_is_spared_most_repetitions() {
 #[test]
 fn more_answers_than_a_message_can_count_are_sent_in_several() {
     let (mut queue, mut cache) = (Queue::new(NodeId(1), &BroadcastConfig::relay()), Cache::default());
-    (0..4_000)
-        .for_each(|tag| queue.answer(NodeId(2), tag, Progress::Done(Tally::missing(NodeId(3))), Time::ZERO));
+    (0..4_000).for_each(|tag| {
+        queue.answer(NodeId(2), tag, Progress::Done(AckCount::missing(NodeId(3))), Time::ZERO)
+    });
     let mut sent = 0;
     while queue.has_for(NodeId(2)) {
         queue.pack(NodeId(2), &mut cache, Time::ZERO, |message| {

@@ -12,7 +12,7 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::Peers;
 use crate::reconcile::{MEMBERS, Partner};
-use crate::wire::{Errand, Item, Payload, Want};
+use crate::wire::{ForwardTask, Item, Payload, Want};
 
 /// The number of messages that may wait; beyond it the oldest is dropped, and is found missing once the origin is known.
 const WAITING_MAX: usize = 64;
@@ -39,7 +39,7 @@ impl Waiting {
     pub(super) fn received(&self) -> Received<'_> {
         let Self { from, id, hops, .. } = *self;
         let item = Item::read(&self.item).expect("an item was read when it came");
-        Received { from, id, hops, errand: Errand::Keep { age: 0 }, item }
+        Received { from, id, hops, errand: ForwardTask::Keep { age: 0 }, item }
     }
 }
 

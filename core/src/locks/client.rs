@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::LockState;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::wire::{LockSays, LockWord};
+use crate::wire::{LockEntry, LockOp};
 
 /// This process's request for one named lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -66,20 +66,20 @@ impl LockRequest {
     }
 
     /// What the leader is told.
-    pub(super) fn entry<'a>(&self, name: &'a str, now: Time) -> LockWord<'a> {
+    pub(super) fn entry<'a>(&self, name: &'a str, now: Time) -> LockEntry<'a> {
         let (says, number) = match (self.token(now), self.state) {
-            (Some(token), _) => (LockSays::Holds, token),
-            (None, Some(LockState::Waiting { .. })) => (LockSays::Waits, 0),
-            (None, _) => (LockSays::Nothing, 0),
+            (Some(token), _) => (LockOp::Holds, token),
+            (None, Some(LockState::Waiting { .. })) => (LockOp::Waits, 0),
+            (None, _) => (LockOp::Nothing, 0),
         };
-        LockWord { says, wish: self.requested_at.as_nanos(), number, age: 0, name }
+        LockEntry { says, wish: self.requested_at.as_nanos(), number, age: 0, name }
     }
 
     /// Handles the leader's response to a request sent at `sent`. It applies only to the current lock request
     /// (rule E20), and the lock's validity counts from `sent` (rule E19).
     pub(super) fn on_response(
         &mut self,
-        entry: LockWord<'_>,
+        entry: LockEntry<'_>,
         sent: Time,
         lasts: Duration,
         now: Time,
@@ -91,21 +91,21 @@ impl LockRequest {
         self.answered = self.answered.max(sent);
         let (until, token) = (sent + lasts, entry.number);
         let state = match (self.state, entry.says) {
-            (Some(LockState::Waiting { .. }), LockSays::Waits) => {
+            (Some(LockState::Waiting { .. }), LockOp::Waits) => {
                 LockState::Waiting { holder: Some(NodeId(token)).filter(|id| *id != NodeId::NOBODY) }
             }
-            (Some(LockState::Waiting { .. }), LockSays::Holds) if now < until => {
+            (Some(LockState::Waiting { .. }), LockOp::Holds) if now < until => {
                 self.until = until;
                 LockState::Held { token }
             }
-            (Some(LockState::Held { token: held }), LockSays::Holds) if held == token => {
+            (Some(LockState::Held { token: held }), LockOp::Holds) if held == token => {
                 self.until = self.until.max(until);
                 return ResponseOutcome::Nothing;
             }
-            (Some(LockState::Held { token }), LockSays::Nothing) => {
+            (Some(LockState::Held { token }), LockOp::Nothing) => {
                 return ResponseOutcome::Lost(LockState::Lost { token });
             }
-            (None, LockSays::Nothing) => return ResponseOutcome::Over,
+            (None, LockOp::Nothing) => return ResponseOutcome::Over,
             _ => return ResponseOutcome::Nothing,
         };
         // A leader that names no holder is still waiting for the locks of its predecessor. Report that once.

@@ -13,7 +13,7 @@ use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
 use crate::config::ElectionConfig;
-use crate::wire::{LockSays, LockWord};
+use crate::wire::{LockEntry, LockOp};
 
 const LEASE: Duration = Duration::from_secs(10);
 const NAME: &str = "x";
@@ -28,7 +28,7 @@ const LEADERS: u64 = 2;
 const WIRES: usize = 4;
 
 /// The content of a request or response: operation, request time and number.
-type Says = (LockSays, u64, u64);
+type Says = (LockOp, u64, u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Sent {
@@ -56,13 +56,13 @@ struct World {
     highest: u64,
 }
 
-const fn number(says: LockSays) -> u8 {
+const fn number(says: LockOp) -> u8 {
     says as u8
 }
 
-fn entry((says, requested_at, number): (u8, u64, u64)) -> LockWord<'static> {
-    let says = [LockSays::Nothing, LockSays::Waits, LockSays::Holds][usize::from(says)];
-    LockWord { says, wish: requested_at, number, age: 0, name: NAME }
+fn entry((says, requested_at, number): (u8, u64, u64)) -> LockEntry<'static> {
+    let says = [LockOp::Nothing, LockOp::Waits, LockOp::Holds][usize::from(says)];
+    LockEntry { says, wish: requested_at, number, age: 0, name: NAME }
 }
 
 fn settings() -> ElectionConfig {
@@ -88,7 +88,7 @@ impl World {
     fn grant(&mut self) {
         if let Some(won) = self.places.grant(NAME, |_| true, self.now) {
             let to = usize::try_from(won.asker.id.0 - 1).expect("a member");
-            let says = (number(LockSays::Holds), won.requested_at, won.token);
+            let says = (number(LockOp::Holds), won.requested_at, won.token);
             self.respond(to, Time::from_nanos(won.asker.sent), says);
         }
     }
@@ -97,13 +97,13 @@ impl World {
     /// must cover the lock and the time to stop.
     fn respond(&mut self, to: usize, at: Time, says: (u8, u64, u64)) {
         let is_covered = self.places.reserved_until(NAME).is_some_and(|until| at + LEASE * RESERVED <= until);
-        assert!(says.0 != number(LockSays::Holds) || is_covered, "no reservation covers {at}: {self:#?}");
+        assert!(says.0 != number(LockOp::Holds) || is_covered, "no reservation covers {at}: {self:#?}");
         self.wires.insert(Sent::Answer { to, at, says });
     }
 
     fn ask(&mut self, from: usize) {
         let Some(own) = self.own[from] else { return };
-        let LockWord { says, wish: requested_at, number: token, .. } = own.entry(NAME, self.now);
+        let LockEntry { says, wish: requested_at, number: token, .. } = own.entry(NAME, self.now);
         let says: Says = (says, requested_at, token);
         let says = (number(says.0), says.1, says.2);
         self.wires.insert(Sent::Question { from, lease: self.places.lease, at: self.now, says });
@@ -163,7 +163,7 @@ impl World {
                     return;
                 };
                 self.grant();
-                let LockWord { says, wish: requested_at, number: token, .. } =
+                let LockEntry { says, wish: requested_at, number: token, .. } =
                     self.places.answer(asker, heard);
                 self.respond(from, at, (number(says), requested_at, token));
             }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::{NodeId, hash64};
 use crate::base::limits::{LOCK_PLACES_MAX, LOCK_TOKENS, LOCKS_MAX};
 use crate::base::time::Time;
-use crate::wire::{LockSays, LockWord};
+use crate::wire::{LockEntry, LockOp};
 
 /// A requesting process, and the send time of its request on its own clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -148,15 +148,15 @@ impl LockTable {
     pub(super) fn on_request<'a>(
         &mut self,
         asker: Requester,
-        entry: LockWord<'a>,
+        entry: LockEntry<'a>,
         reserve: Duration,
         now: Time,
-    ) -> Option<LockWord<'a>> {
+    ) -> Option<LockEntry<'a>> {
         if self.is_withdrawn(asker, entry, now + reserve) {
             return None;
         }
         let is_full = self.is_full();
-        let has_room = !is_full || entry.says == LockSays::Holds && self.len < 2 * self.limits.entries;
+        let has_room = !is_full || entry.says == LockOp::Holds && self.len < 2 * self.limits.entries;
         if !self.lines.contains_key(entry.name) && !has_room {
             return None;
         }
@@ -167,15 +167,15 @@ impl LockTable {
             if entry.wish < requested_at {
                 return None;
             }
-            if entry.wish > requested_at || entry.says == LockSays::Nothing {
+            if entry.wish > requested_at || entry.says == LockOp::Nothing {
                 line.places.remove(at);
             }
         }
         let since = now - Duration::from_nanos(asker.sent.saturating_sub(entry.wish));
         let (is_held, until) = (line.places.iter().any(|place| place.token != 0), now + reserve);
-        let token = if entry.says == LockSays::Holds { entry.number } else { 0 };
+        let token = if entry.says == LockOp::Holds { entry.number } else { 0 };
         match line.places.iter_mut().find(|place| place.is_of(asker)) {
-            _ if entry.says == LockSays::Nothing => {}
+            _ if entry.says == LockOp::Nothing => {}
             Some(own) if token == 0 || own.token == token => {
                 own.renew(asker.sent, token, self.limits, reserve, now)
             }
@@ -203,10 +203,10 @@ impl LockTable {
 
     /// Returns whether an entry belongs to a request that was already withdrawn. If the entry is an unlock,
     /// it is remembered until `until`.
-    fn is_withdrawn(&mut self, asker: Requester, entry: LockWord<'_>, until: Time) -> bool {
+    fn is_withdrawn(&mut self, asker: Requester, entry: LockEntry<'_>, until: Time) -> bool {
         let key = (hash64(entry.name.as_bytes()), asker.id, asker.boot);
         let latest = self.withdrawn.get(&key).map(|(requested_at, _)| *requested_at);
-        if entry.says != LockSays::Nothing {
+        if entry.says != LockOp::Nothing {
             return latest.is_some_and(|latest| entry.wish <= latest);
         }
         if latest.map_or(self.withdrawn.len() < LOCK_PLACES_MAX, |latest| latest < entry.wish) {
@@ -220,15 +220,15 @@ impl LockTable {
     }
 
     /// What a process is told of a name.
-    pub(super) fn answer<'a>(&self, asker: Requester, entry: LockWord<'a>) -> LockWord<'a> {
+    pub(super) fn answer<'a>(&self, asker: Requester, entry: LockEntry<'a>) -> LockEntry<'a> {
         let places = self.lines.get(entry.name).map_or(&[][..], |line| &line.places);
         let holder = places.iter().find(|place| place.token != 0);
         let (says, number) = match places.iter().find(|place| place.is_of(asker)) {
-            Some(own) if own.token != 0 && !own.is_unconfirmed(self.limits) => (LockSays::Holds, own.token),
-            None if entry.says != LockSays::Waits => (LockSays::Nothing, 0),
-            Some(_) | None => (LockSays::Waits, holder.map_or(0, |place| place.asker.id.0)),
+            Some(own) if own.token != 0 && !own.is_unconfirmed(self.limits) => (LockOp::Holds, own.token),
+            None if entry.says != LockOp::Waits => (LockOp::Nothing, 0),
+            Some(_) | None => (LockOp::Waits, holder.map_or(0, |place| place.asker.id.0)),
         };
-        LockWord { says, number, ..entry }
+        LockEntry { says, number, ..entry }
     }
 
     /// Gives a free name to the live member that has waited longest, and forgets places that have ended (rule E19).
@@ -279,7 +279,7 @@ impl LockTable {
                 let before = words.len();
                 let (requested_at, number) = (place.asker.id.0, place.token);
                 let age = u32::try_from(now.since(place.since).as_secs()).unwrap_or(u32::MAX);
-                LockWord { says: LockSays::Lists, wish: requested_at, number, age, name }.put(&mut words);
+                LockEntry { says: LockOp::Lists, wish: requested_at, number, age, name }.put(&mut words);
                 if words.len() > room {
                     words.truncate(before);
                     return words;

@@ -11,7 +11,7 @@ use super::{Membership, Source};
 use crate::api::boot::Phase;
 use crate::context::Ctx;
 use crate::reconcile::MEMBERS;
-use crate::wire::{Ack, Header, LoneProbe, Standing};
+use crate::wire::{Ack, Header, LoneProbe, Trust};
 
 impl Membership {
     /// Whether a datagram brings only this probe. If so, its sender is heard, and else nothing changes.
@@ -51,7 +51,7 @@ impl Membership {
             datagram.send();
             members.note_caller(header.sender);
         } else {
-            let (sender, boot, standing) = (header.sender, header.boot, Standing::Validated);
+            let (sender, boot, standing) = (header.sender, header.boot, Trust::Validated);
             let source = Source { from, sender, boot, standing, delta: false, answers_join: false };
             self.on_own_ack(&source, probe.seq, cx);
         }

@@ -28,7 +28,7 @@ use crate::base::time::Time;
 use crate::context::{Ctx, Signal};
 use crate::error::{Misbehavior, Rejected};
 use crate::reconcile::Partner;
-use crate::wire::{Accused, Ask, Claim, Datagram, Header, Holder, Message, NameState, Standing, Swim};
+use crate::wire::{Accused, Ask, Claim, Datagram, Header, Holder, Message, NameState, Swim, Trust};
 use identity::{Answer, NAME_ASK, Route, Signed, Step};
 use waiting::{Next, WaitContext, Waiting};
 
@@ -281,7 +281,7 @@ impl Membership {
             from,
             sender: header.sender,
             boot: header.boot,
-            standing: Standing::Stale,
+            standing: Trust::Stale,
             delta: false,
             answers_join: false,
         };
@@ -344,7 +344,7 @@ impl Membership {
     /// Returns where to contact a duplicate process that `source` has reported. If the source could be forged
     /// there is no route, and a random member is asked instead (rule F6).
     pub(super) fn route(&self, source: &Source, addr: Option<SocketAddr>) -> Route {
-        if source.standing == Standing::Validated || self.contacts.has(source.from) {
+        if source.standing == Trust::Validated || self.contacts.has(source.from) {
             Route { addr, via: Some(source.partner()) }
         } else {
             Route::default()

@@ -38,7 +38,7 @@ use crate::api::route::Route;
 use crate::base::id::{MemberState, NodeId, is_reachable};
 use crate::base::time::Time;
 use crate::context::Ctx;
-use crate::wire::{Join, Record, Standing};
+use crate::wire::{Join, Record, Trust};
 
 /// The application is told of a member that does not answer after so many probes in a row.
 const TOLD_AFTER: u8 = 3;
@@ -108,7 +108,7 @@ impl Members {
     /// Whether the sender of a datagram is a live member of which another path would be taken.
     pub(super) fn takes_path(&self, source: &Source) -> bool {
         let is_open = |entry: Entry<'_>| entry.is_live() && self.is_open(entry);
-        source.standing == Standing::Member
+        source.standing == Trust::Member
             && self.phase == Phase::Running
             && self.table.get(source.sender).is_some_and(is_open)
     }
@@ -215,7 +215,7 @@ impl Membership {
                 self.detector.prober.note_proof(record.id());
             }
             self.on_silent(record.id());
-            let source = Source { standing: Standing::Validated, delta: false, ..*source };
+            let source = Source { standing: Trust::Validated, delta: false, ..*source };
             self.on_record(record, &source, &mut Reply::default(), cx);
         }
         is_proof

@@ -20,7 +20,7 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::Misbehavior;
 use crate::reconcile::MEMBERS;
-use crate::wire::{self, Ack, Alive, Header, Join, Record, Standing, Want};
+use crate::wire::{self, Ack, Alive, Header, Join, Record, Trust, Want};
 
 /// So many introductions in a row may get no answer before this node asks where it is seen.
 const INTRODUCTIONS: u8 = 8;
@@ -54,8 +54,8 @@ impl Members {
         from: SocketAddr,
         reply: &mut Reply,
         cx: &mut Ctx<'_>,
-    ) -> Standing {
-        let Some(entry) = self.table.get(header.sender) else { return Standing::Unknown };
+    ) -> Trust {
+        let Some(entry) = self.table.get(header.sender) else { return Trust::Unknown };
         let held = entry.claim();
         let accused = accusation_to(header.boot, entry);
         // A refutation does not change the record, so another process with the same record number is not the same one.
@@ -65,12 +65,12 @@ impl Members {
         let at_its_address = entry.is_at(from);
         reply.accused = accuses.then_some(accused);
         if header.incarnation.epoch < held.incarnation.epoch {
-            return Standing::Stale;
+            return Trust::Stale;
         }
         if header.incarnation > held.incarnation && self.may_be_live(header.sender, cx) {
             if !self.own.identity.is_credible(header.incarnation.epoch, held.incarnation.epoch) {
                 cx.stats.count_misbehavior(Misbehavior::Incarnation);
-                return Standing::Unknown;
+                return Trust::Unknown;
             }
             let claim = Claim::new(header.incarnation, MemberState::Alive);
             self.set_verdict(header.sender, claim, cx.now.as_nanos(), cx);
@@ -82,7 +82,7 @@ impl Members {
             reply.wants_record = true;
         }
         let live = self.table.get(header.sender).is_some_and(Entry::is_live);
-        if live { Standing::Member } else { Standing::Unknown }
+        if live { Trust::Member } else { Trust::Unknown }
     }
 
     /// Sends the local record to a member whose ack shows that it does not have this node alive at its
@@ -91,8 +91,7 @@ impl Members {
         let held = self.table.get(source.sender);
         let is_there = held.is_some_and(|entry| entry.is_at(source.from));
         let to = if is_there { Some(source.from) } else { held.and_then(Entry::reached_at) };
-        let Some(to) = to.filter(|_| source.standing >= Standing::Member && self.phase == Phase::Running)
-        else {
+        let Some(to) = to.filter(|_| source.standing >= Trust::Member && self.phase == Phase::Running) else {
             return;
         };
         self.own.introduced = self.own.introduced.saturating_add(1);
@@ -124,7 +123,7 @@ impl Membership {
             from,
             sender: header.sender,
             boot: header.boot,
-            standing: Standing::Unknown,
+            standing: Trust::Unknown,
             delta: false,
             answers_join: false,
         };
@@ -142,20 +141,20 @@ impl Membership {
         from: SocketAddr,
         reply: &mut Reply,
         cx: &mut Ctx<'_>,
-    ) -> Standing {
+    ) -> Trust {
         if header.incarnation == Incarnation::NONE {
-            return Standing::Stale;
+            return Trust::Stale;
         }
         let held = self.members.table.hear(header.sender, header.incarnation, header.boot, from, cx.now);
         let is_at = match held {
             Some(is_at) => is_at,
             None => {
                 let standing = self.members.classify_changed(header, from, reply, cx);
-                if standing != Standing::Member {
+                if standing != Trust::Member {
                     return standing;
                 }
                 let Some(is_at) = self.members.table.heard(header.sender, from, cx.now) else {
-                    return Standing::Unknown;
+                    return Trust::Unknown;
                 };
                 is_at
             }
@@ -167,7 +166,7 @@ impl Membership {
             self.members.extend_suspicions(cx);
         }
         self.first_contact(header.sender, cx);
-        if is_at { Standing::Validated } else { Standing::Member }
+        if is_at { Trust::Validated } else { Trust::Member }
     }
 
     /// Whether it is this member's turn to be sent an ack that it has not asked for.
@@ -190,7 +189,7 @@ impl Membership {
         if let Some(challenge) = challenge.filter(|_| ack.is_none()) {
             return self.send_challenge(&source, challenge, Some(answer_room(len)), cx);
         }
-        let validated = source.standing == Standing::Validated;
+        let validated = source.standing == Trust::Validated;
         // An accusation for which a short datagram leaves no room is made with the next one.
         let has_room = validated || answer_room(len) >= wire::MESSAGE_BYTES + wire::ACCUSED_BYTES;
         let accused = reply.accused.filter(|_| has_room && self.may_accuse(source.sender, cx));
@@ -201,7 +200,7 @@ impl Membership {
         if ack.is_none() && accused.is_none() && own.is_none() && !wants_record && verdict.is_none() {
             return;
         }
-        let known = accused.is_none() && matches!(source.standing, Standing::Member | Standing::Validated);
+        let known = accused.is_none() && matches!(source.standing, Trust::Member | Trust::Validated);
         // Each ping is an occasion to ask again, because an earlier answer may have been lost.
         let wants_record = (wants_record || ack.is_some() && known)
             && self.members.table.get(source.sender).is_some_and(Entry::lacks_content);

@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use super::table::Update;
 use crate::base::id::NodeId;
 use crate::reconcile::Partner;
-use crate::wire::{self, Accused, Standing};
+use crate::wire::{self, Accused, Trust};
 
 /// The sender of a datagram, and how far it is believed.
 #[derive(Clone, Copy, Debug)]
@@ -14,7 +14,7 @@ pub(super) struct Source {
     pub(super) sender: NodeId,
     /// The boot of the sender's process.
     pub(super) boot: u64,
-    pub(super) standing: Standing,
+    pub(super) standing: Trust,
     /// Whether the updates of the sender answer a reconciliation or a Join. Such updates are not spread further.
     pub(super) delta: bool,
     /// Whether the datagram answers a Join of this node. Its records are believed then, whatever the standing.
@@ -40,7 +40,7 @@ pub(crate) struct Arrival {
 }
 
 impl Arrival {
-    pub(crate) const fn standing(&self) -> Standing {
+    pub(crate) const fn standing(&self) -> Trust {
         self.source.standing
     }
 

@@ -11,7 +11,7 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::link::DatagramWriter;
 use crate::reconcile::{self, ItemFate, MEMBERS, Partner, TABLES};
-use crate::wire::{Reconcile, Standing};
+use crate::wire::{Reconcile, Trust};
 
 /// The member table, as the reconciliation sees it.
 struct Items<'a> {
@@ -40,11 +40,11 @@ impl reconcile::Table for Items<'_> {
 impl Members {
     /// Compares the local table with the sender's, using the root from its ping or ack.
     pub(super) fn compare_root(&mut self, source: &Source, roots: [u64; TABLES], cx: &mut Ctx<'_>) {
-        if source.standing == Standing::Validated && roots[usize::from(MEMBERS)] == self.root() {
+        if source.standing == Trust::Validated && roots[usize::from(MEMBERS)] == self.root() {
             self.table.note_agreement();
         }
         let (config, members) = (cx.config, self.group_size());
-        let partner = || (source.standing == Standing::Validated).then(|| source.partner());
+        let partner = || (source.standing == Trust::Validated).then(|| source.partner());
         let spread_time = || super::peers::spread_time(config, members);
         self.sync.on_root(&self.table, source.sender, roots[usize::from(MEMBERS)], partner, spread_time, cx);
     }

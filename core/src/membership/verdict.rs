@@ -13,7 +13,7 @@ use crate::config::{Config, Hearsay, SHARED_FIELDS};
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
 use crate::reconcile::{Fingerprints as _, MEMBERS};
-use crate::wire::{Alive, Delta, Messages, Record, RecordBuffer, Standing, Verdict};
+use crate::wire::{Alive, Delta, Messages, Record, RecordBuffer, Trust, Verdict};
 
 impl Members {
     /// Prepares the table for the records among these messages.
@@ -51,7 +51,7 @@ impl Members {
     /// here, and the sender is not a member whose own address is known (rule B10).
     fn is_to_be_echoed(&self, record: Record<'_>, source: &Source) -> bool {
         let (held, mut buffer) = (self.table.get(record.id()), RecordBuffer::new());
-        source.standing < Standing::Validated
+        source.standing < Trust::Validated
             && !source.answers_join
             && held.and_then(Entry::addr) != Some(record.addr())
             && rules::is_newer(record, held.and_then(|held| held.record(&mut buffer)))
@@ -265,7 +265,7 @@ impl Membership {
         if let Some(held) = held.filter(|held| rules::are_two_contents(*held, record)) {
             cx.stats.count_misbehavior(Misbehavior::TwoContents);
             let is_loser = !newer && id == source.sender;
-            if source.standing == Standing::Validated {
+            if source.standing == Trust::Validated {
                 let to = if is_loser { Some(source.from) } else { entry.reached_at().filter(|_| newer) };
                 to.into_iter().for_each(|to| tell_other_record(held, to, cx));
             } else if is_loser && !is_elsewhere {
@@ -316,7 +316,7 @@ impl Membership {
             }
             return self.on_unsigned(heard, cx);
         }
-        if source.standing == Standing::Unknown && !source.answers_join {
+        if source.standing == Trust::Unknown && !source.answers_join {
             cx.stats.ignored_unknown_sender += 1;
             return;
         }

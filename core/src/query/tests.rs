@@ -17,7 +17,7 @@ use crate::config::Config;
 use crate::error::{Field, Rejected};
 use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
-use crate::wire::{self, Header, Kind, Message, Response, Says, cluster_tag, compose};
+use crate::wire::{self, Header, Kind, Message, Response, ResponseBody, cluster_tag, compose};
 
 /// Some nodes that have met.
 fn lan(n: u64) -> Lan {
@@ -280,7 +280,7 @@ fn forge(lan: &mut Lan, (from, to, at): (u64, u64, u64), response: Response<'_>)
 fn a_response_that_is_forged_late_repeated_or_unasked_is_counted_and_not_shown() {
     let mut lan = lan(3);
     let MessageId { epoch, seq, .. } = ask(&mut lan, 1, Query::new("load", ""));
-    let of = |seq| Response { epoch, seq, says: Says::This(b"x") };
+    let of = |seq| Response { epoch, seq, says: ResponseBody::This(b"x") };
     forge(&mut lan, (2, 1, 9), of(seq));
     assert_eq!((responses(&lan, 1).len(), stats(&lan, 1)["ignored_unknown_sender"]), (0, 1));
     forge(&mut lan, (2, 1, 2), of(seq + 1));

@@ -18,7 +18,7 @@ use crate::config::Config;
 use crate::error::{Field, Rejected};
 use crate::lan::{Lan, addr, boot};
 use crate::wire::{
-    Content, Errand, Header, Item, Kind, Message, Part, Publish, Segment, SegmentWriter, StoreWrite,
+    Content, ForwardTask, Header, Item, Kind, Message, Part, Publish, Segment, SegmentWriter, StoreWrite,
     cluster_tag, compose, encode_item,
 };
 
@@ -356,7 +356,7 @@ fn an_invented_version_does_not_hide_a_map_for_long() {
     let item = encode_item("", &writer.finish(0, 2, 1 << 40));
     let id = StoreWrite::new(NodeId(2), epoch, 7).into();
     let content = Content::Whole(Item::read(&item).expect("just written"));
-    let forged = Publish { id, hops: 1, errand: Errand::Keep { age: 0 }, content };
+    let forged = Publish { id, hops: 1, errand: ForwardTask::Keep { age: 0 }, content };
     let (three, mut body) = (&lan.nodes[&3], Vec::new());
     let (cluster, incarnation, boot) = (cluster_tag("test"), three.incarnation(), three.boot());
     let header =

@@ -75,11 +75,11 @@ fn one_of_each() -> Vec<Vec<u8>> {
         Ask { id: NodeId(66), nonce: 5, rank: fields.rank }.into(),
         Claim { id: NodeId(66), nonce: 5, rank: fields.rank }.into(),
         JoinAnswer { seen: at, shared: 1, members: 2 }.into(),
-        publish(Errand::Keep { age: 1 }, whole).into(),
-        publish(Errand::Relay { tag: 1, arc: RingArc::RING }, whole).into(),
-        publish(Errand::Relay { tag: 1, arc: RingArc::RING }, Content::Offer).into(),
-        publish(Errand::Push { tag: 1 }, piece).into(),
-        publish(Errand::Collect, whole).into(),
+        publish(ForwardTask::Keep { age: 1 }, whole).into(),
+        publish(ForwardTask::Relay { tag: 1, arc: RingArc::RING }, whole).into(),
+        publish(ForwardTask::Relay { tag: 1, arc: RingArc::RING }, Content::Offer).into(),
+        publish(ForwardTask::Push { tag: 1 }, piece).into(),
+        publish(ForwardTask::Collect, whole).into(),
         PublishAck::of(&progress).into(),
         States::of(Purpose::Tell, &states).into(),
         States::of(Purpose::Ask, &states).into(),
@@ -163,9 +163,9 @@ fn a_message_from_a_sender_of_too_little_standing_does_nothing_and_is_counted() 
         let stale = Header { incarnation: Incarnation { epoch: 4, counter: 0 }, ..member };
         let unknown = Header { sender: NodeId(99), ..member };
         let senders = [
-            (Standing::Stale, stale, addr(4)),
-            (Standing::Unknown, unknown, addr(99)),
-            (Standing::Member, member, addr(77)),
+            (Trust::Stale, stale, addr(4)),
+            (Trust::Unknown, unknown, addr(99)),
+            (Trust::Member, member, addr(77)),
         ];
         for (standing, header, from) in senders {
             for body in one_of_each() {
@@ -183,8 +183,8 @@ fn a_message_from_a_sender_of_too_little_standing_does_nothing_and_is_counted() 
                 let sum = |stats: Stats| (stats.ignored_stale, stats.ignored_unknown_sender);
                 let before = sum(*lan.nodes[&1].stats());
                 let expected = match standing {
-                    Standing::Stale => (before.0 + 1, before.1),
-                    Standing::Unknown | Standing::Member | Standing::Validated => (before.0, before.1 + 1),
+                    Trust::Stale => (before.0 + 1, before.1),
+                    Trust::Unknown | Trust::Member | Trust::Validated => (before.0, before.1 + 1),
                 };
                 assert_eq!(sum(stats), expected, "{kind:?} from {standing:?}");
                 let total = |s: Stats| s.ignored_stale + s.ignored_unknown_sender + s.ignored_unknown;
@@ -255,7 +255,7 @@ fn told(actions: &[Action<'_>]) -> Vec<String> {
     actions.iter().filter_map(text).collect()
 }
 
-fn publishes(ids: &[(u64, u64)], errand: Errand) -> Vec<u8> {
+fn publishes(ids: &[(u64, u64)], errand: ForwardTask) -> Vec<u8> {
     let mut body = Vec::new();
     let item = encode_item("t", b"hi");
     for (epoch, seq) in ids {
@@ -273,7 +273,8 @@ fn what_two_epochs_of_one_datagram_bring_is_told_in_order() {
             let base = BroadcastConfig::bimodal();
             let mut lan = group(BroadcastConfig { order, persist_seen, ..base });
             let header = header_of(&lan.nodes[&4], 1);
-            let body = publishes(&[(3, 1), (3, 3), (4, 1), (4, 2), (5, 1), (3, 2)], Errand::Keep { age: 0 });
+            let body =
+                publishes(&[(3, 1), (3, 3), (4, 1), (4, 2), (5, 1), (3, 2)], ForwardTask::Keep { age: 0 });
             let bytes = compose(&header, &body);
             let now = lan.now;
             let node = lan.nodes.get_mut(&1).expect("it runs");
@@ -391,7 +392,7 @@ fn a_message_that_becomes_durable_after_the_end_of_a_leave_draws_nothing_but_its
         BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::bimodal() };
     let mut lan = group(broadcast);
     let header = header_of(&lan.nodes[&4], 1);
-    let bytes = compose(&header, &publishes(&[(5, 1)], Errand::Relay { tag: 1, arc: RingArc::RING }));
+    let bytes = compose(&header, &publishes(&[(5, 1)], ForwardTask::Relay { tag: 1, arc: RingArc::RING }));
     let now = lan.now;
     let node = lan.nodes.get_mut(&1).expect("it runs");
     let first = node.handle(Event::Datagram { from: addr(4), bytes: &bytes }, now);
@@ -415,7 +416,7 @@ fn a_leaving_node_delivers_nothing() {
     let mut body = Vec::new();
     let id = MessageId { origin: NodeId(66), epoch: 9, seq: 1 };
     let content = Content::Whole(Item::read(&item).expect("ok"));
-    Message::from(Publish { id, hops: 1, errand: Errand::Push { tag: 1 }, content }).encode(&mut body);
+    Message::from(Publish { id, hops: 1, errand: ForwardTask::Push { tag: 1 }, content }).encode(&mut body);
     let record = one_of_each().into_iter().find(|body| body[0] == 6).expect("there is one");
     let now = lan.now;
     let node = lan.nodes.get_mut(&1).expect("it runs");

@@ -26,14 +26,14 @@ pub struct Publish<'a> {
     /// The number of nodes that have sent the broadcast on its way, the sender included.
     pub hops: u8,
     /// The part of the receiver in spreading the broadcast.
-    pub errand: Errand,
+    pub errand: ForwardTask,
     /// The broadcast itself, or a part of it.
     pub content: Content<'a>,
 }
 
 /// The part of a receiver in spreading a broadcast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Errand {
+pub enum ForwardTask {
     /// None: the receiver has asked for the broadcast, or its origin sends it to all.
     Keep {
         /// How many milliseconds ago the broadcast was sent first.
@@ -108,7 +108,7 @@ pub enum Progress {
     /// The sender has the broadcast, and hands it to its application once its disk has written that it was received.
     Waits,
     /// The members of the arc have the broadcast.
-    Done(Tally),
+    Done(AckCount),
     /// The sender has the broadcast, and brings it to nobody else.
     Declined,
     /// The sender cannot take the broadcast now.
@@ -117,7 +117,7 @@ pub enum Progress {
 
 /// The members that have a broadcast: how many, and a sum of hashes of their ids that tells who they are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tally {
+pub struct AckCount {
     /// The number of members that have it.
     pub count: u32,
     /// The wrapping sum of the hashes of their ids.
@@ -188,10 +188,10 @@ impl<'a> Body<'a> for Publish<'a> {
         let id = read_message_id(&mut body)?;
         let [hops, code] = body.array()?;
         let errand = match code & 3 {
-            0 => Errand::Keep { age: body.u32()? },
-            1 => Errand::Relay { tag: body.u32()?, arc: read_arc(&mut body)? },
-            2 => Errand::Push { tag: body.u32()? },
-            _ => Errand::Collect,
+            0 => ForwardTask::Keep { age: body.u32()? },
+            1 => ForwardTask::Relay { tag: body.u32()?, arc: read_arc(&mut body)? },
+            2 => ForwardTask::Push { tag: body.u32()? },
+            _ => ForwardTask::Collect,
         };
         let content = match code >> 2 & 3 {
             0 => Content::Offer,
@@ -210,20 +210,20 @@ impl<'a> Body<'a> for Publish<'a> {
             Content::Piece(_) => 2,
         };
         let errand = match self.errand {
-            Errand::Keep { .. } => 0,
-            Errand::Relay { .. } => 1,
-            Errand::Push { .. } => 2,
-            Errand::Collect => 3,
+            ForwardTask::Keep { .. } => 0,
+            ForwardTask::Relay { .. } => 1,
+            ForwardTask::Push { .. } => 2,
+            ForwardTask::Collect => 3,
         };
         out.put(&[self.hops, errand | content << 2]);
         match self.errand {
-            Errand::Keep { age } => out.put_u32(age),
-            Errand::Relay { tag, arc } => {
+            ForwardTask::Keep { age } => out.put_u32(age),
+            ForwardTask::Relay { tag, arc } => {
                 out.put_u32(tag);
                 out.put_u64s([arc.first, arc.last]);
             }
-            Errand::Push { tag } => out.put_u32(tag),
-            Errand::Collect => {}
+            ForwardTask::Push { tag } => out.put_u32(tag),
+            ForwardTask::Collect => {}
         }
         match self.content {
             Content::Offer => {}
@@ -234,10 +234,10 @@ impl<'a> Body<'a> for Publish<'a> {
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let errand = match self.errand {
-            Errand::Keep { .. } => "",
-            Errand::Relay { .. } => " to relay",
-            Errand::Push { .. } => " to push",
-            Errand::Collect => " to collect",
+            ForwardTask::Keep { .. } => "",
+            ForwardTask::Relay { .. } => " to relay",
+            ForwardTask::Push { .. } => " to push",
+            ForwardTask::Collect => " to collect",
         };
         let id = Payload::from(self.id);
         match self.content {
@@ -255,7 +255,7 @@ fn read_arc(reader: &mut Reader<'_>) -> Result<RingArc, DecodeError> {
     if first <= last { Ok(RingArc { first, last }) } else { Err(DecodeError::Invalid("arc")) }
 }
 
-impl Tally {
+impl AckCount {
     /// A member alone, by the hash of its id.
     pub(crate) fn one(hash: u64) -> Self {
         Self { count: 1, sum: hash, missing: Vec::new() }
@@ -312,14 +312,14 @@ impl Progress {
             WANT => Self::Want { pieces: u128::MAX },
             WANT_PIECES => Self::Want { pieces: reader.u128()? },
             HELD => Self::Held,
-            DONE_ALONE => Self::Done(Tally::one(sender)),
+            DONE_ALONE => Self::Done(AckCount::one(sender)),
             DONE => {
                 let (count, sum, missing) = (reader.u32()?, reader.u64()?, reader.u8()?);
                 if usize::from(missing) > MISSING_MAX {
                     return Err(DecodeError::Invalid("progress"));
                 }
                 let missing = (0..missing).map(|_| reader.id()).collect::<Result<_, _>>()?;
-                Self::Done(Tally { count, sum, missing })
+                Self::Done(AckCount { count, sum, missing })
             }
             DECLINED => Self::Declined,
             FULL => Self::Full,
@@ -339,8 +339,8 @@ pub(crate) fn put_progress(out: &mut Vec<u8>, tag: u32, progress: &Progress, own
             out.put_u128(*pieces);
         }
         Progress::Held => out.put_u8(HELD),
-        Progress::Done(tally) if *tally == Tally::one(own) => out.put_u8(DONE_ALONE),
-        Progress::Done(Tally { count, sum, missing }) => {
+        Progress::Done(tally) if *tally == AckCount::one(own) => out.put_u8(DONE_ALONE),
+        Progress::Done(AckCount { count, sum, missing }) => {
             out.put_u8(DONE);
             out.put_u32(*count);
             out.put_u64(*sum);

@@ -66,12 +66,12 @@ pub struct Response<'a> {
     /// See [`epoch`](Self::epoch).
     pub seq: u64,
     /// What the sender says.
-    pub says: Says<'a>,
+    pub says: ResponseBody<'a>,
 }
 
 /// What the sender of a [`Response`] says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Says<'a> {
+pub enum ResponseBody<'a> {
     /// The response, at most `limits::QUERY_BYTES_MAX` bytes.
     This(&'a [u8]),
     /// Nobody responds to this query here.
@@ -87,10 +87,10 @@ impl<'a> Body<'a> for Response<'a> {
         let (epoch, seq, code) = (body.u64()?, body.u64()?, body.u8()?);
         let says = match code {
             0 | 3 if body.remaining() > QUERY_BYTES_MAX => return Err(DecodeError::Invalid("response")),
-            0 => Says::This(body.rest()),
-            1 => Says::Nothing,
-            2 => Says::Arrived,
-            3 => Says::Failed(utf8(body.rest())?),
+            0 => ResponseBody::This(body.rest()),
+            1 => ResponseBody::Nothing,
+            2 => ResponseBody::Arrived,
+            3 => ResponseBody::Failed(utf8(body.rest())?),
             _ => return Err(DecodeError::Invalid("response")),
         };
         Ok(Self { epoch, seq, says })
@@ -100,13 +100,13 @@ impl<'a> Body<'a> for Response<'a> {
         out.put_u64(self.epoch);
         out.put_u64(self.seq);
         match self.says {
-            Says::This(bytes) => {
+            ResponseBody::This(bytes) => {
                 out.put_u8(0);
                 out.put(bytes);
             }
-            Says::Nothing => out.put_u8(1),
-            Says::Arrived => out.put_u8(2),
-            Says::Failed(reason) => {
+            ResponseBody::Nothing => out.put_u8(1),
+            ResponseBody::Arrived => out.put_u8(2),
+            ResponseBody::Failed(reason) => {
                 out.put_u8(3);
                 out.put(reason.as_bytes());
             }
@@ -116,10 +116,10 @@ impl<'a> Body<'a> for Response<'a> {
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { epoch, seq, says } = self;
         match says {
-            Says::This(bytes) => write!(f, "{name} {epoch}:{seq} ({} bytes)", bytes.len()),
-            Says::Nothing => write!(f, "{name} {epoch}:{seq} (nothing)"),
-            Says::Arrived => write!(f, "{name} {epoch}:{seq} (arrived)"),
-            Says::Failed(reason) => write!(f, "{name} {epoch}:{seq} (failed: {reason:?})"),
+            ResponseBody::This(bytes) => write!(f, "{name} {epoch}:{seq} ({} bytes)", bytes.len()),
+            ResponseBody::Nothing => write!(f, "{name} {epoch}:{seq} (nothing)"),
+            ResponseBody::Arrived => write!(f, "{name} {epoch}:{seq} (arrived)"),
+            ResponseBody::Failed(reason) => write!(f, "{name} {epoch}:{seq} (failed: {reason:?})"),
         }
     }
 }

@@ -168,13 +168,13 @@ fn gossip(golden: &mut Golden) {
     let piece = Content::Piece(Fragment { index: 1, count: 2, bytes: b"end" });
     let arc = RingArc { first: 5, last: 6 };
     let publish = |errand, content| Publish { id, hops: 1, errand, content };
-    golden.is(publish(Errand::Keep { age: 4 }, whole), "publish n1:2:3 hop 1", &format!("40 2700 {ID} 01 04 04000000 00 01 74 02000000 6869"));
-    golden.is(publish(Errand::Relay { tag: 4, arc }, Content::Offer), "offer n1:2:3 to relay", &format!("40 2e00 {ID} 01 01 04000000 0500000000000000 0600000000000000"));
-    golden.is(publish(Errand::Push { tag: 4 }, piece), "publish n1:2:3 2/2 to push", &format!("40 2300 {ID} 01 0a 04000000 01 02 656e64"));
-    golden.is(publish(Errand::Collect, whole), "publish n1:2:3 hop 1 to collect", &format!("40 2300 {ID} 01 07 00 01 74 02000000 6869"));
-    let tally = Tally { count: 2, sum: 3, missing: Vec::from([NodeId(4)]) };
+    golden.is(publish(ForwardTask::Keep { age: 4 }, whole), "publish n1:2:3 hop 1", &format!("40 2700 {ID} 01 04 04000000 00 01 74 02000000 6869"));
+    golden.is(publish(ForwardTask::Relay { tag: 4, arc }, Content::Offer), "offer n1:2:3 to relay", &format!("40 2e00 {ID} 01 01 04000000 0500000000000000 0600000000000000"));
+    golden.is(publish(ForwardTask::Push { tag: 4 }, piece), "publish n1:2:3 2/2 to push", &format!("40 2300 {ID} 01 0a 04000000 01 02 656e64"));
+    golden.is(publish(ForwardTask::Collect, whole), "publish n1:2:3 hop 1 to collect", &format!("40 2300 {ID} 01 07 00 01 74 02000000 6869"));
+    let tally = AckCount { count: 2, sum: 3, missing: Vec::from([NodeId(4)]) };
     let all = [
-        Progress::Want { pieces: u128::MAX }, Progress::Want { pieces: 2 }, Progress::Held, Progress::Done(Tally::one(9)),
+        Progress::Want { pieces: u128::MAX }, Progress::Want { pieces: 2 }, Progress::Held, Progress::Done(AckCount::one(9)),
         Progress::Done(tally), Progress::Declined, Progress::Full, Progress::Waits,
     ];
     let mut bytes = Vec::new();
@@ -208,10 +208,10 @@ fn gossip(golden: &mut Golden) {
 fn queries(golden: &mut Golden) {
     const QUERY: &str = "0200000000000000 0300000000000000";
     let of = |says| Response { epoch: 2, seq: 3, says };
-    golden.is(of(Says::This(b"hi")), "response 2:3 (2 bytes)", &format!("44 1300 {QUERY} 00 6869"));
-    golden.is(of(Says::Nothing), "response 2:3 (nothing)", &format!("44 1100 {QUERY} 01"));
-    golden.is(of(Says::Arrived), "response 2:3 (arrived)", &format!("44 1100 {QUERY} 02"));
-    golden.is(of(Says::Failed("é")), "response 2:3 (failed: \"é\")", &format!("44 1300 {QUERY} 03 c3a9"));
+    golden.is(of(ResponseBody::This(b"hi")), "response 2:3 (2 bytes)", &format!("44 1300 {QUERY} 00 6869"));
+    golden.is(of(ResponseBody::Nothing), "response 2:3 (nothing)", &format!("44 1100 {QUERY} 01"));
+    golden.is(of(ResponseBody::Arrived), "response 2:3 (arrived)", &format!("44 1100 {QUERY} 02"));
+    golden.is(of(ResponseBody::Failed("é")), "response 2:3 (failed: \"é\")", &format!("44 1300 {QUERY} 03 c3a9"));
 }
 
 #[rustfmt::skip]
@@ -235,12 +235,12 @@ fn election(golden: &mut Golden) {
     golden.is(LeaseVote { ticket: 1, granted: true, promised: 2, wait: 0 }, "lease-vote yes",
         "71 1500 0100000000000000 01 0200000000000000 00000000");
     let mut words = Vec::new();
-    LockWord { says: LockSays::Holds, wish: 5, number: 6, age: 0, name: "x" }.put(&mut words);
-    golden.is(Lock { lease: 1, boot: 2, sent: 3, lasts: 4, words: LockWords::of(&words) }, "lock answer, names: 1",
+    LockEntry { says: LockOp::Holds, wish: 5, number: 6, age: 0, name: "x" }.put(&mut words);
+    golden.is(Lock { lease: 1, boot: 2, sent: 3, lasts: 4, words: LockEntries::of(&words) }, "lock answer, names: 1",
         "72 2f00 0100000000000000 0200000000000000 0300000000000000 04000000 02 0500000000000000 0600000000000000 01 78");
     words.clear();
-    LockWord { says: LockSays::Lists, wish: 5, number: 6, age: 7, name: "x" }.put(&mut words);
-    golden.is(Lock { lease: 1, boot: 2, sent: 3, lasts: 4, words: LockWords::of(&words) }, "lock answer, names: 1",
+    LockEntry { says: LockOp::Lists, wish: 5, number: 6, age: 7, name: "x" }.put(&mut words);
+    golden.is(Lock { lease: 1, boot: 2, sent: 3, lasts: 4, words: LockEntries::of(&words) }, "lock answer, names: 1",
         "72 3300 0100000000000000 0200000000000000 0300000000000000 04000000 03 0500000000000000 0600000000000000 07000000 01 78");
     let message = &[0x60, 8, 0, 1, 0, 0, 0, 2, 0, 0, 0];
     golden.is(Forward { to: NodeId(3), message: &[] }, "forward to n3", "80 0800 0300000000000000");

@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::limits::{QUEUE_MAX, RANGES_MAX, REASSEMBLIES_MAX};
-use bruit_core::wire::{self, Content, Errand, Header, Item, Message, Publish, Response, Says};
+use bruit_core::wire::{self, Content, ForwardTask, Header, Item, Message, Publish, Response, ResponseBody};
 use bruit_core::{
     Action, Answer, Broadcast, BroadcastConfig, Command, Config, Event, MessageId, Node, NodeId, Notice,
     Outbox, Query, Slot, Time,
@@ -157,13 +157,13 @@ impl Fuzzed {
                     latest.unwrap_or(MessageId { origin: NodeId(1), epoch: 5, seq: 1 });
                 let reason;
                 let says = match choices.byte() % 8 {
-                    0 => Says::Nothing,
-                    1 | 2 => Says::Arrived,
+                    0 => ResponseBody::Nothing,
+                    1 | 2 => ResponseBody::Arrived,
                     3 => {
                         reason = String::from_utf8_lossy(choices.bytes(10));
-                        Says::Failed(&reason)
+                        ResponseBody::Failed(&reason)
                     }
-                    _ => Says::This(choices.bytes(30)),
+                    _ => ResponseBody::This(choices.bytes(30)),
                 };
                 let seq = seq.wrapping_add(number(choices, 2)).wrapping_sub(1);
                 Message::from(Response { epoch, seq, says }).encode(&mut body);
@@ -179,7 +179,8 @@ impl Fuzzed {
                 let mut item = b"\0\x0bbruit.query".to_vec();
                 item.extend(u32::try_from(question.len()).expect("short").to_le_bytes());
                 item.extend(question);
-                let (content, errand) = (Item::read(&item).expect("just written"), Errand::Keep { age: 0 });
+                let (content, errand) =
+                    (Item::read(&item).expect("just written"), ForwardTask::Keep { age: 0 });
                 let publish = Publish { id, hops: 1, errand, content: Content::Whole(content) };
                 Message::from(publish).encode(&mut body);
             }

@@ -4,7 +4,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::wire::{
-    self, Ack, Content, Errand, Header, Item, KvItem, KvPurpose, KvState, KvWriter, Message, Ping, Publish,
+    self, Ack, Content, ForwardTask, Header, Item, KvItem, KvPurpose, KvState, KvWriter, Message, Ping,
+    Publish,
 };
 use bruit_core::{
     Command, Config, Event, Expect, MessageId, Node, Outbox, Time, Version, Write, virtual_addr,
@@ -93,7 +94,7 @@ impl Fuzzed {
         let epoch = header.incarnation.epoch | 1 << 63;
         let id = MessageId { origin: header.sender, epoch, seq: 1 + choices.word() / 2 };
         let item = Item::read(&list).expect("it was just written");
-        let errand = Errand::Keep { age: 0 };
+        let errand = ForwardTask::Keep { age: 0 };
         self.send(choices, &Publish { id, hops: 1, errand, content: Content::Whole(item) }.into());
     }
 

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::wire::{
-    self, Ack, Header, Lock, LockSays, LockWord, LockWords, Locks, Message, Swim, cluster_tag,
+    self, Ack, Header, Lock, LockEntries, LockEntry, LockOp, Locks, Message, Swim, cluster_tag,
 };
 use bruit_core::{Action, Command, Config, ElectionMode, Event, Node, NodeId, Outbox, Time, virtual_addr};
 
@@ -117,15 +117,15 @@ impl Trio {
     fn ask(&mut self, place: usize, name: &'static str, arrives: bool) {
         let Some(own) = self.own.get(&(place, name)) else { return };
         let (says, number) = match own.held {
-            Some((token, until)) if self.now < until => (LockSays::Holds, token),
-            None if own.wants => (LockSays::Waits, 0),
-            _ => (LockSays::Nothing, 0),
+            Some((token, until)) if self.now < until => (LockOp::Holds, token),
+            None if own.wants => (LockOp::Waits, 0),
+            _ => (LockOp::Nothing, 0),
         };
         let Some(lease) = self.node.election().token(self.now) else { return };
         let (mut words, mut body) = (Vec::new(), Vec::new());
-        LockWord { says, wish: own.wish, number, age: 0, name }.put(&mut words);
+        LockEntry { says, wish: own.wish, number, age: 0, name }.put(&mut words);
         let (boot, sent) = (self.others[place].boot, self.now.as_nanos());
-        let question = Lock { lease, boot, sent, lasts: 0, words: LockWords::of(&words) };
+        let question = Lock { lease, boot, sent, lasts: 0, words: LockEntries::of(&words) };
         Message::from(question).encode(&mut body);
         self.old.truncate(OLD_MAX - 1);
         self.old.insert(0, (place, body.clone()));
@@ -156,7 +156,8 @@ impl Trio {
                 if let Message::Swim(Swim::Ping(ping)) = message {
                     pings.push((place, ping.seq));
                 } else if let (Message::Locks(Locks::Lock(answer)), true) = (message, arrives) {
-                    let word = |word: LockWord<'_>| (word.says, word.wish, word.number, word.name.to_owned());
+                    let word =
+                        |word: LockEntry<'_>| (word.says, word.wish, word.number, word.name.to_owned());
                     let until = Time::from_nanos(answer.sent) + Duration::from_millis(answer.lasts.into());
                     answers.push((place, until, answer.words.iter().map(word).collect::<Vec<_>>()));
                 }
@@ -176,19 +177,19 @@ impl Trio {
     }
 
     /// A member receives the leader's response for a lock. It applies to the current lock request.
-    fn hear(&mut self, place: usize, until: Time, (says, wish, number): (LockSays, u64, u64), name: &str) {
+    fn hear(&mut self, place: usize, until: Time, (says, wish, number): (LockOp, u64, u64), name: &str) {
         let name = NAMES.into_iter().find(|other| *other == name).expect("the leader invents no name");
         let Some(own) = self.own.get_mut(&(place, name)).filter(|own| own.wish == wish) else { return };
         match (own.held, says) {
-            (None, LockSays::Holds) if own.wants && self.now < until => {
+            (None, LockOp::Holds) if own.wants && self.now < until => {
                 own.held = Some((number, until));
                 let highest = self.highest.insert(name, number).unwrap_or_default();
                 assert!(number > highest, "{name}: {number} comes after {highest}");
             }
-            (Some((token, before)), LockSays::Holds) if token == number => {
+            (Some((token, before)), LockOp::Holds) if token == number => {
                 own.held = Some((token, before.max(until)));
             }
-            (Some(_), LockSays::Nothing) => (own.held, own.wants) = (None, false),
+            (Some(_), LockOp::Nothing) => (own.held, own.wants) = (None, false),
             _ => {}
         }
     }

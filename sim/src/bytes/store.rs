@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use bruit_core::wire::Part;
 use bruit_core::wire::{
-    self, Content, Errand, Frontier, Frontiers, Header, Item, Message, Position, Publish, Pull, SegmentWriter,
+    self, Content, ForwardTask, Frontier, Frontiers, Header, Item, Message, Position, Publish, Pull,
+    SegmentWriter,
 };
 use bruit_core::{
     Command, Config, Event, MessageId, Node, NodeId, Outbox, Time, Version, Write, virtual_addr,
@@ -102,7 +103,7 @@ impl Fuzzed {
                 list.extend(segment);
                 let id = MessageId { origin: owner, epoch: epoch | 1 << 63, seq: 1 + choices.word() / 2 };
                 let item = Item::read(&list).expect("it was just written");
-                let errand = Errand::Keep { age: 0 };
+                let errand = ForwardTask::Keep { age: 0 };
                 Message::from(Publish { id, hops: 1, errand, content: Content::Whole(item) })
                     .encode(&mut body);
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bruit_core::wire::{Content, Errand, Gossip, Kind, Message, Progress, Publish};
+use bruit_core::wire::{Content, ForwardTask, Gossip, Kind, Message, Progress, Publish};
 use bruit_core::{BroadcastConfig, Notice, broadcast::Repair};
 use bruit_sim::{Delay, Filter, Index, Link, NetworkConfig, Violation};
 
@@ -83,7 +83,10 @@ fn without_pushes_the_pull_alone_brings_it_to_all() -> Checked {
     for broadcast in [push_alone(), BroadcastConfig::push_ack()] {
         let mut group = Group::of(311, 12, broadcast)?;
         let is_pushed = |message: &Message<'_>| {
-            matches!(message, Message::Gossip(Gossip::Publish(Publish { errand: Errand::Push { .. }, .. })))
+            matches!(
+                message,
+                Message::Gossip(Gossip::Publish(Publish { errand: ForwardTask::Push { .. }, .. }))
+            )
         };
         group.lan.sim.set_filter(Some(Filter::new(move |passing| !is_pushed(&passing.message))));
         let id = group.broadcasts(0, "x")?;
@@ -116,7 +119,7 @@ fn duplicates_are_delivered_once_and_acknowledged_once() -> Checked {
     let (mut pushes, mut acknowledged) = (BTreeSet::new(), BTreeSet::new());
     for captured in capture.datagrams() {
         for message in gossip(&captured.bytes) {
-            if let Gossip::Publish(Publish { errand: Errand::Push { tag }, .. }) = message {
+            if let Gossip::Publish(Publish { errand: ForwardTask::Push { tag }, .. }) = message {
                 pushes.insert(tag);
             }
             let Gossip::PublishAck(ack) = message else { continue };

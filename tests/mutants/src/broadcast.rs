@@ -202,8 +202,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB11"],
         patches: &[(
             RELAY,
-            "if self.go_round(tag, tools) { Tally::default() } else { Tally::missing(to) }",
-            "Tally::one(member_hash(to))",
+            "if self.go_round(tag, tools) { AckCount::default() } else { AckCount::missing(to) }",
+            "AckCount::one(member_hash(to))",
         )],
         by: By::Sweep,
     },

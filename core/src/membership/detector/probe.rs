@@ -30,7 +30,7 @@ use crate::membership::rules::{Claim, Timeout};
 use crate::membership::table::{Answers, Entry, Reach, Update};
 use crate::membership::updates::accusation_of;
 use crate::membership::{Detector, Members, Membership, Source, Timer, send};
-use crate::wire::{Accused, Ping, PingReq, RelayedAck, Standing};
+use crate::wire::{Accused, Ping, PingReq, RelayedAck, Trust};
 
 /// The most members that wait to be probed out of their turn.
 const URGENT_MAX: usize = 16;
@@ -511,7 +511,7 @@ impl Membership {
         self.detector.prober.measure(source.sender, seq, cx.now);
         self.detector.answer_probe(&mut self.members, source.sender, seq, None);
         self.detector.answer_ping(&mut self.members, source.sender, seq, cx);
-        if source.standing == Standing::Validated {
+        if source.standing == Trust::Validated {
             if self.members.table.are_any_astray() {
                 self.members.note_ack(source, cx);
             }

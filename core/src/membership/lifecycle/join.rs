@@ -30,7 +30,7 @@ use crate::membership::updates::{accusation_to, doubt_of};
 use crate::membership::{Members, Membership, Reply, Source, Timer};
 use crate::wire::{
     Alive, Datagram, Header, Holder, Join, JoinAnswer, JoinEcho, Message, NameState, Record, RecordBuffer,
-    Standing, Swim,
+    Swim, Trust,
 };
 
 /// After so many Joins without an answer a node leaves a learnt address out of its record: the answers may go
@@ -146,7 +146,7 @@ impl Membership {
         let held = self.members.table.get(source.sender);
         let (was_known, was_live) =
             (held.is_some(), held.is_some_and(|entry| entry.is_live() && is_of_record(entry)));
-        let standing = Standing::Validated;
+        let standing = Trust::Validated;
         let source = Source { from, delta: false, standing, ..*source };
         let mut reply = Reply::default();
         self.on_record(join.record, &source, &mut reply, cx);

@@ -21,7 +21,7 @@ use crate::membership::paths::ObservedAddr;
 use crate::membership::rules::{self, Claim, Visibility};
 use crate::membership::table::Update;
 use crate::membership::{Members, Membership, Reply, Source};
-use crate::wire::{Accused, Candidacy, KeyIds, Record, RecordBuffer, RecordFields, Standing};
+use crate::wire::{Accused, Candidacy, KeyIds, Record, RecordBuffer, RecordFields, Trust};
 
 /// The contents of the local record, and the identity of this process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -255,7 +255,7 @@ impl Membership {
             let route = self.route(source, None);
             self.on_signed(Signed { boot, incarnation, rank: None, state, differs: false, route }, cx);
         }
-        let believed = matches!(source.standing, Standing::Member | Standing::Validated);
+        let believed = matches!(source.standing, Trust::Member | Trust::Validated);
         let now = self.members.own.incarnation();
         if now > before || (believed && incarnation < before) {
             let same = incarnation.published() == now.published();

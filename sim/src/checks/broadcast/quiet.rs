@@ -43,14 +43,15 @@ mod tests {
     use core::time::Duration;
 
     use bruit_core::NodeId;
-    use bruit_core::wire::{Content, Errand, Fragment, Publish};
+    use bruit_core::wire::{Content, ForwardTask, Fragment, Publish};
 
     use crate::checks::fixture::{Fixture, config, message};
     use crate::network::forge;
 
     fn fragment() -> Vec<u8> {
         let content = Content::Piece(Fragment { index: 0, count: 1, bytes: b"a" });
-        let fragment = Publish { id: message(1, 1, 1), hops: 1, errand: Errand::Collect, content }.into();
+        let fragment =
+            Publish { id: message(1, 1, 1), hops: 1, errand: ForwardTask::Collect, content }.into();
         forge::datagram(&forge::header(&config().cluster, NodeId(1), NodeId(2)), &[fragment])
     }
 
