@@ -9,7 +9,7 @@ use crate::base::id::MemberState;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::node::Node;
-use crate::status::{Reason, Standing};
+use crate::status::{QuorumState, Reason};
 
 /// The silence of all others, in probe intervals, that counts as isolation if the settings name none.
 const SILENT_PERIODS: u8 = 4;
@@ -73,7 +73,7 @@ impl Node {
             return Readiness::NotStarted;
         }
         let quorum = self.quorum();
-        if quorum.standing() != Standing::Up {
+        if quorum.quorum_state() != QuorumState::Up {
             return Readiness::NotUp(quorum.reason());
         }
         let others = || self.members().filter(|it| it.id != self.id() && it.state != MemberState::Left);

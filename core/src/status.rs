@@ -22,8 +22,8 @@ use crate::base::id::NodeId;
 /// seconds.
 #[doc(alias("quorum state", "partition", "split brain"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Standing {
+#[serde(rename = "Standing", rename_all = "kebab-case")]
+pub enum QuorumState {
     /// The node sees a quorum.
     Up,
     /// The node lost its quorum less than `quorum.timeout` ago.
@@ -34,7 +34,7 @@ pub enum Standing {
     Down,
 }
 
-/// The reason for a node's quorum state ([`Standing`]).
+/// The reason for a node's quorum state ([`QuorumState`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -88,7 +88,7 @@ impl Tally {
     }
 }
 
-impl fmt::Display for Standing {
+impl fmt::Display for QuorumState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Up => "up",
@@ -130,7 +130,7 @@ impl fmt::Display for Waiting<'_> {
     }
 }
 
-impl Standing {
+impl QuorumState {
     /// The standing that follows this one. `timed_out` says whether the time of a suspicion has passed.
     pub(crate) const fn next(self, in_quorum: bool, timed_out: bool) -> Self {
         match (self, in_quorum) {
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn a_lost_quorum_is_suspected_first() {
-        use Standing::{Down, NotInQuorum, SuspectNotInQuorum, Up};
+        use QuorumState::{Down, NotInQuorum, SuspectNotInQuorum, Up};
         let next = |in_quorum, timed_out| {
             [Up, SuspectNotInQuorum, NotInQuorum, Down].map(|standing| standing.next(in_quorum, timed_out))
         };

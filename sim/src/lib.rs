@@ -8,7 +8,7 @@
 //! ```
 //! use std::time::Duration;
 //! use bruit_core::{Config, Node, Time};
-//! use bruit_sim::{Cluster, Cut, Index, Sim};
+//! use bruit_sim::{Cluster, Partition, Index, Sim};
 //!
 //! let config = Config::lan("example");
 //! let mut sim = Sim::new(7, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a preset is valid"));
@@ -16,7 +16,7 @@
 //! let joined = sim.run_until(Duration::from_secs(10), Cluster::all_know_all)?;
 //! assert!(joined.is_some());
 //!
-//! let cut = sim.cut(&Cut::Isolate { nodes: vec![Index(3)] })?;
+//! let cut = sim.partition(&Partition::Isolate { nodes: vec![Index(3)] })?;
 //! let noticed = sim.run_until(Duration::from_secs(60), |cluster| {
 //!     cluster.node(Index(0)).is_some_and(|node| node.member_count() == 3)
 //! })?;
@@ -86,9 +86,11 @@ pub use kernel::payload::payload;
 pub use kernel::{
     Answers, Applied, Assertion, Check, Cluster, Happening, LeaderFault, Memory, Op, Release, Sim, Violation,
 };
+#[doc(hidden)]
+pub use network::Partition as Cut;
 pub use network::{
-    BRUIT_PORT, Counters, Cut, CutId, Delay, DropReason, Family, Fate, Filter, Flap, Gray, InFlight, Link,
-    Loss, Lost, NetworkConfig, PairLink, Passing, Port, Reorder, Translation, ZoneLink, forge,
+    BRUIT_PORT, Counters, CutId, Delay, DropReason, Family, Fate, Filter, Flap, Gray, InFlight, Link, Loss,
+    Lost, NetworkConfig, PairLink, Partition, Passing, Port, Reorder, Translation, ZoneLink, forge,
 };
 pub use process::{Epochs, Input, Io, Join, Note, Process, Spawn, Status, WallClock};
 pub use testing::{App, Context, Hosted, check};

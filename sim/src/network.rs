@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 
 pub use address::{BRUIT_PORT, Port};
 pub use counters::{Counters, DropReason};
-pub use cut::{Cut, CutId, Flap, Gray, InFlight};
+pub use cut::{CutId, Flap, Gray, InFlight, Partition};
 pub use filter::{Filter, Passing};
 pub use link::{Delay, Link, Loss, Reorder};
 pub use lost::Lost;
@@ -356,17 +356,17 @@ impl Network {
         if self.cuts.any() { self.cuts.arrival(now, sent, from, to) } else { Arrival::Passes }
     }
 
-    pub(crate) fn cut(&mut self, now: Time, cut: &Cut, in_flight: InFlight) -> CutId {
+    pub(crate) fn cut(&mut self, now: Time, cut: &Partition, in_flight: InFlight) -> CutId {
         let nodes = self.zones.len();
         let zone = match cut {
-            Cut::Zone { zone } => self.in_zone(zone),
-            Cut::Split { .. }
-            | Cut::Isolate { .. }
-            | Cut::OneWay { .. }
-            | Cut::Pair { .. }
-            | Cut::Bridge { .. }
-            | Cut::Egress { .. }
-            | Cut::Ingress { .. } => Vec::new(),
+            Partition::Zone { zone } => self.in_zone(zone),
+            Partition::Split { .. }
+            | Partition::Isolate { .. }
+            | Partition::OneWay { .. }
+            | Partition::Pair { .. }
+            | Partition::Bridge { .. }
+            | Partition::Egress { .. }
+            | Partition::Ingress { .. } => Vec::new(),
         };
         self.cuts.make(now, cut, &zone, nodes, in_flight)
     }

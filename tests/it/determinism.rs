@@ -11,7 +11,7 @@ use bruit_core::broadcast::{Order, PersistSeen};
 use bruit_core::{BroadcastConfig, Config, Node, Time};
 use bruit_sim::faults::trial::{self, Verdict};
 use bruit_sim::faults::{Generator, Plans};
-use bruit_sim::{Cut, Index, Memory, NetworkConfig, Random, Release, Sim, Violation};
+use bruit_sim::{Index, Memory, NetworkConfig, Partition, Random, Release, Sim, Violation};
 
 use crate::support::{Checked, Notices, indices, link, millis, secs};
 
@@ -38,7 +38,7 @@ fn faults(sim: &mut Sim<Node>) -> Checked {
             3 => sim.resume(index, Release::Random)?,
             _ => {
                 let half = u32::try_from(random.between(1, 7)).expect("small");
-                sim.cut(&Cut::Split { groups: vec![indices(0..half)] })?;
+                sim.partition(&Partition::Split { groups: vec![indices(0..half)] })?;
             }
         }
         sim.run_for(millis(random.between(100, 8_000)))?;
@@ -115,7 +115,7 @@ fn hash_of_broadcasts(seed: u64) -> Result<u64, Violation> {
             0 => sim.crash(index)?,
             1 => sim.restart(index, Memory::Amnesia)?,
             2 => _ = sim.clone_process(node)?,
-            3 => _ = sim.cut(&Cut::Split { groups: vec![indices(0..4)] })?,
+            3 => _ = sim.partition(&Partition::Split { groups: vec![indices(0..4)] })?,
             4 => sim.heal_all()?,
             5 => sim.broadcast(node, 9_000)?,
             _ => sim.broadcast(node, 200)?,

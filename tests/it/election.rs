@@ -10,7 +10,9 @@ use bruit_core::election::Leadership;
 use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::{Command, Config, ElectionMode, MemberState, Node, NodeId, Notice, virtual_addr};
 use bruit_sim::checks::Checks;
-use bruit_sim::{Cluster, Cut, Flap, InFlight, Index, Link, Loss, Memory, NetworkConfig, Release, Violation};
+use bruit_sim::{
+    Cluster, Flap, InFlight, Index, Link, Loss, Memory, NetworkConfig, Partition, Release, Violation,
+};
 
 use crate::support::{Checked, DECLARED_LOSS_PPM, Lan, ROUND_TRIP, indices, lan, link, millis, secs};
 
@@ -172,7 +174,7 @@ fn a_lower_member_that_joins_disturbs_nobody() -> Checked {
 fn each_side_of_a_cut_has_a_bully_and_the_highest_one_stays() -> Checked {
     let mut lan = Lan::configured(732, 6, &config(ElectionMode::Bully))?;
     lan.until_led(secs(5), 0..6, None)?;
-    lan.sim.cut(&Cut::Split { groups: vec![indices(0..3)] })?;
+    lan.sim.partition(&Partition::Split { groups: vec![indices(0..3)] })?;
     assert_eq!(lan.until_led(FOUND * 2, 0..3, None)?.0, 2);
     assert_eq!(lan.until_led(secs(1), 3..6, None)?.0, 5);
     lan.sim.heal_all()?;
@@ -187,7 +189,7 @@ fn with_a_quorum_only_the_larger_side_has_a_bully() -> Checked {
     let mut lan = Lan::configured(733, 5, &config)?;
     lan.command(0, Command::ChangeRoster(voters(1..=5)))?.expect("the first one");
     lan.until_led(secs(10), 0..5, None)?;
-    lan.sim.cut(&Cut::Split { groups: vec![indices(3..5)] })?;
+    lan.sim.partition(&Partition::Split { groups: vec![indices(3..5)] })?;
     assert_eq!(lan.until_led(FOUND * 2, 0..3, None)?.0, 2);
     lan.until(FOUND, |cluster| cluster.leaders().eq([Index(2)]))?;
     assert_eq!(lan.node(4).election().leadership(), Leadership::NoQuorum);
@@ -236,7 +238,7 @@ fn a_leader_that_crashes_is_replaced_after_its_lease_and_its_detection() -> Chec
 #[ignore = "long"]
 fn a_leader_that_is_cut_off_stops_before_the_others_elect_the_next() -> Checked {
     let (mut lan, leader) = Lan::leased(750, 5, &config(ElectionMode::Lease))?;
-    lan.sim.cut(&Cut::Isolate { nodes: vec![Index(leader)] })?;
+    lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
     let lease = lan.config.election.lease;
     lan.until(lease + millis(1), |cluster| cluster.leaders().next().is_none())?;
     lan.until(FOUND * 2, |cluster| cluster.leaders().next().is_some())?;
@@ -269,8 +271,8 @@ fn a_voter_that_is_deaf_or_mute_or_comes_and_goes_does_not_unseat_the_leader() -
         let (mut lan, leader) = Lan::leased(seed, 5, &config(ElectionMode::Lease))?;
         let before = followed(lan.sim.cluster(), 0..5);
         let [deaf, mute] = if leader > 1 { [0, 1] } else { [3, 4] };
-        for cut in [Cut::Ingress { nodes: one(deaf) }, Cut::Egress { nodes: one(mute) }] {
-            lan.sim.cut_with(&cut, InFlight::Drop, flap, None)?;
+        for cut in [Partition::Ingress { nodes: one(deaf) }, Partition::Egress { nodes: one(mute) }] {
+            lan.sim.partition_with(&cut, InFlight::Drop, flap, None)?;
         }
         lan.sim.run_for(secs(120))?;
         lan.sim.heal_all()?;
@@ -290,7 +292,7 @@ fn a_leader_that_was_found_failed_goes_on_if_it_returns_before_its_lease_ends() 
     for seed in 754..759 {
         let (mut lan, leader) = Lan::leased(seed, 5, &config)?;
         let before = followed(lan.sim.cluster(), 0..5);
-        lan.sim.cut(&Cut::Isolate { nodes: vec![Index(leader)] })?;
+        lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
         let [restarted, other] = [1, 2].map(|place| (leader + place) % 5);
         lan.sim.crash(Index(restarted))?;
         lan.sim.restart(Index(restarted), Memory::Disk)?;
@@ -356,7 +358,7 @@ fn recorded_votes_make_no_second_leader() -> Checked {
     lan.sim.set_key_file(None, &[0], false)?;
     lan.sim.record();
     lan.sim.run_for(secs(120))?;
-    let cut = lan.sim.cut(&Cut::Isolate { nodes: vec![Index(leader)] })?;
+    let cut = lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
     // CE1 objects if two have the lease at a time.
     for _ in 0..600 {
         lan.sim.replay(50)?;

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use bruit_core::{Config, Member, Node, NodeId, Time};
-use bruit_sim::{Cut, Index, Sim};
+use bruit_sim::{Index, Partition, Sim};
 
 use crate::support::Checked;
 
@@ -29,7 +29,7 @@ fn owners_change_only_with_the_members_that_go_and_return() -> Checked {
         assert!(shares.min() > Some(KEYS / 20), "each has a share");
 
         // Each side of a partition redistributes the keys among its members.
-        let cut = sim.cut(&Cut::Split { groups: vec![vec![Index(4), Index(5)]] })?;
+        let cut = sim.partition(&Partition::Split { groups: vec![vec![Index(4), Index(5)]] })?;
         sim.run_for(Duration::from_secs(60))?;
         let sides: [(&[u32], &[u64]); 2] = [(&[0, 1, 2, 3], &[1, 2, 3, 4]), (&[4, 5], &[5, 6])];
         for (side, ids) in sides {

@@ -3,7 +3,7 @@
 use core::net::SocketAddr;
 
 use bruit_core::{Command, Incarnation, MemberState, Node, NodeId, Notice, Phase};
-use bruit_sim::{Cluster, Cut, Epochs, Index, Memory, NetworkConfig, Op, Release, WallClock};
+use bruit_sim::{Cluster, Epochs, Index, Memory, NetworkConfig, Op, Partition, Release, WallClock};
 
 use crate::support::{Checked, Lan, all_hold, lan, link, millis, secs, state};
 
@@ -209,8 +209,8 @@ fn of_two_copies_exactly_one_goes_on() -> Checked {
 fn halves_that_each_gave_out_one_id_keep_one_process() -> Checked {
     for seed in 540..550 {
         let mut lan = four(seed)?;
-        let split = Cut::Split { groups: vec![vec![OLD]] };
-        lan.sim.cut(&split)?;
+        let split = Partition::Split { groups: vec![vec![OLD]] };
+        lan.sim.partition(&split)?;
         lan.until(secs(30), |cluster| {
             (0..3).all(|observer| state(cluster, observer, OLD.0) == Some(MemberState::Down))
         })?;

@@ -9,7 +9,9 @@ use core::time::Duration;
 use bruit_core::kv::Keys;
 use bruit_core::{Command, Config, Expect, Node, Notice, Readiness, Rejected, Time, Write};
 use bruit_sim::checks::Checks;
-use bruit_sim::{Cut, Delay, Epochs, Index, Join, Link, Memory, NetworkConfig, Spawn, Violation, WallClock};
+use bruit_sim::{
+    Delay, Epochs, Index, Join, Link, Memory, NetworkConfig, Partition, Spawn, Violation, WallClock,
+};
 
 use crate::support::{Checked, DECLARED_LOSS_PPM, Lan, ROUND_TRIP, indices, lan, link, millis, secs};
 
@@ -127,7 +129,7 @@ const FIRST_COPY: Duration = millis(10 + 5 + 1);
 fn members_that_have_dropped_off_hold_up_no_write() -> Checked {
     let mut lan = Lan::of(606, 12)?;
     lan.sim.run_for(secs(10))?;
-    lan.sim.cut(&Cut::Isolate { nodes: indices(7..12) })?;
+    lan.sim.partition(&Partition::Isolate { nodes: indices(7..12) })?;
     let mut worst = Duration::ZERO;
     for turn in 0..1_000_u32 {
         let (writer, value) = (turn % 7, turn.to_string());
@@ -149,7 +151,7 @@ fn members_that_have_dropped_off_hold_up_no_write() -> Checked {
 fn a_write_survives_its_writer_while_others_drop_off() -> Checked {
     let mut lan = Lan::of(607, 12)?;
     lan.sim.run_for(secs(10))?;
-    let cut = lan.sim.cut(&Cut::Isolate { nodes: indices(9..12) })?;
+    let cut = lan.sim.partition(&Partition::Isolate { nodes: indices(9..12) })?;
     for writer in 0..5_u32 {
         for turn in 0..20 {
             lan.kv(writer, [Write::put(format!("{writer}"), format!("{turn}"))])?;
@@ -256,7 +258,7 @@ fn both_sides_of_a_cut_write_and_the_later_write_wins() -> Checked {
     let mut lan = Lan::of(606, 10)?;
     lan.kv(0, [Write::put("k", "both"), Write::put("gone", "x")])?;
     lan.sim.run_for(secs(3))?;
-    let cut = lan.sim.cut(&Cut::Split { groups: vec![indices(0..5), indices(5..10)] })?;
+    let cut = lan.sim.partition(&Partition::Split { groups: vec![indices(0..5), indices(5..10)] })?;
     lan.sim.run_for(secs(30))?;
     lan.kv(0, [Write::put("k", "early"), Write::put("one", "1")])?;
     lan.sim.run_for(secs(2))?;
@@ -416,7 +418,7 @@ fn flags_are_answered_by_each_member_also_during_a_cut() -> Checked {
     assert!(flags::defaults(lan.node(5).kv()).is_empty(), "a second member has nothing to add");
     let is_on = |keys: Keys<'_>, flag| flags::is_on(keys, flag, "ada");
     assert!(is_on(lan.node(3).kv(), "search") && !is_on(lan.node(3).kv(), "dark-mode"));
-    let cut = lan.sim.cut(&Cut::Split { groups: vec![indices(0..2), indices(2..6)] })?;
+    let cut = lan.sim.partition(&Partition::Split { groups: vec![indices(0..2), indices(2..6)] })?;
     lan.sim.run_for(secs(20))?;
     lan.kv(5, [flags::set("dark-mode", "on").expect("a value")])?;
     lan.sim.run_for(secs(1))?;

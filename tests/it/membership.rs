@@ -4,7 +4,7 @@ use bruit_core::wire::{Kind, describe};
 use bruit_core::{
     Action, Command, Config, Event, MemberChange, MemberState, NodeId, Notice, Phase, Rejected, Time,
 };
-use bruit_sim::{Cut, Index, Memory, Spawn};
+use bruit_sim::{Index, Memory, Partition, Spawn};
 
 use crate::support::{
     Bench, Capture, Checked, DECLARED_LOSS_PPM, Lan, ROUND_TRIP, all_hold, is_gone, lan, millis, secs, state,
@@ -48,7 +48,7 @@ fn destroy_is_seen_at_once() -> Checked {
 #[ignore = "long"]
 fn direct_path_cut_but_indirect_works() -> Checked {
     let mut lan = Lan::of(4, 3)?;
-    lan.sim.cut(&Cut::Pair { a: Index(0), b: Index(1) })?;
+    lan.sim.partition(&Partition::Pair { a: Index(0), b: Index(1) })?;
     lan.sim.run_for(secs(600))?;
     assert_eq!(lan.notices.downs(), [], "n3 reaches both, so no member has failed");
     lan.sim.heal_all()?;
@@ -126,7 +126,7 @@ fn only_one_is_left() -> Checked {
 fn an_accused_leaver_does_not_refute() -> Checked {
     // Rule B12: an Alive one higher would undo the Left.
     let mut lan = Lan::of(10, 5)?;
-    lan.sim.cut(&Cut::Isolate { nodes: vec![Index(4)] })?;
+    lan.sim.partition(&Partition::Isolate { nodes: vec![Index(4)] })?;
     lan.until(secs(10), |cluster| {
         (0..4).any(|index| state(cluster, index, 4) == Some(MemberState::Suspect))
     })?;

@@ -2,7 +2,7 @@
 
 use bruit_core::wire::{Kind, describe};
 use bruit_sim::checks::Checks;
-use bruit_sim::{Cut, Join, NetworkConfig, Spawn, Violation};
+use bruit_sim::{Join, NetworkConfig, Partition, Spawn, Violation};
 
 use crate::support::{Capture, Checked, Lan, ROUND_TRIP, indices, lan, link, secs};
 
@@ -55,7 +55,7 @@ fn the_sides_of_a_cut_that_have_forgotten_each_other_merge() -> Checked {
         let mut lan = Lan::new(seed, &lan())?;
         start(&mut lan, members)?;
         lan.until_all_know_all(secs(5))?;
-        lan.sim.cut(&Cut::Split { groups: vec![indices(0..left)] })?;
+        lan.sim.partition(&Partition::Split { groups: vec![indices(0..left)] })?;
         lan.sim.run_for(secs(25 * 3_600))?;
         assert_eq!(lan.state(0, left), None, "forgotten");
         assert_eq!(lan.state(left, 0), None, "forgotten");

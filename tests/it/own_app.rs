@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use bruit_core::{Broadcast, Command, Config, Node, Notice, Outbox, Time};
-use bruit_sim::{BRUIT_PORT, Cluster, Cut, Index, Input, Io, Process, Sim, Violation};
+use bruit_sim::{BRUIT_PORT, Cluster, Index, Input, Io, Partition, Process, Sim, Violation};
 
 /// The application: it counts the votes that it hears of.
 struct Voter {
@@ -44,7 +44,7 @@ fn all_count_all_votes_across_a_cut() -> Result<(), Violation> {
         sim.spawn_many(5)?;
         assert!(sim.run_until(Duration::from_secs(10), Cluster::all_know_all)?.is_some());
 
-        let cut = sim.cut(&Cut::Isolate { nodes: vec![Index(3), Index(4)] })?;
+        let cut = sim.partition(&Partition::Isolate { nodes: vec![Index(3), Index(4)] })?;
         for index in 0..5 {
             sim.command(Index(index), Command::Broadcast(Broadcast::new("vote", "yes")))?;
         }

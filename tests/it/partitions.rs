@@ -1,13 +1,13 @@
 //! Cuts and pauses, and the recovery from them.
 
 use bruit_core::{Config, MemberState, NodeId};
-use bruit_sim::{Cut, CutId, Flap, Gray, InFlight, Index, Release, Violation};
+use bruit_sim::{CutId, Flap, Gray, InFlight, Index, Partition, Release, Violation};
 
 use crate::support::{Checked, Lan, all_hold, indices, is_gone, lan, millis, secs, state};
 
 /// Cuts a group of `members` into its first `left` and the rest.
 fn halves(lan: &mut Lan, left: u32) -> Result<CutId, Violation> {
-    lan.sim.cut(&Cut::Split { groups: vec![indices(0..left)] })
+    lan.sim.partition(&Partition::Split { groups: vec![indices(0..left)] })
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn a_cut_of_5_s_leaves_no_trace() -> Checked {
 #[test]
 fn one_of_three_is_isolated_and_returns() -> Checked {
     let mut lan = Lan::of(107, 3)?;
-    lan.sim.cut(&Cut::Isolate { nodes: vec![Index(2)] })?;
+    lan.sim.partition(&Partition::Isolate { nodes: vec![Index(2)] })?;
     let within = lan.bounds().completeness;
     lan.until(within, |cluster| {
         all_hold(cluster, 2, is_gone) && (0..2).all(|other| is_gone(state(cluster, 2, other)))
@@ -166,7 +166,12 @@ fn forgetting_at_different_times_keeps_roots_equal() -> Checked {
 fn a_flapping_link_costs_nobody_its_membership() -> Checked {
     let mut lan = Lan::of(113, 10)?;
     let flap = Flap { down: secs(3), up: secs(3) };
-    lan.sim.cut_with(&Cut::Pair { a: Index(2), b: Index(3) }, InFlight::Drop, Some(flap), None)?;
+    lan.sim.partition_with(
+        &Partition::Pair { a: Index(2), b: Index(3) },
+        InFlight::Drop,
+        Some(flap),
+        None,
+    )?;
     lan.sim.run_for(secs(300))?;
     assert_eq!(lan.notices.downs(), []);
     lan.sim.heal_all()?;
@@ -178,7 +183,7 @@ fn a_flapping_link_costs_nobody_its_membership() -> Checked {
 fn a_member_that_receives_nothing_harms_no_other_member() -> Checked {
     // Everything sent to n10 is lost for ten minutes. Only n10 may be called Down.
     let mut lan = Lan::of(114, 10)?;
-    lan.sim.cut(&Cut::Ingress { nodes: vec![Index(9)] })?;
+    lan.sim.partition(&Partition::Ingress { nodes: vec![Index(9)] })?;
     lan.sim.run_for(secs(600))?;
     let wrong: Vec<_> = lan
         .notices
@@ -196,7 +201,12 @@ fn a_member_that_receives_nothing_harms_no_other_member() -> Checked {
 fn a_member_with_a_bad_link_harms_no_other_member() -> Checked {
     let mut lan = Lan::of(115, 10)?;
     let gray = Gray { loss_ppm: 500_000, delay: millis(200) };
-    lan.sim.cut_with(&Cut::Isolate { nodes: vec![Index(9)] }, InFlight::Drop, None, Some(gray))?;
+    lan.sim.partition_with(
+        &Partition::Isolate { nodes: vec![Index(9)] },
+        InFlight::Drop,
+        None,
+        Some(gray),
+    )?;
     lan.sim.run_for(secs(600))?;
     let wrong: Vec<_> = lan
         .notices

@@ -8,12 +8,12 @@ use core::net::SocketAddr;
 use core::ops::Range;
 use core::time::Duration;
 
-use bruit_core::quorum::{NodeStatus, Reason, Roster, RosterChange, Rule, Seat, Standing, Tally};
+use bruit_core::quorum::{NodeStatus, QuorumState, Reason, Roster, RosterChange, Rule, Seat, Tally};
 use bruit_core::{Command, Config, NodeId, Write};
-use bruit_sim::{Cluster, Cut, Index, Memory};
+use bruit_sim::{Cluster, Index, Memory, Partition};
 
 use crate::support::{Checked, Lan, indices, lan, millis, secs};
-use Standing::{NotInQuorum, SuspectNotInQuorum, Up};
+use QuorumState::{NotInQuorum, SuspectNotInQuorum, Up};
 
 /// The time in which a failure is found and the quorum follows it, without loss.
 const FOUND: Duration = secs(20);
@@ -70,8 +70,8 @@ impl Lan {
         })
     }
 
-    fn standing(&self, index: u32) -> Standing {
-        self.node(index).quorum().standing()
+    fn standing(&self, index: u32) -> QuorumState {
+        self.node(index).quorum().quorum_state()
     }
 
     fn status(&self, observer: u32, subject: u32) -> Option<NodeStatus> {
@@ -84,12 +84,12 @@ impl Lan {
         &mut self,
         within: Duration,
         nodes: Range<u32>,
-        standing: Standing,
+        standing: QuorumState,
     ) -> Result<Duration, bruit_sim::Violation> {
         let stands = |cluster: &Cluster<_>, index| {
             cluster
                 .node(Index(index))
-                .is_some_and(|node: &bruit_core::Node| node.quorum().standing() == standing)
+                .is_some_and(|node: &bruit_core::Node| node.quorum().quorum_state() == standing)
         };
         self.until(within, |cluster| nodes.clone().all(|index| stands(cluster, index)))
     }
@@ -126,7 +126,7 @@ fn one_leaves_and_the_others_stay_up() -> Checked {
         [1, 2].map(|index| (lan.standing(index), lan.status(index, 0))),
         [(Up, Some(NodeStatus::Down)); 2]
     );
-    assert_eq!(lan.standing(0), Standing::Down);
+    assert_eq!(lan.standing(0), QuorumState::Down);
     Ok(())
 }
 
@@ -167,7 +167,7 @@ fn a_node_that_is_added_before_it_starts_is_up_once_it_has() -> Checked {
 fn whoever_has_no_quorum_is_at_fault_and_not_whom_it_cannot_reach() -> Checked {
     let mut lan = Lan::of_voters(605, 3)?;
     assert_eq!(lan.node(1).quorum().at_fault(id(0)), id(0));
-    lan.sim.cut(&Cut::Isolate { nodes: vec![Index(1)] })?;
+    lan.sim.partition(&Partition::Isolate { nodes: vec![Index(1)] })?;
     let took = lan.until_all_stand(secs(5), 1..2, SuspectNotInQuorum)?;
     assert!(took < secs(5), "an isolated node doubts itself before it has found the others failed");
     assert_eq!(lan.node(1).quorum().reason(), Reason::Isolated);
@@ -190,7 +190,7 @@ fn a_quorum_of_one_grows_to_two_and_is_lost_and_regained() -> Checked {
     lan.sim.spawn_many(1)?;
     lan.until_all_stand(secs(15), 0..1, Up)?;
     lan.until_all_have_the_roster()?;
-    lan.sim.cut(&Cut::Isolate { nodes: vec![Index(1)] })?;
+    lan.sim.partition(&Partition::Isolate { nodes: vec![Index(1)] })?;
     lan.until_all_stand(secs(50), 0..2, NotInQuorum)?;
     lan.sim.heal_all()?;
     lan.until_all_stand(secs(30), 0..2, Up)?;
@@ -203,7 +203,7 @@ fn a_quorum_of_one_grows_to_two_and_is_lost_and_regained() -> Checked {
 fn of_five_the_side_with_three_stays_up() -> Checked {
     for seed in 607..612 {
         let mut lan = Lan::of_voters(seed, 5)?;
-        lan.sim.cut(&Cut::Split { groups: vec![indices(0..3)] })?;
+        lan.sim.partition(&Partition::Split { groups: vec![indices(0..3)] })?;
         lan.until_all_stand(FOUND, 3..5, SuspectNotInQuorum)?;
         let took = lan.until_all_stand(secs(40), 3..5, NotInQuorum)?;
         assert!((secs(25)..secs(40)).contains(&took), "{took:?}");

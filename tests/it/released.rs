@@ -79,3 +79,26 @@ mod core_internals {
 mod wire {
     use bruit_core::wire::{Errand, LockSays, LockWord, LockWords, Says, Standing, Tally};
 }
+
+#[expect(dead_code, reason = "compiling the calls proves that the methods exist")]
+mod renamed {
+    use std::time::Duration;
+
+    use bruit_core::Node;
+    use bruit_core::quorum::Standing;
+    use bruit_sim::{Cut, CutId, InFlight, Sim, Violation};
+    use bruit_udp::{Bruit, LeftForGood, Rejected, Standing as DriverStanding};
+
+    fn standing(node: &Node, bruit: &Bruit) -> (Standing, DriverStanding) {
+        (node.quorum().standing(), bruit.standing())
+    }
+
+    fn leave_for_good(bruit: &Bruit) -> Result<LeftForGood, Rejected> {
+        bruit.leave_for_good(Duration::ZERO)
+    }
+
+    fn cut(sim: &mut Sim<Node>, cut: &Cut) -> Result<CutId, Violation> {
+        sim.cut(cut)?;
+        sim.cut_with(cut, InFlight::Drop, None, None)
+    }
+}

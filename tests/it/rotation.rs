@@ -2,7 +2,7 @@
 
 use bruit_core::{Command, KeyId, Node, Notice};
 use bruit_sim::checks::Checks;
-use bruit_sim::{Cut, Index, Memory, NetworkConfig};
+use bruit_sim::{Index, Memory, NetworkConfig, Partition};
 
 use crate::support::{
     Checked, DECLARED_LOSS_PPM, Lan, ROUND_TRIP, indices, is_gone, lan, link, millis, secs, state,
@@ -114,7 +114,7 @@ fn a_hundred(seed: u64, unsealed: bool) -> Result<Lan, bruit_sim::Violation> {
 }
 
 fn cut_for(lan: &mut Lan, seconds: u64) -> Checked {
-    let cut = lan.sim.cut(&Cut::Split { groups: vec![indices(0..30)] })?;
+    let cut = lan.sim.partition(&Partition::Split { groups: vec![indices(0..30)] })?;
     lan.sim.run_for(secs(seconds))?;
     lan.sim.heal(cut)
 }
@@ -147,7 +147,7 @@ fn a_hundred_members_get_a_new_key_with_a_cut_in_the_middle() -> Checked {
     lan.sim.run_for(secs(600))?;
     lan.sim.rotate_keys(Index(3), true)?;
     lan.sim.run_for(secs(1))?;
-    let cut = lan.sim.cut(&Cut::Split { groups: vec![indices(0..30)] })?;
+    let cut = lan.sim.partition(&Partition::Split { groups: vec![indices(0..30)] })?;
     // The members hold each other alive when it heals, so nobody has ended the old key.
     lan.sim.run_for(secs(3))?;
     lan.sim.heal(cut)?;

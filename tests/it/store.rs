@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use bruit_core::{Command, Config, Node, NodeId, Write};
 use bruit_sim::checks::Checks;
-use bruit_sim::{Cut, Delay, Index, Link, Memory, NetworkConfig, Violation};
+use bruit_sim::{Delay, Index, Link, Memory, NetworkConfig, Partition, Violation};
 
 use crate::support::{Checked, Lan, indices, lan, link, millis, secs};
 
@@ -144,8 +144,9 @@ fn writes_that_a_cut_has_made_late_are_read_soon_after_it() -> Checked {
         let is_cut = |one: u32, other: u32| (other - one).min(MEMBERS - (other - one)) > MEMBERS / 4;
         let pairs = (0..MEMBERS).flat_map(|one| (one + 1..MEMBERS).map(move |other| (one, other)));
         let pairs = pairs.filter(|(one, other)| is_cut(*one, *other));
-        let cuts: Result<Vec<_>, _> =
-            pairs.map(|(one, other)| lan.sim.cut(&Cut::Pair { a: Index(one), b: Index(other) })).collect();
+        let cuts: Result<Vec<_>, _> = pairs
+            .map(|(one, other)| lan.sim.partition(&Partition::Pair { a: Index(one), b: Index(other) }))
+            .collect();
         for turn in 0..100_u8 {
             for owner in (0..MEMBERS).filter(|owner| (owner + u32::from(turn)) % 5 == 0) {
                 lan.writes(owner, [Write::put("count", [turn; 4])])?;
@@ -170,7 +171,7 @@ fn the_sides_of_a_cut_merge_what_they_have_written() -> Checked {
     let mut lan = Lan::of(504, 10)?;
     (0..10).try_for_each(|owner| lan.writes(owner, [Write::put("side", "both"), Write::put("gone", "x")]))?;
     lan.sim.run_for(secs(1))?;
-    let cut = lan.sim.cut(&Cut::Split { groups: vec![indices(0..5), indices(5..10)] })?;
+    let cut = lan.sim.partition(&Partition::Split { groups: vec![indices(0..5), indices(5..10)] })?;
     lan.sim.run_for(secs(60))?;
     (0..10).try_for_each(|owner| {
         lan.writes(owner, [Write::put("side", format!("{owner}")), Write::delete("gone")])
@@ -231,7 +232,7 @@ fn a_full_map_arrives_while_its_owner_overwrites_it() -> Checked {
 #[ignore = "long"]
 fn counters_sets_and_rankings_agree_after_a_cut() -> Checked {
     let mut lan = Lan::configured(506, 6, &Config::lan("patterns"))?;
-    let cut = lan.sim.cut(&Cut::Split { groups: vec![indices(0..3), indices(3..6)] })?;
+    let cut = lan.sim.partition(&Partition::Split { groups: vec![indices(0..3), indices(3..6)] })?;
     for member in 0..6 {
         let hits = (member + 1) * 10;
         let writes = [Write::put("hits", hits.to_string()), Write::put(format!("tag/{}", member % 4), "")];

@@ -4,7 +4,7 @@ use std::string::ToString;
 use std::vec::Vec;
 
 use super::tests::voters;
-use super::{Reason, Roster, RosterChange, RosterVersion, Standing, Tally};
+use super::{QuorumState, Reason, Roster, RosterChange, RosterVersion, Tally};
 use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
 use crate::api::life::{Life, Lives};
@@ -88,7 +88,7 @@ fn old_disk(roster: &Roster) {
     prod.restart(2, 9, disk);
     prod.run(5_000);
     assert!([1, 2, 3].iter().all(|id| prod.version(*id) == before && prod.life(*id) == prod.life(1)));
-    assert!([1, 2, 3].iter().all(|id| prod.nodes[id].quorum().standing() == Standing::Up));
+    assert!([1, 2, 3].iter().all(|id| prod.nodes[id].quorum().quorum_state() == QuorumState::Up));
     let told = prod.notices_of(2, left_aside);
     assert_eq!(told.iter().map(|(life, keys, _)| (*life, *keys)).collect::<Vec<_>>(), [(old, 1)]);
     assert!([1, 2, 3].iter().all(|id| prod.nodes[id].store().get(NodeId(2), "db").is_none()));
@@ -180,7 +180,7 @@ fn voters_that_have_lost_their_disks_take_the_roster_of_the_one_that_has_not() {
     lan.restart(3, 9, Vec::new());
     lan.run(5_000);
     assert!([1, 2, 3].iter().all(|id| lan.version(*id) == before));
-    assert!(lan.nodes.values().all(|node| node.quorum().standing() == Standing::Up));
+    assert!(lan.nodes.values().all(|node| node.quorum().quorum_state() == QuorumState::Up));
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn a_cluster_that_was_stopped_as_a_whole_comes_back_with_its_last_change() {
             lan.run(3_000);
         }
         assert!([1, 2, 3].iter().all(|id| (lan.version(*id), lan.life(*id)) == (last, life)), "{order:?}");
-        assert!(lan.nodes.values().all(|node| node.quorum().standing() == Standing::Up));
+        assert!(lan.nodes.values().all(|node| node.quorum().quorum_state() == QuorumState::Up));
     }
 }
 

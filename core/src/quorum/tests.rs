@@ -7,7 +7,7 @@ use std::vec::Vec;
 
 use proptest::prelude::*;
 
-use super::{NodeStatus, Reason, Roster, RosterChange, RosterVersion, Rule, Seat, Standing, Tally};
+use super::{NodeStatus, QuorumState, Reason, Roster, RosterChange, RosterVersion, Rule, Seat, Tally};
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
 use crate::base::id::{MemberState, NodeId, Slot};
@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::error::{Field, Rejected};
 use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
-use Standing::{NotInQuorum, SuspectNotInQuorum, Up};
+use QuorumState::{NotInQuorum, SuspectNotInQuorum, Up};
 
 /// A node of the test network, in a domain and at its address.
 fn seat(id: u64, voter: bool, domain: &str) -> (NodeId, Seat) {
@@ -52,12 +52,12 @@ impl Lan {
         self.change(id, RosterChange::Replace(roster));
     }
 
-    fn standings(&self) -> Vec<Standing> {
-        self.nodes.values().map(|node| node.quorum().standing()).collect()
+    fn standings(&self) -> Vec<QuorumState> {
+        self.nodes.values().map(|node| node.quorum().quorum_state()).collect()
     }
 
     pub(super) fn ups(&self) -> Vec<u64> {
-        let is_up = |(_, node): &(&u64, &Node)| node.quorum().standing() == Up;
+        let is_up = |(_, node): &(&u64, &Node)| node.quorum().quorum_state() == Up;
         self.nodes.iter().filter(is_up).map(|(id, _)| *id).collect()
     }
 
@@ -169,7 +169,7 @@ fn a_lost_quorum_is_suspected_and_then_gone() {
     lan.run(15_000);
     let quorum = lan.nodes[&1].quorum();
     assert_eq!(
-        (quorum.standing(), quorum.reason()),
+        (quorum.quorum_state(), quorum.reason()),
         (SuspectNotInQuorum, Reason::Votes(Tally { up: 1, voters: 3 }))
     );
     assert_eq!(quorum.at_fault(NodeId(2)), NodeId(1), "without a quorum this node is at fault");
@@ -253,7 +253,7 @@ fn a_node_whose_domain_is_inactive_goes_dormant_once_it_has_met_the_others() {
     let sent = lan.nodes[&3].stats().datagrams_sent;
     lan.run(60_000);
     assert_eq!(lan.nodes[&3].stats().datagrams_sent, sent);
-    assert_eq!(lan.nodes[&3].quorum().standing(), NotInQuorum);
+    assert_eq!(lan.nodes[&3].quorum().quorum_state(), NotInQuorum);
     lan.change(3, RosterChange::SetActive { domain: "z2".into(), active: true });
     lan.run(5_000);
     assert!(lan.nodes[&1].member(NodeId(3)).is_some_and(|member| member.state.is_live()));
@@ -382,14 +382,14 @@ fn nodes_are_added_and_removed_without_a_change_of_the_quorum() {
 #[test]
 fn everything_has_an_answer_before_the_start_and_after_the_end() {
     let mut node = Node::new(boot(1, 1), Config::lan("test"), Time::ZERO).expect("valid");
-    assert_eq!((node.quorum().standing(), node.quorum().reason()), (NotInQuorum, Reason::NotRunning));
+    assert_eq!((node.quorum().quorum_state(), node.quorum().reason()), (NotInQuorum, Reason::NotRunning));
     let mut give = |command| {
         let actions = node.handle(crate::Event::Command(command), Time::ZERO);
         let answer = actions
             .into_iter()
             .find_map(|action| if let crate::Action::Answer(answer) = action { Some(answer) } else { None });
         node.check();
-        (answer.expect("a command is answered"), node.quorum().standing())
+        (answer.expect("a command is answered"), node.quorum().quorum_state())
     };
     // The roster does not name this node.
     let (answer, standing) = give(Command::ChangeRoster(RosterChange::Replace(voters([2, 3]))));
@@ -401,7 +401,7 @@ fn everything_has_an_answer_before_the_start_and_after_the_end() {
     assert!(give(Command::Join { seeds: Vec::new() }).0.is_ok());
     assert!(give(Command::Leave { within: Duration::ZERO }).0.is_ok());
     let (answer, standing) = give(Command::ChangeRoster(RosterChange::Replace(voters([1]))));
-    assert!(answer.is_ok() && standing == Standing::Down);
+    assert!(answer.is_ok() && standing == QuorumState::Down);
 }
 
 #[test]

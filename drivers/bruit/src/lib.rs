@@ -12,13 +12,13 @@
 //! | Share data that outlives its writer (the **KV store**) | [`Bruit::kv`], [`Kv::put`], [`Kv::watch`] |
 //! | Describe this member (its **member map**) | [`Bruit::put`], [`Bruit::get`], [`Bruit::follow`] |
 //! | Expire a value after a TTL | [`Write::ttl`] |
-//! | Detect the minority side of a partition | [`Bruit::standing`] |
+//! | Detect the minority side of a partition | [`Bruit::quorum_state`] |
 //! | Elect a leader, with failover and fencing tokens | [`Builder::voters`], [`Bruit::token`] |
 //! | Run a job on one member at a time | [`Bruit::lock`] |
 //! | Encrypt traffic and rotate keys | [`Builder::keyring`], [`Bruit::rotate_keys`] |
 //! | Keep state across restarts | [`Builder::state_dir`] |
 //! | Serve a readiness probe or metrics | [`Bruit::read`], [`Node::readiness`], [`Bruit::stats`] |
-//! | Shut down gracefully | [`Bruit::leave`], [`Bruit::leave_for_good`] |
+//! | Shut down gracefully | [`Bruit::leave`], [`Bruit::leave_permanently`] |
 //!
 //! **`bruit.put` and `bruit.kv().put` write to different stores.** `bruit.put` writes to this member's map,
 //! which is removed with the member. `bruit.kv().put` writes to the KV store, which all members share.

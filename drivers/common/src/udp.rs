@@ -56,8 +56,10 @@ pub mod exports {
     pub use bruit_core::election::Leadership;
     pub use bruit_core::kv::{Change as KvChange, Entry as KvEntry};
     pub use bruit_core::locks::{LockLine, LockState};
+    #[doc(hidden)]
+    pub use bruit_core::quorum::QuorumState as Standing;
     pub use bruit_core::quorum::{
-        NodeStatus, Reason, Roster, RosterChange, RosterVersion, Rule, Seat, Standing,
+        NodeStatus, QuorumState, Reason, Roster, RosterChange, RosterVersion, Rule, Seat,
     };
     pub use bruit_core::store::{Change, Holding, Snapshot, Value};
     pub use bruit_core::{

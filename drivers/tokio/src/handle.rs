@@ -25,7 +25,7 @@ use crate::watch::Watch;
 /// without leaving the cluster, so the other members detect a crash. The address is released once the runtime
 /// has dropped the node's task.
 ///
-/// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_for_good`](Self::leave_for_good),
+/// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
 /// [`stop`](Self::stop) and [`ping`](Self::ping) are async. All other methods only lock the node briefly, and
 /// can be called from any thread or task.
 ///
@@ -118,11 +118,17 @@ impl Bruit {
     /// Fails, without any effect, if this is the only voter or no majority of the other voters is running.
     /// Also fails if this node has not joined, does not have the latest roster, is already leaving, or has
     /// stopped. A plain `leave` may still succeed.
-    pub async fn leave_for_good(&self, within: Duration) -> Result<LeftForGood, Rejected> {
+    pub async fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
         self.command(Command::GiveUpVote)?;
         let _ = self.wait(within, |driver| has_given_up_vote(driver).then_some(())).await;
         let votes = self.read(|node| node.quorum().votes(node.id()));
         Ok(LeftForGood::new(self.leave(GOODBYE_WITHIN).await?, votes))
+    }
+
+    /// The released name of [`leave_permanently`](Self::leave_permanently).
+    #[doc(hidden)]
+    pub async fn leave_for_good(&self, within: Duration) -> Result<LeftForGood, Rejected> {
+        self.leave_permanently(within).await
     }
 
     /// Stops the node immediately, without notifying the other members, and waits until its state is

@@ -11,8 +11,8 @@ macro_rules! at_the_root_of {
                 Expect, Field, FirstPhase, Follow, Follower, Hearsay, History, Holding, Incarnation, Interface,
                 JoinError, JournalSettings, Leadership, Member, MemberChange, MemberState, MembershipConfig,
                 Message, MessageId, Messages, Node, NodeId, NodeStatus, Notice, Notices, Obituary, Order, Pending,
-                PersistSeen, Phase, PingId, QuorumConfig, Ratio, Reached, Reason, RecvError, Rejected, Repair,
-                Roster, RosterChange, RosterVersion, Rounds, Rule, Seat, Slot, Snapshot, Source, Standing,
+                PersistSeen, Phase, PingId, QuorumConfig, QuorumState, Ratio, Reached, Reason, RecvError, Rejected,
+                Repair, Roster, RosterChange, RosterVersion, Rounds, Rule, Seat, Slot, Snapshot, Source, Standing,
                 StartError, Stats, Status, StoreConfig, StoreUpdate, Tags, Time, Traced, Trouble, Value,
                 ValueError, Version, View, Views, Write, bruit_core::limits, core::wire,
             };

@@ -20,7 +20,7 @@ use crate::wake::{ThreadWakeUp, wait};
 /// Clones refer to the same node. Dropping the last handle stops the node without leaving the cluster, so the
 /// other members detect a crash.
 ///
-/// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_for_good`](Self::leave_for_good),
+/// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
 /// [`stop`](Self::stop) and [`ping`](Self::ping) wait for the network or the disk. All other methods only
 /// lock the node briefly.
 ///
@@ -107,11 +107,17 @@ impl Bruit {
     /// Fails, without any effect, if this is the only voter or no majority of the other voters is running.
     /// Also fails if this node has not joined, does not have the latest roster, is already leaving, or has
     /// stopped. A plain `leave` may still succeed.
-    pub fn leave_for_good(&self, within: Duration) -> Result<LeftForGood, Rejected> {
+    pub fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
         self.command(Command::GiveUpVote)?;
         drop(wait(&self.shared, within, has_given_up_vote));
         let votes = self.read(|node| node.quorum().votes(node.id()));
         Ok(LeftForGood::new(self.leave(GOODBYE_WITHIN)?, votes))
+    }
+
+    /// The released name of [`leave_permanently`](Self::leave_permanently).
+    #[doc(hidden)]
+    pub fn leave_for_good(&self, within: Duration) -> Result<LeftForGood, Rejected> {
+        self.leave_permanently(within)
     }
 
     /// Stops the node immediately, without notifying the other members. All handles reject commands

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use bruit_core::quorum::{NodeStatus, Roster, RosterChange, RosterVersion, Rule, Seat, Standing};
+use bruit_core::quorum::{NodeStatus, QuorumState, Roster, RosterChange, RosterVersion, Rule, Seat};
 use bruit_core::wire::{self, Candidacy, Header, HeldRoster, Message, RosterAsk, RosterPart};
 use bruit_core::{Command, Config, Event, Life, Node, NodeId, Outbox, Time, virtual_addr};
 
@@ -151,7 +151,7 @@ impl Fuzzed {
         assert!(now >= before, "a roster is replaced by a later one");
         (self.life, self.version) = (life, version);
         let Some(roster) = quorum.roster().filter(|roster| roster.rule != Rule::Always) else { return };
-        if quorum.standing() == Standing::Up {
+        if quorum.quorum_state() == QuorumState::Up {
             let is_up = |id| id == self.node.id() || quorum.status(id) == Some(NodeStatus::Up);
             let voters =
                 || roster.nodes.iter().filter(|(_, seat)| seat.voter && roster.is_active(&seat.domain));

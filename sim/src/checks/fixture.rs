@@ -17,7 +17,7 @@ use bruit_core::{
 use super::{Bounds, Checks, Nodes, Traffic};
 use crate::base::Index;
 use crate::kernel::{Check, Happening, Memory, Violation};
-use crate::network::{BRUIT_PORT, Cut, CutId, Fate};
+use crate::network::{BRUIT_PORT, CutId, Fate, Partition};
 use crate::process::{NO_DISTANCE, Status};
 
 pub(super) use broadcast::{mark, message};
@@ -375,7 +375,7 @@ impl Fixture {
 
     pub(super) fn cut(&mut self, a: usize, b: usize) -> &mut Self {
         self.stage.cut.extend([(a, b), (b, a)]);
-        let cut = Cut::Pair { a: Index::new(a), b: Index::new(b) };
+        let cut = Partition::Pair { a: Index::new(a), b: Index::new(b) };
         self.sees(&Happening::CutMade { id: CutId(1), cut: &cut })
     }
 

@@ -9,7 +9,7 @@ use super::{Act, DELAY, Kind, Plan};
 use crate::base::{Index, Purpose, Random};
 use crate::faults::Preset;
 use crate::kernel::{Memory, Op, Release};
-use crate::network::{Cut, Flap, Gray, InFlight, Link, Loss, NetworkConfig, Reorder};
+use crate::network::{Flap, Gray, InFlight, Link, Loss, NetworkConfig, Partition, Reorder};
 use crate::process::{Epochs, WallClock};
 
 /// The time before the first fault, in which the cluster can form.
@@ -237,20 +237,20 @@ impl Drawing {
         self.act(at, Op::Cut { cut, in_flight, flap, lasts: Some(lasts), gray });
     }
 
-    fn shape(&mut self, kind: Kind, some: Vec<Index>, others: &[Index]) -> Cut {
+    fn shape(&mut self, kind: Kind, some: Vec<Index>, others: &[Index]) -> Partition {
         if kind == Kind::Isolation {
-            return Cut::Isolate { nodes: some };
+            return Partition::Isolate { nodes: some };
         }
         if kind == Kind::Bridge {
-            return Cut::Bridge { left: some, right: others.get(1..).unwrap_or_default().to_vec() };
+            return Partition::Bridge { left: some, right: others.get(1..).unwrap_or_default().to_vec() };
         }
         if kind != Kind::OneWay {
-            return Cut::Split { groups: vec![some] };
+            return Partition::Split { groups: vec![some] };
         }
         match self.random.below(3) {
-            0 => Cut::OneWay { from: some, to: others.to_vec() },
-            1 => Cut::Egress { nodes: some },
-            _ => Cut::Ingress { nodes: some },
+            0 => Partition::OneWay { from: some, to: others.to_vec() },
+            1 => Partition::Egress { nodes: some },
+            _ => Partition::Ingress { nodes: some },
         }
     }
 

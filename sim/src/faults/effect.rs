@@ -2,7 +2,7 @@
 
 use super::{Kind, Plan};
 use crate::kernel::{Applied, Op};
-use crate::network::Cut;
+use crate::network::Partition;
 
 impl Plan {
     /// Returns the kinds of fault in the plan that had no effect (check CS9).
@@ -83,10 +83,10 @@ const fn cut_kind(op: &Op) -> Option<Kind> {
     Some(match cut {
         _ if flap.is_some() => Kind::Flapping,
         _ if gray.is_some() => Kind::Gray,
-        Cut::Split { groups } if groups.len() > 1 => Kind::ManySplits,
-        Cut::Split { .. } | Cut::Zone { .. } => Kind::Split,
-        Cut::Isolate { .. } => Kind::Isolation,
-        Cut::OneWay { .. } | Cut::Egress { .. } | Cut::Ingress { .. } => Kind::OneWay,
-        Cut::Pair { .. } | Cut::Bridge { .. } => Kind::Bridge,
+        Partition::Split { groups } if groups.len() > 1 => Kind::ManySplits,
+        Partition::Split { .. } | Partition::Zone { .. } => Kind::Split,
+        Partition::Isolate { .. } => Kind::Isolation,
+        Partition::OneWay { .. } | Partition::Egress { .. } | Partition::Ingress { .. } => Kind::OneWay,
+        Partition::Pair { .. } | Partition::Bridge { .. } => Kind::Bridge,
     })
 }

@@ -11,7 +11,7 @@ use super::op::{LeaderFault, Op, Release};
 use super::payload::payload;
 use super::sim::Sim;
 use crate::base::Index;
-use crate::network::{Cut, InFlight};
+use crate::network::{InFlight, Partition};
 use crate::process::{Join, Process, Spawn};
 
 impl<P: Process> Sim<P> {
@@ -27,7 +27,7 @@ impl<P: Process> Sim<P> {
                 (0..count).try_for_each(|_| self.spawn(Spawn::new().join(join.clone())).map(drop))
             }
             Op::Cut { cut, in_flight, flap, lasts, gray } => {
-                let id = self.cut_with(&cut, in_flight, flap, gray)?;
+                let id = self.partition_with(&cut, in_flight, flap, gray)?;
                 if let Some(lasts) = lasts {
                     self.schedule(self.cluster.now + lasts, Op::Heal { cut: id });
                 }
@@ -140,9 +140,9 @@ impl<P: Process> Sim<P> {
             Op::PauseLeader { lasts, release, isolated } => self.pause_leader(lasts, release, isolated),
             Op::BreakLink { from, to, one_way, until } => {
                 let cut = if one_way {
-                    Cut::OneWay { from: vec![from], to: vec![to] }
+                    Partition::OneWay { from: vec![from], to: vec![to] }
                 } else {
-                    Cut::Pair { a: from, b: to }
+                    Partition::Pair { a: from, b: to }
                 };
                 self.cut_for(cut, (Time::ZERO + until).since(self.cluster.now))
             }
@@ -150,7 +150,7 @@ impl<P: Process> Sim<P> {
         }
     }
 
-    fn cut_for(&mut self, cut: Cut, lasts: Duration) -> Result<(), Violation> {
+    fn cut_for(&mut self, cut: Partition, lasts: Duration) -> Result<(), Violation> {
         self.apply(Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None })
     }
 
@@ -168,7 +168,7 @@ impl<P: Process> Sim<P> {
         isolated: Option<Duration>,
     ) -> Result<(), Violation> {
         let node = self.target_leader();
-        isolated.map_or(Ok(()), |lasts| self.cut_for(Cut::Isolate { nodes: vec![node] }, lasts))?;
+        isolated.map_or(Ok(()), |lasts| self.cut_for(Partition::Isolate { nodes: vec![node] }, lasts))?;
         self.schedule(self.cluster.now + lasts, Op::Resume { node, release });
         self.pause(node)
     }
@@ -184,7 +184,7 @@ impl<P: Process> Sim<P> {
         }
         let (now, then) = match fault {
             LeaderFault::Isolate | LeaderFault::RestartOthers => {
-                return self.cut_for(Cut::Isolate { nodes: vec![node] }, lasts);
+                return self.cut_for(Partition::Isolate { nodes: vec![node] }, lasts);
             }
             LeaderFault::Pause => (Op::Pause { node }, Op::Resume { node, release: Release::InboxFirst }),
             LeaderFault::Crash => (Op::Crash { node }, Op::Restart { node, memory: Memory::Disk }),

@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 use bruit_core::{Answer, Command, NodeId, Notice, Rejected, Slot, Time};
 
 use crate::base::Index;
-use crate::network::{Cut, CutId, DropReason, Fate, Port};
+use crate::network::{CutId, DropReason, Fate, Partition, Port};
 use crate::process::WallClock;
 
 /// A trace event: something that happened in a run, such as a process start, a datagram or a notice.
@@ -142,7 +142,7 @@ pub enum Happening<'a> {
         /// The id with which the partition can be healed.
         id: CutId,
         /// The shape of the partition.
-        cut: &'a Cut,
+        cut: &'a Partition,
     },
     /// A partition healed.
     Healed {

@@ -10,7 +10,7 @@ use super::happening::{Happening, Memory};
 use super::op::Release;
 use super::sim::Sim;
 use crate::base::{Index, Purpose, Random, mix};
-use crate::network::{Cut, CutId, DatagramId, DropReason, Flap, Gray, InFlight, NetworkConfig};
+use crate::network::{CutId, DatagramId, DropReason, Flap, Gray, InFlight, NetworkConfig, Partition};
 use crate::process::clock::Clock;
 use crate::process::foreign;
 use crate::process::host::{Disk, Host, Inbox};
@@ -345,8 +345,14 @@ impl<P: Process> Sim<P> {
     ///
     /// # Errors
     /// Returns the violation if a check fails.
-    pub fn cut(&mut self, cut: &Cut) -> Result<CutId, Violation> {
-        self.cut_with(cut, InFlight::Drop, None, None)
+    pub fn partition(&mut self, cut: &Partition) -> Result<CutId, Violation> {
+        self.partition_with(cut, InFlight::Drop, None, None)
+    }
+
+    /// The released name of [`partition`](Self::partition).
+    #[doc(hidden)]
+    pub fn cut(&mut self, cut: &Partition) -> Result<CutId, Violation> {
+        self.partition(cut)
     }
 
     /// Partitions the network, with more options.
@@ -356,9 +362,9 @@ impl<P: Process> Sim<P> {
     ///
     /// # Errors
     /// Returns the violation if a check fails.
-    pub fn cut_with(
+    pub fn partition_with(
         &mut self,
-        cut: &Cut,
+        cut: &Partition,
         in_flight: InFlight,
         flap: Option<Flap>,
         gray: Option<Gray>,
@@ -374,6 +380,18 @@ impl<P: Process> Sim<P> {
         self.mark(8, Index(id.0));
         self.observe(&Happening::CutMade { id, cut })?;
         Ok(id)
+    }
+
+    /// The released name of [`partition_with`](Self::partition_with).
+    #[doc(hidden)]
+    pub fn cut_with(
+        &mut self,
+        cut: &Partition,
+        in_flight: InFlight,
+        flap: Option<Flap>,
+        gray: Option<Gray>,
+    ) -> Result<CutId, Violation> {
+        self.partition_with(cut, in_flight, flap, gray)
     }
 
     /// Heals a partition, and delivers the datagrams that it held.

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::assertion::Assertion;
 use super::happening::Memory;
 use crate::base::Index;
-use crate::network::{Cut, CutId, Family, Flap, Gray, InFlight, Lost, NetworkConfig, Translation};
+use crate::network::{CutId, Family, Flap, Gray, InFlight, Lost, NetworkConfig, Partition, Translation};
 use crate::process::{Answers, WallClock};
 
 /// One operation on a cluster.
@@ -35,7 +35,7 @@ pub enum Op {
     #[doc(alias = "partition")]
     Cut {
         /// The shape of the partition.
-        cut: Cut,
+        cut: Partition,
         /// What happens to datagrams in flight.
         #[serde(default)]
         in_flight: InFlight,

@@ -18,7 +18,7 @@ use super::{Check, Cluster, Happening, Memory, Op, Release, Sim, Violation};
 use crate::base::{Index, Random};
 use crate::checks::Checks;
 use crate::network::{
-    Cut, Delay, DropReason, Flap, InFlight, Link, Loss, NetworkConfig, Port, Reorder, Verdict,
+    Delay, DropReason, Flap, InFlight, Link, Loss, NetworkConfig, Partition, Port, Reorder, Verdict,
 };
 use crate::process::{Input, Io, Join, Process, Spawn};
 
@@ -133,7 +133,7 @@ fn wild_run(seed: u64, checks: bool) -> Sim<Toy> {
         sim.engine.outputs.on = false;
     }
     let at = Time::from_millis;
-    let cut = Cut::Split { groups: vec![vec![Index(0), Index(1)]] };
+    let cut = Partition::Split { groups: vec![vec![Index(0), Index(1)]] };
     sim.schedule(at(500), Op::Cut { cut, in_flight: InFlight::Hold, flap: None, lasts: None, gray: None });
     sim.schedule(at(900), Op::HealAll);
     sim.schedule(at(1_000), Op::Crash { node: Index(2) });
@@ -289,11 +289,11 @@ fn crossings(sim: &Sim<Toy>, from: u64, to: u64) -> usize {
 
 #[test]
 fn a_cut_blocks_everything_and_its_setting_decides_about_datagrams_in_flight() {
-    let split = Cut::Split { groups: vec![vec![Index(0), Index(1)]] };
+    let split = Partition::Split { groups: vec![vec![Index(0), Index(1)]] };
     let run_with = |in_flight| {
         let mut sim = with_link(4, 4, constant(30));
         run(&mut sim, 1);
-        let id = sim.cut_with(&split, in_flight, None, None).expect("no check objects");
+        let id = sim.partition_with(&split, in_flight, None, None).expect("no check objects");
         assert!(!sim.cluster().connected(Index(0), Index(2)));
         assert!(sim.cluster().connected(Index(2), Index(3)));
         run(&mut sim, 1);
@@ -310,9 +310,9 @@ fn a_cut_blocks_everything_and_its_setting_decides_about_datagrams_in_flight() {
 #[test]
 fn a_flapping_cut_is_open_in_between() {
     let mut sim = with_link(4, 4, constant(1));
-    let split = Cut::Split { groups: vec![vec![Index(0), Index(1)]] };
+    let split = Partition::Split { groups: vec![vec![Index(0), Index(1)]] };
     let flap = Flap { down: 500 * MS, up: 500 * MS };
-    sim.cut_with(&split, InFlight::Drop, Some(flap), None).expect("no check objects");
+    sim.partition_with(&split, InFlight::Drop, Some(flap), None).expect("no check objects");
     run(&mut sim, 2);
     let crossed =
         [(0, 500), (502, 1_000), (1_001, 1_500), (1_502, 2_000)].map(|(a, b)| crossings(&sim, a, b) > 0);

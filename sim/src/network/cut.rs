@@ -28,8 +28,8 @@ impl fmt::Display for CutId {
 /// The shape of a network partition.
 #[doc(alias = "split brain")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub enum Cut {
+#[serde(deny_unknown_fields, rename = "Cut", rename_all = "kebab-case")]
+pub enum Partition {
     /// Divides the processes into groups that cannot reach each other. Processes in no group form one more group.
     Split {
         /// The groups.
@@ -86,7 +86,7 @@ pub enum Cut {
     },
 }
 
-impl Cut {
+impl Partition {
     /// Returns the processes that the partition refers to.
     #[must_use]
     pub fn subjects(&self) -> Vec<Index> {
@@ -102,7 +102,7 @@ impl Cut {
     }
 }
 
-impl fmt::Display for Cut {
+impl fmt::Display for Partition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Split { groups } => {
@@ -209,25 +209,27 @@ fn is_in(set: &[bool], node: Index) -> bool {
 }
 
 impl Shape {
-    fn new(cut: &Cut, zone: &[Index], len: usize) -> Self {
+    fn new(cut: &Partition, zone: &[Index], len: usize) -> Self {
         let all = || vec![true; len];
         match cut {
-            Cut::Split { groups } => Self::groups(groups, len),
-            Cut::Isolate { nodes } => {
+            Partition::Split { groups } => Self::groups(groups, len),
+            Partition::Isolate { nodes } => {
                 let mut group_of = vec![0; len];
                 nodes.iter().filter(|node| node.get() < len).for_each(|node| group_of[node.get()] = ALONE);
                 Self::Groups(group_of)
             }
-            Cut::OneWay { from, to } => {
+            Partition::OneWay { from, to } => {
                 Self::Directed { from: set(from, len), to: set(to, len), both: false }
             }
-            Cut::Pair { a, b } => Self::Directed { from: set(&[*a], len), to: set(&[*b], len), both: true },
-            Cut::Bridge { left, right } => {
+            Partition::Pair { a, b } => {
+                Self::Directed { from: set(&[*a], len), to: set(&[*b], len), both: true }
+            }
+            Partition::Bridge { left, right } => {
                 Self::Directed { from: set(left, len), to: set(right, len), both: true }
             }
-            Cut::Zone { .. } => Self::groups(&[zone.to_vec()], len),
-            Cut::Egress { nodes } => Self::Directed { from: set(nodes, len), to: all(), both: false },
-            Cut::Ingress { nodes } => Self::Directed { from: all(), to: set(nodes, len), both: false },
+            Partition::Zone { .. } => Self::groups(&[zone.to_vec()], len),
+            Partition::Egress { nodes } => Self::Directed { from: set(nodes, len), to: all(), both: false },
+            Partition::Ingress { nodes } => Self::Directed { from: all(), to: set(nodes, len), both: false },
         }
     }
 
@@ -276,7 +278,7 @@ impl Cuts {
     pub(super) fn make(
         &mut self,
         now: Time,
-        cut: &Cut,
+        cut: &Partition,
         zone: &[Index],
         len: usize,
         in_flight: InFlight,
@@ -373,7 +375,7 @@ mod tests {
     }
 
     /// The ordered pairs of four processes that a cut blocks.
-    fn blocked(cut: &Cut) -> String {
+    fn blocked(cut: &Partition) -> String {
         let mut cuts = Cuts::default();
         cuts.make(Time::ZERO, cut, &nodes(&[3]), 4, InFlight::Drop);
         let pairs = (0..4).flat_map(|a| (0..4).map(move |b| (a, b)));
@@ -383,22 +385,27 @@ mod tests {
 
     #[test]
     fn each_shape_blocks_its_pairs() {
-        let split = Cut::Split { groups: vec![nodes(&[0, 1])] };
+        let split = Partition::Split { groups: vec![nodes(&[0, 1])] };
         assert_eq!(blocked(&split), "02 03 12 13 20 21 30 31");
-        assert_eq!(blocked(&Cut::Isolate { nodes: nodes(&[0, 1]) }), "01 02 03 10 12 13 20 21 30 31");
-        assert_eq!(blocked(&Cut::OneWay { from: nodes(&[0]), to: nodes(&[1, 2]) }), "01 02");
-        assert_eq!(blocked(&Cut::Pair { a: Index(0), b: Index(3) }), "03 30");
-        assert_eq!(blocked(&Cut::Bridge { left: nodes(&[0]), right: nodes(&[2, 3]) }), "02 03 20 30");
-        assert_eq!(blocked(&Cut::Zone { zone: "z".into() }), "03 13 23 30 31 32");
-        assert_eq!(blocked(&Cut::Egress { nodes: nodes(&[2]) }), "20 21 22 23");
-        assert_eq!(blocked(&Cut::Ingress { nodes: nodes(&[2]) }), "02 12 22 32");
+        assert_eq!(blocked(&Partition::Isolate { nodes: nodes(&[0, 1]) }), "01 02 03 10 12 13 20 21 30 31");
+        assert_eq!(blocked(&Partition::OneWay { from: nodes(&[0]), to: nodes(&[1, 2]) }), "01 02");
+        assert_eq!(blocked(&Partition::Pair { a: Index(0), b: Index(3) }), "03 30");
+        assert_eq!(blocked(&Partition::Bridge { left: nodes(&[0]), right: nodes(&[2, 3]) }), "02 03 20 30");
+        assert_eq!(blocked(&Partition::Zone { zone: "z".into() }), "03 13 23 30 31 32");
+        assert_eq!(blocked(&Partition::Egress { nodes: nodes(&[2]) }), "20 21 22 23");
+        assert_eq!(blocked(&Partition::Ingress { nodes: nodes(&[2]) }), "02 12 22 32");
     }
 
     #[test]
     fn a_flapping_cut_follows_its_timetable() {
         let mut cuts = Cuts::default();
-        let id =
-            cuts.make(Time::from_secs(10), &Cut::Pair { a: Index(0), b: Index(1) }, &[], 2, InFlight::Drop);
+        let id = cuts.make(
+            Time::from_secs(10),
+            &Partition::Pair { a: Index(0), b: Index(1) },
+            &[],
+            2,
+            InFlight::Drop,
+        );
         cuts.flap(id, Flap { down: Duration::from_secs(2), up: Duration::from_secs(3) });
         let open: Vec<bool> =
             (10..20).map(|at| cuts.connected(Time::from_secs(at), Index(0), Index(1))).collect();

@@ -11,7 +11,7 @@ use crate::base::names::{parse, parse_group, print_group};
 use crate::base::{Index, span};
 use crate::faults::{Act, DELAY, Field, Plan, Preset, Setting};
 use crate::kernel::{Memory, Op};
-use crate::network::{Cut, InFlight, Link, NetworkConfig};
+use crate::network::{InFlight, Link, NetworkConfig, Partition};
 use crate::process::Epochs;
 
 /// The most members of a run: more do not fit on a screen.
@@ -75,7 +75,7 @@ impl Click {
             Self::Crash(node) => Op::Crash { node: *node },
             Self::Start(node) => Op::Restart { node: *node, memory: Memory::Disk },
             Self::Cut(group) => Op::Cut {
-                cut: Cut::Split { groups: vec![group.clone()] },
+                cut: Partition::Split { groups: vec![group.clone()] },
                 in_flight: InFlight::Drop,
                 flap: None,
                 lasts: None,

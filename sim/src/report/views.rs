@@ -9,7 +9,7 @@ use bruit_core::{Command, Node, Phase, Time};
 use super::heat_map::{HeatMap, Split};
 use crate::base::Index;
 use crate::kernel::{Check, Cluster, Happening, Violation};
-use crate::network::{Cut, CutId};
+use crate::network::{CutId, Partition};
 use crate::process::Process;
 
 /// Records how many members each member sees over time. This check never fails.
@@ -91,7 +91,7 @@ impl History {
             }
             Happening::CutMade { id, cut } => {
                 self.events.push((now, "network partition".into()));
-                if let Cut::Split { groups } = cut {
+                if let Partition::Split { groups } = cut {
                     let groups = groups_of(groups, cluster.len());
                     self.splits.push((*id, Split { from: now, until: None, groups }));
                 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::base::Index;
 use crate::faults::Act;
 use crate::kernel::{Assertion, Op};
-use crate::network::{Cut, CutId, Lost};
+use crate::network::{CutId, Lost, Partition};
 
 /// The new number of each process that is left.
 #[derive(Clone, Debug, Default)]
@@ -142,26 +142,30 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
 }
 
 /// A cut without some processes. False if it cuts nothing any more.
-fn renumber_cut(cut: &mut Cut, map: &Map) -> bool {
+fn renumber_cut(cut: &mut Partition, map: &Map) -> bool {
     let some = |nodes: &mut Vec<Index>| {
         *nodes = nodes.iter().filter_map(|node| map.get(*node)).collect();
         !nodes.is_empty()
     };
     match cut {
-        Cut::Split { groups } => {
+        Partition::Split { groups } => {
             groups.retain_mut(some);
             !groups.is_empty()
         }
-        Cut::Isolate { nodes } | Cut::Egress { nodes } | Cut::Ingress { nodes } => some(nodes),
-        Cut::OneWay { from: left, to: right } | Cut::Bridge { left, right } => some(left) && some(right),
-        Cut::Pair { a, b } => match (map.get(*a), map.get(*b)) {
+        Partition::Isolate { nodes } | Partition::Egress { nodes } | Partition::Ingress { nodes } => {
+            some(nodes)
+        }
+        Partition::OneWay { from: left, to: right } | Partition::Bridge { left, right } => {
+            some(left) && some(right)
+        }
+        Partition::Pair { a, b } => match (map.get(*a), map.get(*b)) {
             (Some(new_a), Some(new_b)) => {
                 (*a, *b) = (new_a, new_b);
                 true
             }
             _ => false,
         },
-        Cut::Zone { .. } => true,
+        Partition::Zone { .. } => true,
     }
 }
 
@@ -188,7 +192,7 @@ mod tests {
     #[test]
     fn a_heal_goes_with_its_cut_and_follows_its_number() {
         let cut = |node| Op::Cut {
-            cut: Cut::Isolate { nodes: vec![Index(node)] },
+            cut: Partition::Isolate { nodes: vec![Index(node)] },
             in_flight: Default::default(),
             flap: None,
             lasts: None,

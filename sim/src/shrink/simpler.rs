@@ -7,7 +7,7 @@ use bruit_core::BroadcastConfig;
 
 use crate::faults::{BroadcastPreset, DELAY, Plan, Preset};
 use crate::kernel::{Memory, Op, Release};
-use crate::network::{Cut, Delay, InFlight, Link, Loss, NetworkConfig, Reorder};
+use crate::network::{Delay, InFlight, Link, Loss, NetworkConfig, Partition, Reorder};
 use crate::process::Epochs;
 use crate::scenario::Scenario;
 
@@ -96,7 +96,7 @@ pub(super) fn op(op: &Op) -> Vec<Op> {
     let mut all = Vec::new();
     match op {
         Op::Cut { cut, in_flight, flap, lasts, gray } => {
-            let make = |cut: &Cut, in_flight: InFlight, flap, gray| {
+            let make = |cut: &Partition, in_flight: InFlight, flap, gray| {
                 let cut = cut.clone();
                 Op::Cut { cut, in_flight, flap, lasts: *lasts, gray }
             };
@@ -152,7 +152,7 @@ pub(super) fn op(op: &Op) -> Vec<Op> {
 }
 
 /// A cut with one process less in one of its groups. No group gets empty.
-fn smaller_cuts(cut: &Cut) -> Vec<Cut> {
+fn smaller_cuts(cut: &Partition) -> Vec<Partition> {
     let fewer = |nodes: &Vec<crate::Index>| {
         let places = 0..if nodes.len() > 1 { nodes.len() } else { 0 };
         let without = |place| {
@@ -163,20 +163,28 @@ fn smaller_cuts(cut: &Cut) -> Vec<Cut> {
         places.map(without).collect::<Vec<_>>()
     };
     match cut {
-        Cut::Isolate { nodes } => fewer(nodes).into_iter().map(|nodes| Cut::Isolate { nodes }).collect(),
-        Cut::Egress { nodes } => fewer(nodes).into_iter().map(|nodes| Cut::Egress { nodes }).collect(),
-        Cut::Ingress { nodes } => fewer(nodes).into_iter().map(|nodes| Cut::Ingress { nodes }).collect(),
-        Cut::OneWay { from, to } => {
-            let senders = fewer(from).into_iter().map(|from| Cut::OneWay { from, to: to.clone() });
-            senders.chain(fewer(to).into_iter().map(|to| Cut::OneWay { from: from.clone(), to })).collect()
+        Partition::Isolate { nodes } => {
+            fewer(nodes).into_iter().map(|nodes| Partition::Isolate { nodes }).collect()
         }
-        Cut::Bridge { left, right } => {
-            let lefts = fewer(left).into_iter().map(|left| Cut::Bridge { left, right: right.clone() });
-            lefts
-                .chain(fewer(right).into_iter().map(|right| Cut::Bridge { left: left.clone(), right }))
+        Partition::Egress { nodes } => {
+            fewer(nodes).into_iter().map(|nodes| Partition::Egress { nodes }).collect()
+        }
+        Partition::Ingress { nodes } => {
+            fewer(nodes).into_iter().map(|nodes| Partition::Ingress { nodes }).collect()
+        }
+        Partition::OneWay { from, to } => {
+            let senders = fewer(from).into_iter().map(|from| Partition::OneWay { from, to: to.clone() });
+            senders
+                .chain(fewer(to).into_iter().map(|to| Partition::OneWay { from: from.clone(), to }))
                 .collect()
         }
-        Cut::Split { .. } | Cut::Pair { .. } | Cut::Zone { .. } => Vec::new(),
+        Partition::Bridge { left, right } => {
+            let lefts = fewer(left).into_iter().map(|left| Partition::Bridge { left, right: right.clone() });
+            lefts
+                .chain(fewer(right).into_iter().map(|right| Partition::Bridge { left: left.clone(), right }))
+                .collect()
+        }
+        Partition::Split { .. } | Partition::Pair { .. } | Partition::Zone { .. } => Vec::new(),
     }
 }
 

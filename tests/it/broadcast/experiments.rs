@@ -8,7 +8,7 @@ use bruit_core::{
     broadcast::{FirstPhase, History, Order, PersistSeen, Reached},
 };
 use bruit_sim::checks::Checks;
-use bruit_sim::{Cut, Delay, Filter, Index, Link, Memory, NetworkConfig, Violation};
+use bruit_sim::{Delay, Filter, Index, Link, Memory, NetworkConfig, Partition, Violation};
 
 use super::group::{Group, presets, with};
 use crate::support::{Checked, ROUND_TRIP, link, millis, secs};
@@ -86,7 +86,7 @@ fn nothing_is_delivered_twice_after_a_cut_longer_than_members_are_remembered() -
         let ids: Vec<MessageId> =
             (0..6).map(|index| group.broadcasts(index, "x")).collect::<Result<_, _>>()?;
         group.until_all_have(&ids, secs(30))?;
-        let cut = group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(4), Index(5)]] })?;
+        let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(4), Index(5)]] })?;
         group.lan.sim.run_for(secs(700))?;
         group.lan.sim.heal(cut)?;
         group.lan.sim.run_for(secs(120))?;
@@ -151,7 +151,7 @@ fn an_epoch_of_an_origin_that_has_restarted_is_finished_before_the_next_one() ->
     for (name, broadcast) in presets() {
         let config = with(BroadcastConfig { order: Order::Origin, ..broadcast });
         let mut group = plain(7, 8, &config)?;
-        let cut = group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(7)]] })?;
+        let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(7)]] })?;
         let old: Vec<MessageId> = (0..5).map(|_| group.broadcasts(0, "old")).collect::<Result<_, _>>()?;
         group.lan.sim.run_for(secs(2))?;
         group.lan.sim.crash(Index(0))?;
@@ -173,7 +173,7 @@ fn an_epoch_of_an_origin_that_has_restarted_is_finished_before_the_next_one() ->
 #[test]
 fn a_report_that_is_open_at_a_leave_ends() -> Checked {
     let mut group = plain(29, 4, &with(BroadcastConfig::relay()))?;
-    group.lan.sim.cut(&Cut::Isolate { nodes: vec![Index(0)] })?;
+    group.lan.sim.partition(&Partition::Isolate { nodes: vec![Index(0)] })?;
     let id = group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
     group.lan.command(0, Command::Leave { within: secs(1) })?.ok();
     group.lan.sim.run_for(secs(20))?;
@@ -228,7 +228,7 @@ fn after_a_cut(
     let mut group = plain(1, 4, &with(broadcast))?;
     let first = group.broadcasts(0, "first")?;
     group.until_all_have(&[first], secs(10))?;
-    let cut = group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(3)]] })?;
+    let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(3)]] })?;
     let mut ids = Vec::new();
     for _ in 0..count {
         ids.push(group.broadcasts_bytes(0, len)?);

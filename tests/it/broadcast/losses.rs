@@ -2,7 +2,7 @@
 
 use bruit_core::wire::Kind;
 use bruit_core::{BroadcastConfig, MessageId, broadcast::Repair};
-use bruit_sim::{Cut, Filter, Index, NetworkConfig};
+use bruit_sim::{Filter, Index, NetworkConfig, Partition};
 
 use super::group::{Group, presets};
 use crate::support::{Checked, link, millis, secs};
@@ -14,7 +14,7 @@ fn the_last_message_of_a_silent_origin_is_found_after_a_cut() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = Group::of(320, 6, broadcast)?;
         group.lan.sim.run_for(secs(5))?;
-        let cut = group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(5)]] })?;
+        let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
         group.lan.sim.run_for(millis(10))?;
         let id = group.broadcasts(0, "the last")?;
         group.lan.sim.run_for(secs(60))?;
@@ -37,7 +37,7 @@ fn the_last_message_of_an_origin_that_was_cut_off_reaches_all_in_groups_of_any_s
         let others: Vec<MessageId> =
             (0..members).map(|origin| group.broadcasts(origin, "hello")).collect::<Result<_, _>>()?;
         group.until_all_have(&others, secs(20))?;
-        let cut = group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(7)]] })?;
+        let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(7)]] })?;
         group.lan.sim.run_for(millis(10))?;
         let id = group.broadcasts(7, "the last")?;
         group.lan.sim.run_for(secs(30))?;
@@ -51,7 +51,7 @@ fn the_last_message_of_an_origin_that_was_cut_off_reaches_all_in_groups_of_any_s
 #[ignore = "long"]
 fn the_last_message_of_a_crashed_origin_is_found_after_a_cut() -> Checked {
     let mut group = Group::of(321, 6, BroadcastConfig::relay())?;
-    let cut = group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(5)]] })?;
+    let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
     let id = group.broadcasts(0, "the last")?;
     group.lan.sim.run_for(secs(10))?;
     group.lan.sim.crash(Index(0))?;
@@ -74,7 +74,7 @@ fn a_last_message_that_no_member_holds_is_reported_as_lost() -> Checked {
     let mut group = Group::of(322, 6, small)?;
     let first = group.broadcasts(0, "the first")?;
     group.until_all_have(&[first], secs(10))?;
-    let cut = group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(5)]] })?;
+    let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
     group.lan.sim.run_for(millis(10))?;
     let id = group.broadcasts_bytes(0, 60_000)?;
     for number in 0..20 {
@@ -102,7 +102,7 @@ fn a_cache_smaller_than_what_is_in_flight_loses_the_oldest_and_says_so() -> Chec
         let mut group = Group::of(323, 5, small)?;
         let first = group.broadcasts(0, "before")?;
         group.until_all_have(&[first], secs(10))?;
-        let cut = group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(4)]] })?;
+        let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(4)]] })?;
         let mut ids: Vec<MessageId> = Vec::new();
         for _ in 0..30 {
             ids.push(group.broadcasts_bytes(0, 30_000)?);
@@ -166,7 +166,7 @@ fn without_the_first_phase_and_without_rounds_the_marks_are_enough() -> Checked 
 fn a_message_that_its_holders_do_not_refuse_is_not_lost() -> Checked {
     let impatient = BroadcastConfig { lost_after: secs(3), ..BroadcastConfig::relay() };
     let mut group = Group::of(326, 5, impatient)?;
-    let cut = group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(4)]] })?;
+    let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(4)]] })?;
     let missed = group.broadcasts(0, "missed")?;
     group.lan.sim.run_for(millis(500))?;
     group.lan.sim.heal(cut)?;

@@ -4,7 +4,7 @@ use bruit_core::broadcast::{Order, PersistSeen, Reached};
 use bruit_core::wire::{Gossip, Message};
 use bruit_core::{Broadcast, BroadcastConfig, Config, MessageId, NodeId, Notice};
 use bruit_sim::checks::Checks;
-use bruit_sim::{Cut, Delay, Filter, Index, Link, NetworkConfig, Violation};
+use bruit_sim::{Delay, Filter, Index, Link, NetworkConfig, Partition, Violation};
 
 use super::group::{Group, presets, with};
 use crate::support::{Checked, millis, secs};
@@ -26,7 +26,7 @@ fn group(seed: u64, members: u32, config: &Config) -> Result<Group, Violation> {
 
 /// Sends a message of which n6 hears only once nobody holds it any more.
 fn one_that_nobody_holds(group: &mut Group) -> Result<MessageId, Violation> {
-    let cut = group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(5)]] })?;
+    let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
     let id = group.broadcasts_bytes(0, 60_000)?;
     for _ in 0..7 {
         group.lan.sim.run_for(secs(1))?;
@@ -42,7 +42,7 @@ fn a_loss_is_told_although_one_link_is_down() -> Checked {
     for order in [Order::Arrival, Order::Origin] {
         let mut group = group(21, 6, &with(with_small_caches(order)))?;
         let id = one_that_nobody_holds(&mut group)?;
-        group.lan.sim.cut(&Cut::Pair { a: Index(4), b: Index(5) })?;
+        group.lan.sim.partition(&Partition::Pair { a: Index(4), b: Index(5) })?;
         group.lan.sim.run_for(secs(120))?;
         assert!(group.deliveries.is_lost(5, id), "n5 never answers n6, {order:?}");
     }

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use bruit_core::broadcast::Reached;
 use bruit_core::{Broadcast, BroadcastConfig, Config, MessageId};
-use bruit_sim::{Cut, Index, NetworkConfig, Spawn, Violation};
+use bruit_sim::{Index, NetworkConfig, Partition, Spawn, Violation};
 
 use super::group::{Group, with};
 use super::reports::reports;
@@ -56,7 +56,7 @@ fn members_that_crash_cost_a_moment_and_no_message() -> Checked {
 fn who_reaches_a_member_that_the_sender_does_not_brings_it_the_message() -> Checked {
     let mut group = Group::of(396, 8, BroadcastConfig::relay())?;
     for other in [6, 7] {
-        group.lan.sim.cut(&Cut::Pair { a: Index(0), b: Index(other) })?;
+        group.lan.sim.partition(&Partition::Pair { a: Index(0), b: Index(other) })?;
     }
     group.lan.sim.run_for(secs(20))?;
     group.costs.clear();
@@ -81,7 +81,7 @@ fn a_write_goes_round_a_cut_that_no_probe_has_found_yet() -> Checked {
     for seed in 400..406 {
         let mut group = Group::of(seed, 8, BroadcastConfig::relay())?;
         group.lan.sim.run_for(secs(10))?;
-        group.lan.sim.cut(&Cut::Pair { a: Index(0), b: Index(6) })?;
+        group.lan.sim.partition(&Partition::Pair { a: Index(0), b: Index(6) })?;
         group.lan.sim.command(Index(0), bruit_core::Command::Kv(vec![bruit_core::Write::put("k", "v")]))?;
         let has_it = |cluster: &bruit_sim::Cluster<bruit_core::Node>| {
             cluster.nodes().all(|(_, node)| node.kv().get("k").is_some())

@@ -2,7 +2,7 @@
 
 use bruit_core::wire::Kind;
 use bruit_core::{Broadcast, BroadcastConfig, MessageId, NodeId, Notice, Rejected, broadcast::Reached};
-use bruit_sim::{Cut, Filter, Index};
+use bruit_sim::{Filter, Index, Partition};
 
 use super::group::{Group, presets, with};
 use crate::support::{Checked, millis, secs};
@@ -40,7 +40,7 @@ fn a_report_names_the_missing_members_when_its_time_is_over() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = Group::of(381, 5, broadcast)?;
         // The time is too short for the two to be called Down.
-        group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(3), Index(4)]] })?;
+        group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(3), Index(4)]] })?;
         let id = group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
         group.lan.sim.run_for(millis(1_900))?;
         let missing = vec![NodeId(4), NodeId(5)];
@@ -70,7 +70,7 @@ fn a_report_lists_members_that_fail_and_ignores_members_that_join() -> Checked {
 #[ignore = "long"]
 fn a_minority_is_no_majority() -> Checked {
     let mut group = Group::of(383, 5, BroadcastConfig::relay())?;
-    group.lan.sim.cut(&Cut::Split { groups: vec![vec![Index(0), Index(1)]] })?;
+    group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(0), Index(1)]] })?;
     let id = group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
     group.lan.sim.run_for(secs(3))?;
     let missing = vec![NodeId(3), NodeId(4), NodeId(5)];
@@ -106,7 +106,7 @@ fn answers_that_are_lost_are_asked_for() -> Checked {
 #[ignore = "long"]
 fn so_many_at_a_time_and_no_more() -> Checked {
     let mut group = Group::configured(386, 2, &with(BroadcastConfig::relay()))?;
-    group.lan.sim.cut(&Cut::Isolate { nodes: vec![Index(0)] })?;
+    group.lan.sim.partition(&Partition::Isolate { nodes: vec![Index(0)] })?;
     for _ in 0..64 {
         group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
     }

@@ -2,7 +2,7 @@
 
 use bruit_core::election::Leadership;
 use bruit_core::{Command, ElectionMode};
-use bruit_sim::{Cut, Index, Link, Memory, NetworkConfig, Reorder};
+use bruit_sim::{Index, Link, Memory, NetworkConfig, Partition, Reorder};
 
 use super::{config, group};
 use crate::support::{Checked, ROUND_TRIP, link, millis, secs};
@@ -81,7 +81,7 @@ fn who_has_left_follows_nobody() -> Checked {
 fn voters_that_restart_are_silent_as_long_as_a_lease_can_last() -> Checked {
     for seed in 0..5 {
         let (mut lan, leader) = group(seed, 3, &config(ElectionMode::Lease))?;
-        lan.sim.cut(&Cut::Isolate { nodes: vec![Index(leader)] })?;
+        lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
         for index in (0..3).filter(|index| *index != leader) {
             lan.sim.crash(Index(index))?;
             lan.sim.restart(Index(index), Memory::Disk)?;

@@ -2,7 +2,7 @@
 
 use bruit_core::quorum::{Roster, RosterChange, Rule, Seat};
 use bruit_core::{Answer, Command, ElectionMode, NodeId, Rejected};
-use bruit_sim::{Cut, Index, Memory, Violation};
+use bruit_sim::{Index, Memory, Partition, Violation};
 
 use super::{config, group, mixed};
 use crate::support::{Checked, Lan, indices, millis, secs};
@@ -39,7 +39,7 @@ fn voters_with_another_lease_grant_none() -> Checked {
             config.election.lease *= if id == NodeId(3) { 8 } else { 1 };
             config
         })?;
-        lan.sim.cut(&Cut::Isolate { nodes: vec![Index(leader)] })?;
+        lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
         lan.sim.run_for(secs(60))?;
     }
     Ok(())
@@ -57,7 +57,7 @@ fn a_member_without_elections_does_not_change_the_roster_of_a_leader() -> Checke
         }
         config
     })?;
-    lan.sim.cut(&Cut::Split { groups: vec![indices(0..3)] })?;
+    lan.sim.partition(&Partition::Split { groups: vec![indices(0..3)] })?;
     let answer = lan.command(6, Command::ChangeRoster(RosterChange::Replace(roster(4..=6))))?;
     assert_eq!(answer, Err(Rejected::NotLeader));
     lan.sim.run_for(secs(15))
@@ -74,7 +74,7 @@ fn a_voter_whose_disk_fails_does_not_count_as_one_that_holds_the_roster() -> Che
     let (mut lan, leader) = mixed(1, 7, &config, move |_| config_of.clone())?;
     let [forgets, away] = [1, 2].map(|step| Index((leader + step) % 3));
     lan.sim.run_for(secs(7))?;
-    lan.sim.cut(&Cut::Isolate { nodes: vec![away] })?;
+    lan.sim.partition(&Partition::Isolate { nodes: vec![away] })?;
     lan.sim.set_disk_fails(forgets, true)?;
     let mut voters = 4;
     let change = |lan: &mut Lan, voters: &mut u64| -> Checked {
@@ -90,7 +90,7 @@ fn a_voter_whose_disk_fails_does_not_count_as_one_that_holds_the_roster() -> Che
     lan.sim.crash(forgets)?;
     lan.sim.set_disk_fails(forgets, false)?;
     lan.sim.heal_all()?;
-    lan.sim.cut(&Cut::Split { groups: vec![vec![forgets, away]] })?;
+    lan.sim.partition(&Partition::Split { groups: vec![vec![forgets, away]] })?;
     lan.sim.restart(forgets, Memory::Disk)?;
     change(&mut lan, &mut voters)?;
     lan.sim.run_for(secs(60))

@@ -36,7 +36,7 @@ impl Lan {
     }
 
     fn split(&mut self, group: Range<u32>) -> Checked {
-        self.sim.cut(&Cut::Split { groups: vec![indices(group)] }).map(drop)
+        self.sim.partition(&Partition::Split { groups: vec![indices(group)] }).map(drop)
     }
 
     fn lives(&self, nodes: u32) -> Vec<Life> {

@@ -30,7 +30,7 @@ fn a_newcomer_changes_no_part_of_a_roster_that_it_has_not_read() -> Checked {
 fn a_roster_is_read_from_others_if_its_first_holder_dies() -> Checked {
     let mut lan = Lan::of_voters(621, 5)?;
     // The word reaches one member only before its source is gone.
-    lan.sim.cut(&Cut::OneWay { from: vec![Index(0)], to: indices(2..5) })?;
+    lan.sim.partition(&Partition::OneWay { from: vec![Index(0)], to: indices(2..5) })?;
     lan.change_roster(0, add(99))?;
     lan.until(secs(2), |cluster| {
         let version =
@@ -57,7 +57,7 @@ fn sides_that_have_forgotten_each_other_meet_through_the_roster() -> Checked {
     // The member through which all have joined is gone.
     lan.sim.crash(Index(0))?;
     lan.sim.run_for(secs(60))?;
-    lan.sim.cut(&Cut::Split { groups: vec![indices(1..3)] })?;
+    lan.sim.partition(&Partition::Split { groups: vec![indices(1..3)] })?;
     lan.sim.run_for(secs(1_800))?;
     assert_eq!(lan.state(1, 3), None, "forgotten");
     lan.sim.heal_all()?;
@@ -139,7 +139,7 @@ fn a_newcomer_on_the_side_without_the_quorum_is_not_up() -> Checked {
         let mut lan = Lan::of_voters(seed, 5)?;
         lan.sim.set_network(NetworkConfig::uniform(link().with_loss(250_000)))?;
         lan.sim.spawn_many(1)?;
-        lan.sim.cut(&Cut::Split { groups: vec![vec![Index(0), Index(1), Index(5)]] })?;
+        lan.sim.partition(&Partition::Split { groups: vec![vec![Index(0), Index(1), Index(5)]] })?;
         for _ in 0..300 {
             lan.sim.run_for(millis(100))?;
             // The first seconds belong to the members: they have not found the others failed yet.

@@ -95,7 +95,7 @@ impl Answerer {
             Request::Leave { within_ms, for_good } => {
                 let within = Duration::from_millis(within_ms);
                 if for_good {
-                    let left = self.leave_for_good(within);
+                    let left = self.leave_permanently(within);
                     left.map_err(|rejected| bruit.read(|node| vote::refused(node, &rejected)))
                 } else {
                     self.leave(within).map_err(|rejected| self.refused(&rejected))
@@ -199,10 +199,10 @@ impl Answerer {
         Ok(Reply::Left { acknowledged, alone, votes, vote })
     }
 
-    fn leave_for_good(&self, within: Duration) -> Result<Reply, Rejected> {
+    fn leave_permanently(&self, within: Duration) -> Result<Reply, Rejected> {
         let (alone, voted) = (self.is_alone(), self.bruit.read(|node| votes(node, node.id())));
         self.locks.stop_jobs();
-        let left = self.bruit.leave_for_good(within).inspect_err(|_| self.locks.resume())?;
+        let left = self.bruit.leave_permanently(within).inspect_err(|_| self.locks.resume())?;
         let vote = voted.then(|| self.bruit.read(|node| vote::given_up(node, left)));
         Ok(Reply::Left { acknowledged: left.acknowledged, alone, votes: left.votes, vote })
     }

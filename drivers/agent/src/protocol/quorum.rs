@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bruit_udp::core::quorum::{NodeStatus, Standing};
+use bruit_udp::core::quorum::{NodeStatus, QuorumState};
 use bruit_udp::core::{Node, Time};
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,7 @@ use crate::protocol::probation::ON_PROBATION;
 /// The standing of the agent's member, and the nodes of the roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StatusView {
-    standing: Standing,
+    standing: QuorumState,
     reason: String,
     /// For how many milliseconds it has had this standing; none without a roster.
     for_ms: Option<u64>,
@@ -69,7 +69,7 @@ impl StatusView {
         let mut nodes: Vec<NodeView> = nodes.collect();
         nodes.sort_by(|one, other| one.name.cmp(&other.name));
         Self {
-            standing: quorum.standing(),
+            standing: quorum.quorum_state(),
             reason: quorum.reason().to_string(),
             for_ms: quorum.roster().map(|_| millis(now.since(quorum.since()))),
             left_ms: quorum.lost_at().map(|at| millis(at.since(now))),
@@ -89,7 +89,7 @@ impl StatusView {
 
     /// Returns whether the member sees a majority of the voters, or needs none.
     pub(crate) fn is_up(&self) -> bool {
-        self.standing == Standing::Up && !self.waits_for_voters()
+        self.standing == QuorumState::Up && !self.waits_for_voters()
     }
 
     /// Returns whether there is no roster yet, and no majority of `--voters` is alive to create it.

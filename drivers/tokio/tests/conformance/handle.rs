@@ -61,7 +61,7 @@ pub(crate) fn a_member_that_leaves_for_good_takes_its_vote_with_it(kinds: [Kind;
     on_either!(&a, bruit => bruit.change_roster(roster)).expect("without leases any member may do it");
     let votes = |node: &Node, id| node.read(|node| node.quorum().votes(id));
     until("all have the roster", || [&b, &c].iter().all(|node| votes(node, c.id())));
-    let left = c.leave_for_good(SOON).expect("the others vote, too");
+    let left = c.leave_permanently(SOON).expect("the others vote, too");
     assert!(left.acknowledged && !left.votes, "{left:?}");
     until("the others know", || [&a, &b].iter().all(|node| !votes(node, c.id())));
     assert_eq!(b.leave(SOON), Ok(true));

@@ -241,10 +241,10 @@ impl Node {
         }
     }
 
-    pub(crate) fn leave_for_good(&self, within: Duration) -> Result<LeftForGood, Rejected> {
+    pub(crate) fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
         match self {
-            Self::Udp { bruit, .. } => bruit.leave_for_good(within),
-            Self::Tokio { bruit, host, .. } => host.handle.block_on(bruit.leave_for_good(within)),
+            Self::Udp { bruit, .. } => bruit.leave_permanently(within),
+            Self::Tokio { bruit, host, .. } => host.handle.block_on(bruit.leave_permanently(within)),
         }
     }
 

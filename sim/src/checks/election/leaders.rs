@@ -55,7 +55,7 @@ impl Leaders {
             let stands = node.election().stands()
                 && !is_hidden(node)
                 && (!is_leased || votes(node, node.id()))
-                && (!needs_quorum || node.quorum().standing() == bruit_core::quorum::Standing::Up);
+                && (!needs_quorum || node.quorum().quorum_state() == bruit_core::quorum::QuorumState::Up);
             stands.then(|| Candidate { rank: (node.election().priority(), node.id()), index })
         };
         let mut candidates: Vec<Candidate> = nodes().filter_map(may_lead).collect();

@@ -6,7 +6,7 @@ mod lives;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::election::Leadership;
-use bruit_core::quorum::Standing;
+use bruit_core::quorum::QuorumState;
 use bruit_core::wire::{Alive, Message, Swim, cluster_tag, open};
 use bruit_core::{Command, ElectionMode, Incarnation, MemberState, Node, NodeId, Notice};
 
@@ -60,7 +60,7 @@ impl Incarnations {
         account.reasons += u64::from(gave_up != account.gives_up_vote);
         let election = &scene.config.election;
         let needs_quorum = election.mode == ElectionMode::Bully && election.needs_quorum;
-        let lacks_quorum = needs_quorum && node.quorum().standing() != Standing::Up;
+        let lacks_quorum = needs_quorum && node.quorum().quorum_state() != QuorumState::Up;
         let lacked = core::mem::replace(&mut account.lacks_quorum, lacks_quorum);
         account.reasons += u64::from(lacked != account.lacks_quorum);
         let before = self.own.insert(index, now);

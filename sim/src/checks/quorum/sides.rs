@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use bruit_core::quorum::{RosterVersion, Standing, Tally};
+use bruit_core::quorum::{QuorumState, RosterVersion, Tally};
 use bruit_core::{Life, Time};
 
 use crate::base::Index;
@@ -63,11 +63,11 @@ impl Sides {
             tally.voters += 1;
             tally.up += u32::from(!seat.removed && runs(*id));
         }
-        let is_up = quorum.standing() == Standing::Up;
+        let is_up = quorum.quorum_state() == QuorumState::Up;
         if is_up && !tally.has_quorum() || is_end && !is_up && tally.has_quorum() {
             let text = format!(
                 "quorum state is {}, but {} of {} voters run on its side, long after the last change",
-                quorum.standing(),
+                quorum.quorum_state(),
                 tally.up,
                 tally.voters
             );

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bruit_core::quorum::{NodeStatus, Reason, Standing, Tally};
+use bruit_core::quorum::{NodeStatus, QuorumState, Reason, Tally};
 use bruit_core::{Node, Notice};
 
 use crate::base::Index;
@@ -13,7 +13,7 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Votes {
     /// The standing that each process was told last.
-    told: BTreeMap<Index, Standing>,
+    told: BTreeMap<Index, QuorumState>,
 }
 
 impl Votes {
@@ -34,10 +34,10 @@ impl Votes {
             tally.voters += 1;
             tally.up += u32::from(!seat.removed && (*id == node.id() || is_live(*id)));
         }
-        let (standing, reason) = (quorum.standing(), quorum.reason());
+        let (standing, reason) = (quorum.quorum_state(), quorum.reason());
         let is_right = match reason {
-            Reason::Votes(counted) => counted == tally && (standing == Standing::Up) == tally.has_quorum(),
-            _ => standing != Standing::Up,
+            Reason::Votes(counted) => counted == tally && (standing == QuorumState::Up) == tally.has_quorum(),
+            _ => standing != QuorumState::Up,
         };
         if is_right {
             return Ok(());
@@ -78,7 +78,7 @@ mod tests {
     use super::super::voter;
     use crate::checks::fixture::Fixture;
     use bruit_core::Notice;
-    use bruit_core::quorum::{Reason, Standing};
+    use bruit_core::quorum::{QuorumState, Reason};
 
     #[test]
     fn a_vote_that_the_view_does_not_show_is_found() {
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn a_standing_that_is_told_twice_is_found() {
-        let up = Notice::Standing { standing: Standing::Up, reason: Reason::Open };
+        let up = Notice::Standing { standing: QuorumState::Up, reason: Reason::Open };
         let mut history = Fixture::new(1, "CQ1");
         history.notices(0, &up).is_silent();
         history.notices(0, &up).fires("duplicate notice");

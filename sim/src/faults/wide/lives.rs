@@ -9,7 +9,7 @@ use super::Wide;
 use crate::base::{Index, Random};
 use crate::faults::Kind;
 use crate::kernel::{Memory, Op};
-use crate::network::{Cut, InFlight};
+use crate::network::{InFlight, Partition};
 
 /// The member on which an operator forces rosters. Forcing concurrently on both sides of a partition would
 /// start one generation with two rosters.
@@ -87,7 +87,7 @@ impl Wide {
     fn first_rosters(&mut self) {
         let (nodes, lasts) = (self.plan.nodes, self.millis(4_000, 15_000));
         let (at, border) = (self.drawing.moment(lasts), self.number(1, nodes - 1));
-        let cut = Cut::Split { groups: vec![(border..nodes).map(Index).collect()] };
+        let cut = Partition::Split { groups: vec![(border..nodes).map(Index).collect()] };
         self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None });
         let is_one_file = self.random().chance(300_000);
         for (first, members) in [(0, border), (border, nodes - border)] {

@@ -7,7 +7,7 @@ use bruit_core::broadcast::PersistSeen;
 use super::Wide;
 use crate::base::Index;
 use crate::kernel::{Memory, Op, Release};
-use crate::network::{Cut, InFlight, Link, PairLink};
+use crate::network::{InFlight, Link, PairLink, Partition};
 
 impl Wide {
     /// Disks refuse all writes for a while. The members persist what they have delivered, so that there are writes.
@@ -58,11 +58,11 @@ impl Wide {
             self.act(pause, Op::Pause { node: nodes[1] });
             self.act(pause + paused, Op::Resume { node: nodes[1], release: Release::Random });
         }
-        let shape = Cut::Isolate { nodes: vec![nodes[2 % nodes.len()]] };
+        let shape = Partition::Isolate { nodes: vec![nodes[2 % nodes.len()]] };
         self.cut(cut, shape, cut_off);
     }
 
-    fn cut(&mut self, at: Duration, cut: Cut, lasts: Duration) {
+    fn cut(&mut self, at: Duration, cut: Partition, lasts: Duration) {
         let (in_flight, lasts) = (InFlight::Drop, Some(lasts));
         self.act(at, Op::Cut { cut, in_flight, flap: None, lasts, gray: None });
     }
@@ -76,7 +76,7 @@ impl Wide {
             let groups = nodes.chunks(size.max(1)).take(groups as usize).map(<[Index]>::to_vec);
             let (groups, lasts) = (groups.collect(), self.millis(3_000, 15_000));
             let at = self.drawing.moment(lasts);
-            self.cut(at, Cut::Split { groups }, lasts);
+            self.cut(at, Partition::Split { groups }, lasts);
         }
     }
 

@@ -7,7 +7,7 @@ use super::{Then, Wide};
 use crate::base::{Index, Purpose, Random};
 use crate::faults::Kind;
 use crate::kernel::Op;
-use crate::network::{Cut, InFlight};
+use crate::network::{InFlight, Partition};
 
 /// The number of the random stream for the kinds of fault.
 const KINDS: u64 = 30;
@@ -44,7 +44,7 @@ impl Wide {
             let mut gone: Vec<Index> = self.drawing.some();
             gone.retain(|node| *node != writer);
             gone.truncate(self.plan.nodes as usize / 2);
-            let cut = Cut::Isolate { nodes: gone };
+            let cut = Partition::Isolate { nodes: gone };
             let (in_flight, lasts) = (InFlight::Drop, Some(lasts));
             self.act(at, Op::Cut { cut, in_flight, flap: None, lasts, gray: None });
             let key = self.number(0, 9);

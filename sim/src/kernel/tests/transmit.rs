@@ -9,7 +9,7 @@ use bruit_core::{Config, Node, Time};
 use crate::base::Index;
 use crate::checks::Checks;
 use crate::kernel::{Cluster, Sim};
-use crate::network::{Cut, DropReason, Filter, Link, NetworkConfig, Port};
+use crate::network::{DropReason, Filter, Link, NetworkConfig, Partition, Port};
 use crate::process::{Input, Io, Join, Process, Spawn};
 
 /// A process that counts the datagrams that it receives.
@@ -49,7 +49,7 @@ fn a_datagram_to_a_group_reaches_all_other_processes() {
     let mut sim = counters(Link::default());
     assert_eq!(sends(&mut sim, 2, 1), [1, 1, 0, 1, 1]);
     assert_eq!((sim.cluster().counters().sent, sim.cluster().counters().fanned_out), (1, 3));
-    sim.cut(&Cut::Split { groups: vec![vec![Index(0), Index(2)]] }).expect("no check objects");
+    sim.partition(&Partition::Split { groups: vec![vec![Index(0), Index(2)]] }).expect("no check objects");
     assert_eq!(sends(&mut sim, 2, 1), [2, 1, 0, 1, 1]);
     sim.crash(Index(0)).expect("no check objects");
     sends(&mut sim, 2, 1);

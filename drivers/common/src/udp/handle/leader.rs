@@ -45,8 +45,15 @@ macro_rules! leader_methods {
         /// reason and the status of each roster node, call `node.quorum()` in [`read`](Self::read).
         #[doc(alias = "partition", alias = "split brain")]
         #[must_use]
-        pub fn standing(&self) -> $crate::core::quorum::Standing {
-            self.read(|node| node.quorum().standing())
+        pub fn quorum_state(&self) -> $crate::core::quorum::QuorumState {
+            self.read(|node| node.quorum().quorum_state())
+        }
+
+        /// The released name of [`quorum_state`](Self::quorum_state).
+        #[doc(hidden)]
+        #[must_use]
+        pub fn standing(&self) -> $crate::core::quorum::QuorumState {
+            self.quorum_state()
         }
 
         /// Returns the current leader, as known to this member.

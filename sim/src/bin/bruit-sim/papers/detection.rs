@@ -176,7 +176,7 @@ fn halves(seed: u64, members: u32, lasts: Duration) -> (Duration, usize) {
     let mut sim = subject::group(seed, members, &Config::lan("detection"), network(0));
     let is_first = |index: bruit_sim::Index| index.0 < members / 2;
     let first = sim.cluster().indices().filter(|index| is_first(*index)).collect();
-    let cut = sim.cut(&bruit_sim::Cut::Split { groups: vec![first] }).expect(UNCHECKED);
+    let cut = sim.partition(&bruit_sim::Partition::Split { groups: vec![first] }).expect(UNCHECKED);
     sim.run_for(lasts).expect(UNCHECKED);
     sim.heal(cut).expect(UNCHECKED);
     let merged = sim.run_until(Duration::from_secs(600), Cluster::all_know_all).expect(UNCHECKED);

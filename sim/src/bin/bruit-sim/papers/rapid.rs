@@ -14,7 +14,7 @@ use core::time::Duration;
 use bruit_core::{Config, MemberChange, Time};
 
 use super::{Options, in_parallel, subject};
-use bruit_sim::{Cut, Delay, Flap, Gray, InFlight, Index, Link, NetworkConfig};
+use bruit_sim::{Delay, Flap, Gray, InFlight, Index, Link, NetworkConfig, Partition};
 
 const MEMBERS: u32 = 1_000;
 const LENGTH: Duration = Duration::from_secs(900);
@@ -39,7 +39,7 @@ fn configs() -> [(&'static str, Config); 4] {
 struct Fault {
     name: &'static str,
     paper: &'static str,
-    cut: fn(Vec<Index>) -> Cut,
+    cut: fn(Vec<Index>) -> Partition,
     flap: Option<Flap>,
     gray: Option<Gray>,
 }
@@ -47,7 +47,7 @@ struct Fault {
 fn faults() -> [Fault; 4] {
     let flap = Flap { down: Duration::from_secs(20), up: Duration::from_secs(20) };
     let gray = Gray { loss_ppm: 800_000, delay: Duration::ZERO };
-    let (ingress, egress) = (|nodes| Cut::Ingress { nodes }, |nodes| Cut::Egress { nodes });
+    let (ingress, egress) = (|nodes| Partition::Ingress { nodes }, |nodes| Partition::Egress { nodes });
     [
         Fault {
             name: "ingress lost 20 s of 40",
@@ -159,7 +159,7 @@ fn one(seed: u64, members: u32, faulty: u32, length: Duration, config: &Config, 
     let healthy = members - faulty;
     let bad: Vec<Index> = (healthy..members).map(Index).collect();
     let start = sim.now();
-    sim.cut_with(&(fault.cut)(bad), InFlight::Drop, fault.flap, fault.gray).expect(UNCHECKED);
+    sim.partition_with(&(fault.cut)(bad), InFlight::Drop, fault.flap, fault.gray).expect(UNCHECKED);
     let mut unequal = 0;
     let mut sizes = [0, 0];
     for _ in 0..length.as_secs() {

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use bruit_core::{Command, Config, MemberChange, MemberState, MessageId, Node, NodeId, Time};
 use bruit_sim::checks::Checks;
 use bruit_sim::faults::{self, trial};
-use bruit_sim::{Check, Cluster, Cut, Index, Link, Memory, NetworkConfig, Sim, Violation};
+use bruit_sim::{Check, Cluster, Index, Link, Memory, NetworkConfig, Partition, Sim, Violation};
 
 use super::super::Failure;
 use super::screen::{self, Kind, span};
@@ -146,7 +146,7 @@ impl Story {
 
     fn cut(&mut self, out: &mut impl Write) -> Result<(), Stop> {
         let left = (0..HALF).map(Index).collect();
-        self.sim.cut(&Cut::Split { groups: vec![left] })?;
+        self.sim.partition(&Partition::Split { groups: vec![left] })?;
         let at = self.sim.now();
         self.line(out, Kind::Event, &format!("network partition: n1-n{HALF} | n{}-n{NODES}", HALF + 1))?;
         self.sim.run_until(secs(30), sides_are_closed)?;
