@@ -33,8 +33,10 @@ pub enum Op {
     },
     /// Partitions the network.
     #[doc(alias = "partition")]
+    #[serde(alias = "partition")]
     Cut {
         /// The shape of the partition.
+        #[serde(alias = "partition")]
         cut: Partition,
         /// What happens to datagrams in flight.
         #[serde(default)]
@@ -57,6 +59,7 @@ pub enum Op {
     /// Heals one partition.
     Heal {
         /// The number of the partition in the run, starting at 1.
+        #[serde(alias = "partition")]
         cut: CutId,
     },
     /// Heals all partitions.
@@ -368,6 +371,7 @@ pub enum Op {
     /// Adds a network interface to processes, with an address in another network. At time zero, the interface
     /// is present when they start.
     #[doc(alias = "interface")]
+    #[serde(alias = "interface")]
     Face {
         /// The processes.
         #[serde(with = "crate::base::names::group")]
@@ -384,12 +388,14 @@ pub enum Op {
     },
     /// Changes the address of a process without notifying it.
     #[doc(alias = "readdress")]
+    #[serde(alias = "readdress")]
     Slip {
         /// The process.
         node: Index,
     },
     /// Puts a process behind a NAT. At time zero, the NAT is present when the process starts.
     #[doc(alias = "nat")]
+    #[serde(alias = "nat")]
     Translate {
         /// The process.
         node: Index,
@@ -406,6 +412,7 @@ pub enum Op {
     },
     /// Starts a spoofer that impersonates a process from a different address.
     #[doc(alias = "spoof")]
+    #[serde(alias = "spoof")]
     Thief {
         /// The process.
         node: Index,
@@ -771,6 +778,30 @@ impl Op {
             Self::Spawn { count, .. } => *count,
             Self::Clone { .. } | Self::Copy { .. } | Self::Replace { .. } => 1,
             _ => 0,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Op;
+
+    #[test]
+    fn an_alias_is_read_as_the_released_spelling() {
+        let parse = |text: &str| serde_json::from_str::<Op>(text).expect("it is an operation");
+        let partition = r#"{"op": "cut", "cut": {"isolate": {"nodes": "n1"}}}"#;
+        for (released, alias, text) in [
+            ("cut", "partition", partition),
+            ("cut", "partition", r#"{"op": "heal", "cut": 1}"#),
+            ("translate", "nat", r#"{"op": "translate", "node": "n1"}"#),
+            ("face", "interface", r#"{"op": "face", "nodes": "n1"}"#),
+            ("slip", "readdress", r#"{"op": "slip", "node": "n1"}"#),
+            ("thief", "spoof", r#"{"op": "thief", "node": "n1", "lasts": "1s"}"#),
+        ] {
+            let op = parse(&text.replace(released, alias));
+            assert_eq!(op, parse(text));
+            let written = serde_json::to_string(&op).expect("an operation can be written");
+            assert!(written.contains(released) && !written.contains(alias), "{written}");
         }
     }
 }

@@ -132,7 +132,7 @@ impl FromStr for Click {
         Ok(match parts[..] {
             ["crash", of] => Self::Crash(node(of)?),
             ["start", of] => Self::Start(node(of)?),
-            ["cut", of] => Self::Cut(group(of)?),
+            ["cut" | "partition", of] => Self::Cut(group(of)?),
             ["heal"] => Self::Heal,
             ["say", of, text] => Self::Say(node(of)?, unescape(text)?),
             ["write", of, key, value] => Self::Write(node(of)?, unescape(key)?, unescape(value)?),
