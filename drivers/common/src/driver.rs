@@ -18,7 +18,7 @@ use crate::log::{LogEvents, LogQueue};
 use crate::messages::Messages;
 use crate::notices::{DriverNotice, Notices};
 use crate::readers::Readers;
-use crate::runtime::{Runtime, Surroundings};
+use crate::runtime::{Environment, Runtime};
 use crate::state::{StateDir, StateError};
 use crate::store::{Store, Unwritten};
 use crate::trouble::Trouble;
@@ -61,7 +61,7 @@ type PingEnd = Option<Duration>;
 pub struct Driver {
     node: Node,
     clock: Clock,
-    surroundings: Surroundings,
+    surroundings: Environment,
     recorder: Recorder,
     readers: Readers,
     /// The largest number of notices that wait for each reader.
@@ -93,7 +93,7 @@ impl Driver {
     fn new(
         node: Node,
         clock: Clock,
-        surroundings: Surroundings,
+        surroundings: Environment,
         recorder: Recorder,
         notices_max: usize,
     ) -> Self {

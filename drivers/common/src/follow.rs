@@ -41,15 +41,15 @@ pub trait Follows {
     fn cursor_of(node: &Node) -> Cursor;
 }
 
-/// The place of a reader in the changes of the keys that begin with one prefix.
+/// A reader's position in the changes to the keys with one prefix.
 #[derive(Clone, Debug)]
-struct Place<C> {
+struct WatchCursor<C> {
     prefix: String,
     since: Option<Cursor>,
     ready: VecDeque<C>,
 }
 
-impl<C> Place<C> {
+impl<C> WatchCursor<C> {
     const fn new(prefix: String) -> Self {
         Self { prefix, since: None, ready: VecDeque::new() }
     }
@@ -73,13 +73,13 @@ impl<C> Place<C> {
 
 /// A cursor over the changes to a key prefix in the member maps.
 #[derive(Clone, Debug)]
-pub struct Follower(Place<Change<'static>>);
+pub struct Follower(WatchCursor<Change<'static>>);
 
 impl Follower {
     /// Creates a cursor that starts with the current values of the keys under `prefix`.
     #[must_use]
     pub const fn new(prefix: String) -> Self {
-        Self(Place::new(prefix))
+        Self(WatchCursor::new(prefix))
     }
 
     /// Returns the next update, or `None` if nothing has changed.
@@ -113,13 +113,13 @@ impl Follows for Follower {
 
 /// A cursor over the changes to a key prefix in the KV store.
 #[derive(Clone, Debug)]
-pub struct KvFollower(Place<kv::Change<'static>>);
+pub struct KvFollower(WatchCursor<kv::Change<'static>>);
 
 impl KvFollower {
     /// Creates a cursor that starts with the current values of the keys under `prefix`.
     #[must_use]
     pub const fn new(prefix: String) -> Self {
-        Self(Place::new(prefix))
+        Self(WatchCursor::new(prefix))
     }
 
     /// Returns the next update, or `None` if nothing has changed.

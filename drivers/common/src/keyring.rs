@@ -12,7 +12,7 @@ use bruit_core::Keyring;
 
 pub use file::{KeyFile, KeyFileError};
 #[cfg(feature = "udp")]
-pub(crate) use watch::{KeyNews, KeyWatch};
+pub(crate) use watch::{KeyFileEvent, KeyWatch};
 
 /// The source of a member's encryption keys.
 #[derive(Clone, Debug)]

@@ -31,11 +31,11 @@ use crate::notices::DriverNotice;
 use crate::text::harmless;
 
 mod kind;
-mod words;
+mod text;
 
 pub use kind::{Area, Kind, change_name};
 #[doc(hidden)]
-pub use words::{Known, REMOVED, Words, left, reached_all, timed_out};
+pub use text::{Known, REMOVED, Words, left, reached_all, timed_out};
 
 /// The most events that wait until no lock is held. A driver that never asks for them loses the later ones.
 const WAITING_MAX: usize = 1_024;

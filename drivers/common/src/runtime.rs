@@ -76,11 +76,11 @@ pub trait Socket: fmt::Debug + Send + Sync + 'static {
     fn readable(&self) -> Waiting<'_, ()>;
 }
 
-/// The runtime of a node, or else the operating system.
+/// A node's custom runtime, or the operating system if there is none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Surroundings(pub(crate) Option<Arc<dyn Runtime>>);
+pub(crate) struct Environment(pub(crate) Option<Arc<dyn Runtime>>);
 
-impl Surroundings {
+impl Environment {
     pub(crate) fn start_clock(&self) -> Clock {
         self.0.as_ref().map_or_else(Clock::start, |runtime| Clock::start_on(runtime.clock()))
     }

@@ -15,17 +15,17 @@ use crc::{CRC_32_ISCSI, Crc};
 
 use crate::lock::{create_private_dir, try_lock};
 
+mod archive_names;
 mod aside;
 mod damaged;
 pub(crate) mod file;
-mod kept;
-mod marks;
 mod owner;
+mod rewrite;
 
 pub use aside::Aside;
-pub(crate) use file::{Takes, must_fit};
-pub(crate) use kept::Kept;
+pub(crate) use file::{SpaceBudget, must_fit};
 pub(crate) use owner::Restored;
+pub(crate) use rewrite::WrittenFiles;
 
 /// The maximum size of a slot in bytes. It does not apply to the member map and the KV store, which
 /// `store.quota_bytes` limits.
@@ -240,7 +240,7 @@ impl StateDir {
         let write = |beside: &Path| {
             // Keys and values leave room for the other slots, which hold promises.
             if is_store {
-                must_fit(beside, bytes.len() as u64, Takes::Spare)?;
+                must_fit(beside, bytes.len() as u64, SpaceBudget::Spare)?;
             }
             file::write_flushed(beside, &bytes)
         };

@@ -17,7 +17,7 @@ use std::{io, thread};
 
 use bruit_core::{Life, Slot};
 
-use crate::state::{Kept, StateDir, StateError};
+use crate::state::{StateDir, StateError, WrittenFiles};
 
 /// The pause before a refused write is retried.
 const RETRY: Duration = Duration::from_secs(1);
@@ -186,7 +186,7 @@ impl Queue {
 /// The directory, and what was written there last.
 struct Files {
     dir: StateDir,
-    kept: Kept,
+    kept: WrittenFiles,
     /// Whether it was told why a removed file cannot be written again.
     is_told: bool,
 }
@@ -241,7 +241,7 @@ impl Store {
         unwritten.lock().slots.clone_from(&refused);
         let failures = unwritten.clone();
         let work = move || {
-            let mut files = Files { kept: Kept::all(&dir), dir, is_told: false };
+            let mut files = Files { kept: WrittenFiles::all(&dir), dir, is_told: false };
             let mut look = Instant::now() + LOOK_EVERY;
             loop {
                 let next = waiting.next(look);

@@ -18,11 +18,11 @@
 //! An implementation adds a `WakeUp`, an event loop and the handle's waiting methods. The loop sleeps until a
 //! datagram arrives, `Turn::sleep` elapses or `WakeUp::wake_loop` is called.
 
+mod gso;
 mod handle;
 mod lock;
 mod multicast;
 mod new_port;
-mod runs;
 mod setup;
 mod shared;
 mod socket;
@@ -30,14 +30,14 @@ mod stats;
 mod trace;
 mod turn;
 
+#[doc(hidden)]
+pub use gso::{Received, accept as accept_runs, receive};
 pub use handle::LeftForGood;
 #[doc(hidden)]
 pub use handle::{GOODBYE_WITHIN, LEAVE_SLACK, PING_TIMEOUT, has_given_up_vote};
 #[doc(hidden)]
 pub use lock::LockUse;
 pub use multicast::{Interface, Multicast};
-#[doc(hidden)]
-pub use runs::{Received, accept as accept_runs, receive};
 #[doc(hidden)]
 pub use setup::{Opened, Setup, addresses};
 #[doc(hidden)]

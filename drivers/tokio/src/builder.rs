@@ -11,7 +11,7 @@ use tokio::net::UdpSocket;
 use crate::event_loop::{EventLoop, Receivers};
 use crate::handle::Bruit;
 use crate::notices::Notices;
-use crate::runtime::{self, Place};
+use crate::runtime::{self, BindTarget};
 use crate::wake::TaskWakeUp;
 
 /// Configures and starts a node. Create one with [`Bruit::builder`], and finish with [`start`](Self::start).
@@ -90,7 +90,7 @@ impl Builder {
     ///
     /// Panics outside a Tokio runtime, or if the runtime has I/O or time disabled.
     pub async fn start(self, addr: impl ToString) -> Result<(Bruit, Notices), StartError> {
-        self.start_at(Place::Addr(addr.to_string())).await
+        self.start_at(BindTarget::Addr(addr.to_string())).await
     }
 
     /// Binds a free port on all interfaces and spawns the node's task.
@@ -119,10 +119,10 @@ impl Builder {
     ///
     /// Panics outside a Tokio runtime, or if the runtime has I/O or time disabled.
     pub async fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
-        self.start_at(Place::Port(port)).await
+        self.start_at(BindTarget::Port(port)).await
     }
 
-    async fn start_at(self, place: Place) -> Result<(Bruit, Notices), StartError> {
+    async fn start_at(self, place: BindTarget) -> Result<(Bruit, Notices), StartError> {
         let Self { setup, keys, voters, gso, runtime } = self;
         if let Some(runtime) = runtime.or_else(runtime::of_thread) {
             let (opened, socket) = runtime::open(setup, place, runtime).await?;
@@ -130,8 +130,8 @@ impl Builder {
         }
         let mut opened = open(move || {
             let opened = match place {
-                Place::Addr(addr) => setup.open(&addr),
-                Place::Port(port) => setup.open_on_port(port),
+                BindTarget::Addr(addr) => setup.open(&addr),
+                BindTarget::Port(port) => setup.open_on_port(port),
             };
             Ok(opened?.with_keys(keys)?.with_voters(voters).with_gso(gso))
         })

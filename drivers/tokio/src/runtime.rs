@@ -48,7 +48,7 @@ pub(crate) fn of_thread() -> Option<Arc<dyn Runtime>> {
 
 /// Where a node is to be bound.
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
+pub(crate) enum BindTarget {
     /// `host:port`.
     Addr(String),
     /// This port of every address.
@@ -58,12 +58,12 @@ pub(crate) enum Place {
 /// Opens a node in a runtime, on the first address that can be bound. Nothing here waits for another thread.
 pub(crate) async fn open(
     setup: Setup,
-    place: Place,
+    place: BindTarget,
     runtime: Arc<dyn Runtime>,
 ) -> Result<(Opened, Arc<dyn Socket>), StartError> {
     let addrs = match place {
-        Place::Addr(addr) => addresses(&addr, &*runtime)?,
-        Place::Port(port) => {
+        BindTarget::Addr(addr) => addresses(&addr, &*runtime)?,
+        BindTarget::Port(port) => {
             vec![(Ipv4Addr::UNSPECIFIED, port).into(), (Ipv6Addr::UNSPECIFIED, port).into()]
         }
     };

@@ -13,7 +13,7 @@ use super::recorder::Recorder;
 use crate::error::StartError;
 use crate::journal::{self, JournalError, JournalSettings, Plan};
 use crate::notices::{NOTICES_MAX, Notices};
-use crate::runtime::{Runtime, Surroundings};
+use crate::runtime::{Environment, Runtime};
 use crate::state::{Restored, StateDir, StateError, may_start_unwritten, next_epoch};
 use crate::trouble::Trouble;
 
@@ -79,7 +79,7 @@ impl Settings {
     ///
     /// See [`start`](Self::start).
     pub fn start_in(self, runtime: Option<Arc<dyn Runtime>>) -> Result<Started, StartError> {
-        let surroundings = Surroundings(runtime);
+        let surroundings = Environment(runtime);
         self.config.validate()?;
         // Without a directory no write would ever be confirmed, and deliveries that wait for one would never
         // come.

@@ -3,7 +3,7 @@ use std::path::Path;
 use bruit_core::{Boot, Command, Config, Event, Node, NodeId, Outbox, Time};
 
 use super::*;
-use crate::state::Takes;
+use crate::state::SpaceBudget;
 
 fn boot(epoch: u64) -> Boot {
     let addr = "127.0.0.1:7000".parse().expect("an address");
@@ -70,7 +70,7 @@ fn a_journal_stops_before_it_takes_the_room_for_the_promises() {
     let mut journal =
         Journal::create(JournalSettings::new(dir.path()), boot(5), &node, Time::ZERO).expect("created");
     journal.ask = |_, _, takes| {
-        assert_eq!(takes, Takes::Spare);
+        assert_eq!(takes, SpaceBudget::Spare);
         Err(std::io::ErrorKind::StorageFull.into())
     };
     let mut out = Outbox::new();

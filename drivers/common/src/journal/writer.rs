@@ -11,7 +11,7 @@ use super::error::JournalError;
 use super::record::{EventRecord, Head, RunningHash};
 use super::{CRATE_VERSION, FORMAT, FRAME_BYTES, MAGIC, file_name, segments};
 use crate::lock::{create_private_dir, private_file, try_lock};
-use crate::state::{self, CRC, Takes, must_fit};
+use crate::state::{self, CRC, SpaceBudget, must_fit};
 
 /// The number of bytes after which a journal asks its disk again for its room, and for its file.
 const ASK_BYTES: u64 = 16 * 1024;
@@ -63,7 +63,7 @@ pub struct Journal {
     /// The bytes that were written since the disk was asked for its room.
     unasked: u64,
     /// Asks the disk for its room.
-    pub(crate) ask: fn(&Path, u64, Takes) -> io::Result<()>,
+    pub(crate) ask: fn(&Path, u64, SpaceBudget) -> io::Result<()>,
     _lock: File,
 }
 
@@ -127,7 +127,7 @@ impl Journal {
         self.unasked += len;
         if self.unasked >= ASK_BYTES {
             fs::metadata(&self.path)?;
-            (self.ask)(&self.path, len, Takes::Spare)?;
+            (self.ask)(&self.path, len, SpaceBudget::Spare)?;
             self.unasked = 0;
         }
         Ok(())
@@ -184,7 +184,7 @@ impl Plan {
 
     /// Whether the disk has room for a while, so that the journal does not stop again at once.
     pub(crate) fn has_room(&self) -> bool {
-        must_fit(&self.settings.dir.join(file_name(1)), 0, Takes::SpareTwice).is_ok()
+        must_fit(&self.settings.dir.join(file_name(1)), 0, SpaceBudget::SpareTwice).is_ok()
     }
 
     /// Begins a segment with the present node.
@@ -228,7 +228,7 @@ fn open_segment(dir: &Path, segment: u32, head: &Head, node: &Node) -> Result<(P
     let head = postcard::to_allocvec(&head.written()).map_err(|_| JournalError::Encode(path.clone()))?;
     push_frame(&mut bytes, &head);
     push_frame(&mut bytes, &node.to_bytes());
-    must_fit(&path, bytes.len() as u64, Takes::Spare)
+    must_fit(&path, bytes.len() as u64, SpaceBudget::Spare)
         .map_err(|error| JournalError::io("create", &path, error))?;
     let create = || -> io::Result<File> {
         let mut file = private_file().create_new(true).open(&path)?;

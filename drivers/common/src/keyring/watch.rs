@@ -20,9 +20,9 @@ pub(crate) struct KeyWatch {
     _stop: Sender<()>,
 }
 
-/// What the thread tells.
+/// An event from the thread that watches the key file.
 #[derive(Debug)]
-pub(crate) enum KeyNews {
+pub(crate) enum KeyFileEvent {
     /// The file has other keys.
     Changed(Keyring),
     /// The file cannot be used.
@@ -40,7 +40,7 @@ impl KeyWatch {
         file: Option<KeyFile>,
         keyring: Keyring,
         wanted: impl Fn() -> Vec<KeyChange> + Send + 'static,
-        tell: impl Fn(KeyNews) + Send + 'static,
+        tell: impl Fn(KeyFileEvent) + Send + 'static,
     ) -> io::Result<Self> {
         let (stop, stopped) = channel();
         let (mut seen, kept) = (Ok(keyring), file.clone());
@@ -51,19 +51,19 @@ impl KeyWatch {
                     if !changes.is_empty() {
                         let error = "this member's keys come from the application or from BRUIT_KEYRING_TEXT"
                             .to_owned();
-                        tell(KeyNews::Unwritable { error, changes });
+                        tell(KeyFileEvent::Unwritable { error, changes });
                     }
                     continue;
                 };
                 if !changes.is_empty()
                     && let Err(error) = file.change(&changes)
                 {
-                    tell(KeyNews::Unwritable { error: error.to_string(), changes });
+                    tell(KeyFileEvent::Unwritable { error: error.to_string(), changes });
                 }
                 let read = file.read().map_err(|error| error.to_string());
                 if read != seen {
                     seen.clone_from(&read);
-                    tell(read.map_or_else(KeyNews::Unusable, KeyNews::Changed));
+                    tell(read.map_or_else(KeyFileEvent::Unusable, KeyFileEvent::Changed));
                 }
             }
         };

@@ -9,7 +9,7 @@ use bruit_core::quorum::Roster;
 use bruit_core::wire::{KvChanges, KvEntries, KvState, Segment};
 use bruit_core::{Boot, Config, Node, NodeId, Slot, Time};
 
-use super::marks::{OF_ONE_CLUSTER, aside_file, mark_of_cluster, read_lives};
+use super::archive_names::{OF_ONE_CLUSTER, aside_file, mark_of_cluster, read_lives};
 use super::{StateError, failed, file, number_of};
 
 /// An archived roster, member map and KV store. They are unused until the member returns to the cluster and

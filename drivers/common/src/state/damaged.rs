@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use bruit_core::Slot;
 
-use super::marks::read_lives;
+use super::archive_names::read_lives;
 use super::{StateDir, StateError, file, number_of};
 use crate::trouble::Trouble;
 

@@ -29,9 +29,9 @@ const SPARE_BYTES: u64 = 1024 * 1024;
 #[cfg(unix)]
 const SPARE_PART: u64 = 8;
 
-/// What a new file may take of the free room of its disk.
+/// How much of the free disk space a new file may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Takes {
+pub(crate) enum SpaceBudget {
     /// Everything.
     All,
     /// What the promises do not need.
@@ -103,7 +103,7 @@ pub(super) fn remove_beside(path: &Path) {
 /// Writes a file, and waits until it is on the disk.
 pub(super) fn write_flushed(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if bytes.len() > SHORT_BYTES {
-        must_fit(path, bytes.len() as u64, Takes::All)?;
+        must_fit(path, bytes.len() as u64, SpaceBudget::All)?;
     }
     let mut file = private_file().create(true).truncate(true).open(path)?;
     file.write_all(bytes)?;
@@ -113,7 +113,7 @@ pub(super) fn write_flushed(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Refuses these bytes if there is no room for them. Without this check a file would take what is left from
 /// others, until it is removed.
 #[cfg(unix)]
-pub(crate) fn must_fit(path: &Path, len: u64, takes: Takes) -> io::Result<()> {
+pub(crate) fn must_fit(path: &Path, len: u64, takes: SpaceBudget) -> io::Result<()> {
     let Some(Ok(disk)) = path.parent().map(rustix::fs::statvfs) else { return Ok(()) };
     // A file system without a number of blocks does not know its free ones.
     if disk.f_blocks == 0 {
@@ -125,18 +125,18 @@ pub(crate) fn must_fit(path: &Path, len: u64, takes: Takes) -> io::Result<()> {
 }
 
 #[cfg(not(unix))]
-pub(crate) fn must_fit(_: &Path, _: u64, _: Takes) -> io::Result<()> {
+pub(crate) fn must_fit(_: &Path, _: u64, _: SpaceBudget) -> io::Result<()> {
     Ok(())
 }
 
 /// Whether a disk of this size with so many free bytes has room for `len` more.
 #[cfg(unix)]
-fn fits(len: u64, takes: Takes, free: u64, size: u64) -> io::Result<()> {
+fn fits(len: u64, takes: SpaceBudget, free: u64, size: u64) -> io::Result<()> {
     let promises = SPARE_BYTES.min(size / SPARE_PART);
     let spare = match takes {
-        Takes::All => 0,
-        Takes::Spare => promises,
-        Takes::SpareTwice => 2 * promises,
+        SpaceBudget::All => 0,
+        SpaceBudget::Spare => promises,
+        SpaceBudget::SpareTwice => 2 * promises,
     };
     if free >= len.saturating_add(spare) {
         return Ok(());
@@ -194,8 +194,8 @@ mod tests {
     fn a_file_that_cannot_fit_is_not_begun() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("map.slot");
-        must_fit(&path, 1, Takes::All).expect("there is room for a byte");
-        let error = must_fit(&path, u64::MAX, Takes::All).expect_err("no disk is so large");
+        must_fit(&path, 1, SpaceBudget::All).expect("there is room for a byte");
+        let error = must_fit(&path, u64::MAX, SpaceBudget::All).expect_err("no disk is so large");
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
     }
 
@@ -204,11 +204,11 @@ mod tests {
     fn a_journal_and_a_map_leave_room_for_the_promises() {
         const MIB: u64 = 1024 * 1024;
         let fits = |len, takes, free, size| fits(len, takes, free, size).is_ok();
-        assert!(fits(MIB, Takes::Spare, 2 * MIB, 100 * MIB));
-        assert!(!fits(MIB + 1, Takes::Spare, 2 * MIB, 100 * MIB));
-        assert!(fits(MIB + 1, Takes::All, 2 * MIB, 100 * MIB));
-        assert!(fits(MIB / 2, Takes::Spare, MIB, 2 * MIB), "a small disk can have a journal, too");
-        assert!(!fits(MIB, Takes::Spare, MIB, 2 * MIB));
+        assert!(fits(MIB, SpaceBudget::Spare, 2 * MIB, 100 * MIB));
+        assert!(!fits(MIB + 1, SpaceBudget::Spare, 2 * MIB, 100 * MIB));
+        assert!(fits(MIB + 1, SpaceBudget::All, 2 * MIB, 100 * MIB));
+        assert!(fits(MIB / 2, SpaceBudget::Spare, MIB, 2 * MIB), "a small disk can have a journal, too");
+        assert!(!fits(MIB, SpaceBudget::Spare, MIB, 2 * MIB));
     }
 
     #[cfg(unix)]

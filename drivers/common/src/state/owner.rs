@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 
 use bruit_core::{Life, Lives, Slot};
 
+use super::archive_names::{OF_ONE_CLUSTER, aside_file, mark_of_cluster, read_lives};
 use super::aside::Aside;
-use super::marks::{OF_ONE_CLUSTER, aside_file, mark_of_cluster, read_lives};
 use super::{StateDir, StateError, failed, file, number_of};
 use crate::trouble::Trouble;
 

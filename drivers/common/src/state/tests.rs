@@ -347,7 +347,7 @@ fn what_was_left_aside_before_is_kept_beside_what_is_left_now() {
     // An earlier version has gone on with the directory, which counts as that of prod.
     let map = dir.path().join("map.slot");
     fs::copy(fixture("a").join("map.slot"), &map).expect("copied");
-    let aside = marks::aside_file(dir.path(), Slot::Map, &marks::mark_of_cluster("prod"));
+    let aside = archive_names::aside_file(dir.path(), Slot::Map, &archive_names::mark_of_cluster("prod"));
     fs::copy(&map, aside).expect("copied");
     start(dir.path(), "staging", "a").expect("it starts");
     let listed = Aside::list(dir.path()).expect("listed");

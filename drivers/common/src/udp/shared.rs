@@ -25,14 +25,14 @@ use crate::clock::Clock;
 use crate::driver::{Driver, LastWrites, SendAnew};
 use crate::entropy::new_key;
 use crate::error::{JoinError, RotateError};
-use crate::keyring::{KeyFile, KeyNews, KeyWatch, Retire};
+use crate::keyring::{KeyFile, KeyFileEvent, KeyWatch, Retire};
 use crate::names::Seed;
 use crate::runtime::look_up;
 use crate::sources::{Feed, Source, Sources};
 use crate::state::StateError;
 use crate::trouble::Trouble;
+use crate::udp::gso::GsoBatch;
 use crate::udp::new_port::{NewPort, start_reader};
-use crate::udp::runs::Run;
 use crate::udp::socket::NodeSocket;
 use crate::udp::stats::DriverStats;
 use crate::udp::trace::{Direction, Traced, Tracer};
@@ -279,7 +279,7 @@ impl<W: WakeUp> Shared<W> {
             |action| if let Action::Send { to, bytes } = action { Some((to, bytes)) } else { None };
         let mut sends = out.iter().filter_map(datagram).peekable();
         while let Some((to, first)) = sends.next() {
-            let mut run = Run::new(to, first);
+            let mut run = GsoBatch::new(to, first);
             while let Some((_, bytes)) = sends.next_if(|(to, bytes)| run.takes(*to, bytes)) {
                 run.push(bytes);
             }
@@ -477,11 +477,11 @@ impl<W: WakeUp> Shared<W> {
         Ok(())
     }
 
-    fn on_key_news(&self, news: KeyNews) {
+    fn on_key_news(&self, news: KeyFileEvent) {
         match news {
-            KeyNews::Changed(keyring) => self.change(|driver, out| driver.set_keyring(keyring, out)),
-            KeyNews::Unusable(error) => self.report_trouble(Trouble::KeyFile { error }),
-            KeyNews::Unwritable { error, changes } => {
+            KeyFileEvent::Changed(keyring) => self.change(|driver, out| driver.set_keyring(keyring, out)),
+            KeyFileEvent::Unusable(error) => self.report_trouble(Trouble::KeyFile { error }),
+            KeyFileEvent::Unwritable { error, changes } => {
                 for change in changes {
                     let (key, is_new) = match change {
                         KeyChange::Add { key, .. } => (key.id(), true),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use socket2::{Domain, Protocol, Type};
 
 use crate::runtime::Socket;
-use crate::udp::runs::{self, Run};
+use crate::udp::gso::{self, GsoBatch};
 
 /// The longest datagram that UDP can carry, rounded up.
 pub(super) const DATAGRAM_BYTES_MAX: usize = 1 << 16;
@@ -21,7 +21,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// Where datagrams go to.
 #[derive(Debug)]
-enum Way {
+enum Transport {
     System(UdpSocket),
     Runtime(Arc<dyn Socket>),
 }
@@ -36,7 +36,7 @@ enum Family {
 /// A bound datagram socket in non-blocking mode. It is used for sending; the loop receives on a clone of it.
 #[derive(Debug)]
 pub(crate) struct NodeSocket {
-    socket: Way,
+    socket: Transport,
     local: SocketAddr,
     family: Family,
     /// The index of the interface to which link-local IPv6 addresses without a scope belong; 0 for none.
@@ -64,8 +64,8 @@ impl NodeSocket {
         };
         let socket: UdpSocket = socket.into();
         let local = plain(socket.local_addr()?);
-        let uses_gso = runs::is_supported(&socket);
-        Ok(Self { socket: Way::System(socket), local, family, link: 0, prefers_v4: false, uses_gso })
+        let uses_gso = gso::is_supported(&socket);
+        Ok(Self { socket: Transport::System(socket), local, family, link: 0, prefers_v4: false, uses_gso })
     }
 
     /// Sends each datagram with its own system call from now on.
@@ -77,14 +77,21 @@ impl NodeSocket {
     pub(crate) fn of_runtime(socket: Arc<dyn Socket>) -> io::Result<Self> {
         let local = plain(socket.local_addr()?);
         let family = if local.is_ipv4() { Family::V4 } else { Family::V6 };
-        Ok(Self { socket: Way::Runtime(socket), local, family, link: 0, prefers_v4: false, uses_gso: false })
+        Ok(Self {
+            socket: Transport::Runtime(socket),
+            local,
+            family,
+            link: 0,
+            prefers_v4: false,
+            uses_gso: false,
+        })
     }
 
     /// The socket of the operating system.
     fn system(&self) -> io::Result<&UdpSocket> {
         match &self.socket {
-            Way::System(socket) => Ok(socket),
-            Way::Runtime(_) => {
+            Transport::System(socket) => Ok(socket),
+            Transport::Runtime(_) => {
                 Err(io::Error::new(io::ErrorKind::Unsupported, "not supported by a custom runtime's socket"))
             }
         }
@@ -92,7 +99,7 @@ impl NodeSocket {
 
     /// Whether it can open other sockets [beside](Self::beside) it.
     pub(crate) const fn is_of_system(&self) -> bool {
-        matches!(self.socket, Way::System(_))
+        matches!(self.socket, Transport::System(_))
     }
 
     /// Binds a port on every address of this machine; 0 is any free port. Only Linux lets a socket for both
@@ -206,16 +213,16 @@ impl NodeSocket {
 
     /// Sends several datagrams in one call. Returns `false`, having sent nothing, if GSO is off or the route
     /// refuses the batch.
-    pub(crate) fn send_run(&self, run: &Run<'_>) -> bool {
-        let Way::System(socket) = &self.socket else { return false };
-        self.uses_gso && !run.is_one() && runs::send(socket, self.receiver_of(run.to), run).is_ok()
+    pub(crate) fn send_run(&self, run: &GsoBatch<'_>) -> bool {
+        let Transport::System(socket) = &self.socket else { return false };
+        self.uses_gso && !run.is_one() && gso::send(socket, self.receiver_of(run.to), run).is_ok()
     }
 
     pub(crate) fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         let to = self.receiver_of(to);
         match &self.socket {
-            Way::System(socket) => socket.send_to(bytes, to),
-            Way::Runtime(socket) => socket.try_send_to(bytes, to),
+            Transport::System(socket) => socket.send_to(bytes, to),
+            Transport::Runtime(socket) => socket.try_send_to(bytes, to),
         }
         .map(drop)
     }

@@ -13,7 +13,7 @@ use bruit_core::wire::{Kind, describe};
 use bruit_core::{Event, NodeId, Outbox, Phase};
 
 use crate::trouble::Trouble;
-use crate::udp::runs::Received;
+use crate::udp::gso::Received;
 use crate::udp::shared::{Shared, WakeUp};
 use crate::udp::socket::DATAGRAM_BYTES_MAX;
 use crate::udp::trace::Direction;

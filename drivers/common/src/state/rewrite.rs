@@ -1,8 +1,8 @@
-//! Writes again what somebody removes from the directory while the member runs.
+//! Rewrites state files that are deleted while the member is running.
 //!
-//! Without its files a member that restarts would have forgotten what it has promised, and would take the next
-//! roster and map for those of any cluster. A file that has lost its name keeps its content as long as it is
-//! open. So each slot's file stays open, which costs no memory.
+//! Without its files, a restarted member would forget its promises as a voter and would accept the next
+//! roster and map from any cluster. An unlinked file keeps its contents while it is open, so the file of each
+//! slot stays open. This needs no copy in memory.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,15 +10,15 @@ use std::io::{Read, Seek};
 
 use bruit_core::Slot;
 
-use super::marks::read_lives;
+use super::archive_names::read_lives;
 use super::{StateDir, StateError, failed, number_of};
 use crate::lock::{create_private_dir, is_locked_by, try_lock, unlock};
 
-/// The files of a directory as they were written last.
+/// Open handles to the most recently written files of a state directory.
 #[derive(Debug, Default)]
-pub(crate) struct Kept(BTreeMap<Slot, File>);
+pub(crate) struct WrittenFiles(BTreeMap<Slot, File>);
 
-impl Kept {
+impl WrittenFiles {
     /// Keeps the files that are in the directory.
     pub(crate) fn all(dir: &StateDir) -> Self {
         let mut kept = Self::default();
@@ -60,7 +60,7 @@ impl StateDir {
 
     /// Writes the kept files again that are missing. Returns [`StateError::Removed`] if there were some, or why
     /// one of them cannot be written.
-    pub(crate) fn mend(&self, kept: &mut Kept) -> Result<(), StateError> {
+    pub(crate) fn mend(&self, kept: &mut WrittenFiles) -> Result<(), StateError> {
         let is_missing =
             |slot: &Slot| kept.0.contains_key(slot) && !self.path.join(slot.file_name()).exists();
         // The owner first: it says to which cluster the roster and the map belong.
@@ -78,7 +78,7 @@ impl StateDir {
         })
     }
 
-    fn write_again(&self, slot: Slot, kept: &mut Kept) -> Result<(), StateError> {
+    fn write_again(&self, slot: Slot, kept: &mut WrittenFiles) -> Result<(), StateError> {
         let (path, mut bytes) = (self.path.join(slot.file_name()), Vec::new());
         if let Some(file) = kept.0.get_mut(&slot) {
             let read = file.rewind().and_then(|()| file.read_to_end(&mut bytes));

@@ -1,5 +1,5 @@
-//! Runs of equally long datagrams, each of which Linux sends and receives in one call (GSO and GRO). A long message is dozens of them.
-//! Elsewhere each datagram has a call of its own.
+//! Batches of equal-length datagrams, which Linux sends or receives in one system call (GSO and GRO). A large
+//! message consists of dozens of datagrams. Other platforms use one call per datagram.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -37,15 +37,15 @@ const RUN_MAX: usize = 64;
 /// The most bytes of a run: what a datagram of IPv6 has room for.
 const RUN_BYTES_MAX: usize = 65_487;
 
-/// Datagrams to one address that are equally long, but for a shorter last one.
+/// Datagrams for one address. All have the same length, except that the last may be shorter.
 #[derive(Debug)]
-pub(crate) struct Run<'a> {
+pub(crate) struct GsoBatch<'a> {
     pub(super) to: SocketAddr,
     first: Cow<'a, [u8]>,
     others: Vec<Cow<'a, [u8]>>,
 }
 
-impl<'a> Run<'a> {
+impl<'a> GsoBatch<'a> {
     pub(super) const fn new(to: SocketAddr, first: Cow<'a, [u8]>) -> Self {
         Self { to, first, others: Vec::new() }
     }
@@ -89,7 +89,7 @@ mod linux {
         setsockopt, sockopt,
     };
 
-    use super::{Received, Run};
+    use super::{GsoBatch, Received};
 
     /// Room for what the kernel says beside a datagram, which begins with a `usize`.
     #[repr(align(8))]
@@ -146,7 +146,7 @@ mod linux {
     }
 
     /// Sends a run in one call. If that fails, nothing was sent.
-    pub(in crate::udp) fn send(socket: &UdpSocket, to: SocketAddr, run: &Run<'_>) -> io::Result<()> {
+    pub(in crate::udp) fn send(socket: &UdpSocket, to: SocketAddr, run: &GsoBatch<'_>) -> io::Result<()> {
         let each = u16::try_from(run.each()).map_err(|_| io::ErrorKind::InvalidInput)?;
         let parts: Vec<IoSlice<'_>> = run.parts().map(IoSlice::new).collect();
         let control = [ControlMessage::UdpGsoSegments(&each)];
@@ -160,13 +160,13 @@ mod other {
     use std::io;
     use std::net::{SocketAddr, UdpSocket};
 
-    use super::{Received, Run};
+    use super::{GsoBatch, Received};
 
     pub(in crate::udp) const fn is_supported(_: &UdpSocket) -> bool {
         false
     }
 
-    pub(in crate::udp) fn send(_: &UdpSocket, _: SocketAddr, _: &Run<'_>) -> io::Result<()> {
+    pub(in crate::udp) fn send(_: &UdpSocket, _: SocketAddr, _: &GsoBatch<'_>) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
@@ -194,14 +194,14 @@ mod tests {
     fn a_run_ends_with_a_shorter_datagram_another_receiver_or_its_most_bytes() {
         let [to, other] =
             ["10.0.0.1:7", "10.0.0.2:7"].map(|addr| addr.parse::<SocketAddr>().expect("an address"));
-        let mut run = Run::new(to, vec![0; 1_400].into());
+        let mut run = GsoBatch::new(to, vec![0; 1_400].into());
         assert!(run.takes(to, &[0; 1_400]) && run.takes(to, &[0; 9]));
         assert!(!run.takes(other, &[0; 1_400]) && !run.takes(to, &[0; 1_401]) && !run.takes(to, &[]));
         while run.takes(to, &[0; 1_400]) {
             run.push(vec![0; 1_400].into());
         }
         assert_eq!(run.parts().count(), 46);
-        let mut run = Run::new(to, vec![0; 9].into());
+        let mut run = GsoBatch::new(to, vec![0; 9].into());
         run.push(vec![0; 8].into());
         assert!(!run.takes(to, &[0; 8]), "only the last one is shorter");
     }
@@ -213,7 +213,7 @@ mod tests {
 
         let [sender, receiver] = [0; 2].map(|_| UdpSocket::bind("127.0.0.1:0").expect("bound"));
         accept(&receiver);
-        let mut run = Run::new(receiver.local_addr().expect("it is bound"), vec![1; 1_000].into());
+        let mut run = GsoBatch::new(receiver.local_addr().expect("it is bound"), vec![1; 1_000].into());
         run.push(vec![2; 1_000].into());
         run.push(vec![3; 7].into());
         send(&sender, run.to, &run).expect("loopback takes runs");
