@@ -30,7 +30,7 @@ const ORDER: [&str; 17] = [
 const TOP: [&str; 4] = ["subsystems", "node", "explain", "readiness"];
 
 /// The modules of the agent, the lowest first.
-const AGENT: [&str; 8] = ["base", "cli", "config", "protocol", "member", "ask", "top", "alone"];
+const AGENT: [&str; 8] = ["base", "cli", "config", "protocol", "member", "client", "top", "offline"];
 
 #[test]
 fn each_module_uses_only_those_below_it() {

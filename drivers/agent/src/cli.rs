@@ -1,7 +1,7 @@
 //! The command line. The doc comments are the help texts.
 
 mod agent;
-mod ask;
+mod client;
 mod hooks;
 mod kv;
 mod locks;
@@ -18,7 +18,7 @@ use clap::{Parser, Subcommand};
 use crate::base::failure::Failure;
 
 pub(crate) use agent::{AgentArgs, ConfigArgs, Elect, LogLevel, Preset};
-pub(crate) use ask::{Ask, Domains, Format, Keys, MembersArgs, Peers, RosterCommand, Tags};
+pub(crate) use client::{ClientCommand, Domains, Format, Keys, MembersArgs, Peers, RosterCommand, Tags};
 pub(crate) use hooks::HookArgs;
 pub(crate) use kv::{KvCommand, PutArgs};
 pub(crate) use locks::LockArgs;
@@ -38,7 +38,7 @@ pub(crate) const LOCK_REFUSED: u8 = 125;
 #[command(name = "bruit", version, max_term_width = 80, help_template = topics::help_template())]
 pub(crate) struct Cli {
     #[command(subcommand)]
-    pub(crate) does: Does,
+    pub(crate) does: CliCommand,
     /// The path of the agent's control socket.
     ///
     /// By default the agent chooses a path, and the other commands find it if this user runs only one agent.
@@ -51,7 +51,7 @@ pub(crate) struct Cli {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Does {
+pub(crate) enum CliCommand {
     /// Run a cluster member.
     ///
     /// Ctrl-C or SIGTERM makes the agent leave the cluster gracefully. A second signal stops it immediately.
@@ -65,7 +65,7 @@ pub(crate) enum Does {
     )]
     Agent(Box<AgentArgs>),
     #[command(flatten)]
-    Ask(Ask),
+    Ask(ClientCommand),
     /// Estimate latency and traffic for a given cluster size.
     Estimate(EstimateArgs),
     /// Replay a journal and verify the recorded actions.

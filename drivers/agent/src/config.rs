@@ -1,8 +1,8 @@
 //! The configuration: a preset, and a TOML file with the options of the agent and the settings that differ from the preset. A
 //! setting has its name in [`bruit_udp::Config`]; a duration is a text such as `"500ms"`. The broadcast has presets of its own.
 //!
-//! Files: [`options`] (the options, as the command line defines them), [`file`](mod@file) (the file), [`given`] (which of flag, variable
-//! and file counts), [`in_force`](mod@in_force) (what `bruit config` prints), [`example`].
+//! Files: [`options`] (the options, as the command line defines them), [`file`](mod@file) (the file), [`sources`] (which of flag, variable
+//! and file counts), [`effective`](mod@in_force) (what `bruit config` prints), [`example`].
 //!
 //! ```toml
 //! cluster = "shop"
@@ -18,12 +18,12 @@
 //! persist_seen = { every = "1s" }
 //! ```
 
+mod effective;
 mod example;
 mod file;
-mod given;
-pub(crate) mod given_keys;
-mod in_force;
+pub(crate) mod key_source;
 mod options;
+mod sources;
 
 use bruit_driver::overlay;
 use bruit_udp::core::{BroadcastConfig, Config};
@@ -33,9 +33,9 @@ use crate::base::failure::Failure;
 use crate::base::output::print_raw;
 use crate::cli::{ConfigArgs, Preset};
 
+pub(crate) use effective::{SettingView, in_force, text};
 pub(crate) use file::ConfigFile;
-pub(crate) use given::{Given, Wrong, read};
-pub(crate) use in_force::{SettingView, in_force, text};
+pub(crate) use sources::{ArgsError, ResolvedOptions, read};
 
 /// Loads the settings that the arguments and their file describe, and validates them.
 pub(crate) fn load(args: &ConfigArgs, file: Option<&ConfigFile>) -> Result<Config, Failure> {
@@ -172,7 +172,7 @@ mod tests {
         for config in [Config::lan("x"), Config::wan("x"), Config::local("x"), Config::memberlist_wan("x")] {
             for broadcast in [config.broadcast.clone(), BroadcastConfig::bimodal(), BroadcastConfig::pull()] {
                 let config = Config { broadcast, ..config.clone() };
-                let text = text(&in_force(&Given::default(), "lan", &config, &[]));
+                let text = text(&in_force(&ResolvedOptions::default(), "lan", &config, &[]));
                 let read = overridden(Config::lan("y"), text.parse().expect("TOML"), None);
                 assert_eq!(read.expect("valid"), config, "{text}");
             }

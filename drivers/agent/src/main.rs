@@ -17,14 +17,14 @@
     expect(dead_code, unused_imports, reason = "only the agent and its client use the rest")
 )]
 
-mod alone;
-#[cfg(unix)]
-mod ask;
 mod base;
 mod cli;
+#[cfg(unix)]
+mod client;
 mod config;
 #[cfg(unix)]
 mod member;
+mod offline;
 #[cfg(test)]
 mod packaging;
 #[cfg(unix)]
@@ -38,29 +38,29 @@ use std::process::ExitCode;
 
 use serde_json::json;
 
-use alone::{aside, install, keygen, tools};
-#[cfg(unix)]
-use ask::client;
 use base::failure::Failure;
 use base::{label, output};
-use cli::{Ask, Cli, Does, tips};
-use config::{Given, Wrong};
+use cli::{Cli, CliCommand, ClientCommand, tips};
+#[cfg(unix)]
+use client::run;
+use config::{ArgsError, ResolvedOptions};
 #[cfg(unix)]
 use member::agent;
+use offline::{aside, install, keygen, tools};
 #[cfg(not(unix))]
 use unsupported::{agent, client};
 
 fn main() -> ExitCode {
     #[cfg(unix)]
-    if let Some(result) = ask::lock::run_internal() {
+    if let Some(result) = client::lock::run_internal() {
         return finish(result);
     }
     match config::read(std::env::args_os().collect(), &|name| std::env::var_os(name)) {
         // An agent whose lines cannot be written has done its work all the same.
-        Ok((cli, given)) if matches!(cli.does, Does::Agent(_)) => finish(run(cli, &given)),
+        Ok((cli, given)) if matches!(cli.does, CliCommand::Agent(_)) => finish(run(cli, &given)),
         Ok((cli, given)) => finish(run(cli, &given).and_then(|()| output::end_output())),
-        Err(Wrong::Rest(failure)) => finish(Err(failure)),
-        Err(Wrong::Words(error)) => {
+        Err(ArgsError::Rest(failure)) => finish(Err(failure)),
+        Err(ArgsError::Words(error)) => {
             let words: Vec<_> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
             let error = tips::with_tip(error, &words);
             let _ = error.print();
@@ -69,35 +69,37 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(cli: Cli, given: &Given) -> Result<(), Failure> {
+fn run(cli: Cli, given: &ResolvedOptions) -> Result<(), Failure> {
     let Cli { does, control, json } = cli;
     match does {
-        Does::Agent(args) => agent::run(&args, given, control, json),
-        Does::Ask(Ask::Config { example: true, .. }) => {
+        CliCommand::Agent(args) => agent::run(&args, given, control, json),
+        CliCommand::Ask(ClientCommand::Config { example: true, .. }) => {
             config::print_example();
             Ok(())
         }
         #[cfg(unix)]
-        Does::Ask(Ask::Config { check: Some(file), .. }) => alone::check::check(&file, json),
+        CliCommand::Ask(ClientCommand::Config { check: Some(file), .. }) => {
+            offline::check::check(&file, json)
+        }
         #[cfg(unix)]
-        Does::Ask(Ask::Top) => top::top(control, json),
-        Does::Ask(ask) => client::run(&ask, control, json),
-        Does::Estimate(mut args) => {
+        CliCommand::Ask(ClientCommand::Top) => top::top(control, json),
+        CliCommand::Ask(ask) => run::run(&ask, control, json),
+        CliCommand::Estimate(mut args) => {
             // An estimate does not depend on the name of the cluster.
             args.config.cluster.get_or_insert_with(|| "any".to_owned());
             tools::estimate(&args, given.file.as_ref(), json)
         }
-        Does::Replay(args) => tools::replay(&args, json),
-        Does::Keygen { add, passphrase: _, as_typed, cluster } => {
+        CliCommand::Replay(args) => tools::replay(&args, json),
+        CliCommand::Keygen { add, passphrase: _, as_typed, cluster } => {
             keygen::keygen(add.as_deref(), cluster.as_deref(), as_typed, json)
         }
-        Does::Completions { shell } => {
+        CliCommand::Completions { shell } => {
             install::completions(shell);
             Ok(())
         }
-        Does::Man { into: Some(dir), .. } => install::pages(&dir),
-        Does::Man { command, into: None } => install::page(&command),
-        Does::Version => {
+        CliCommand::Man { into: Some(dir), .. } => install::pages(&dir),
+        CliCommand::Man { command, into: None } => install::page(&command),
+        CliCommand::Version => {
             let version = env!("CARGO_PKG_VERSION");
             output::print(if json {
                 json!({ "version": version }).to_string()
@@ -106,7 +108,9 @@ fn run(cli: Cli, given: &Given) -> Result<(), Failure> {
             });
             Ok(())
         }
-        Does::Aside { state, cluster, key } => aside::aside(&state, cluster.as_deref(), key.as_deref(), json),
+        CliCommand::Aside { state, cluster, key } => {
+            aside::aside(&state, cluster.as_deref(), key.as_deref(), json)
+        }
     }
 }
 

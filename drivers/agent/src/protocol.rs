@@ -1,7 +1,6 @@
 //! The protocol of the local socket: each request and each response is one line of JSON. A few requests have several
 //! responses. Ids, incarnations and tokens are texts, because many JSON readers round large numbers.
 
-pub(crate) mod concerns;
 pub(crate) mod election;
 pub(crate) mod event;
 pub(crate) mod health;
@@ -20,6 +19,7 @@ pub(crate) mod reload;
 pub(crate) mod rotation;
 pub(crate) mod strangers;
 pub(crate) mod top;
+pub(crate) mod warnings;
 pub(crate) mod words;
 
 use std::collections::BTreeMap;
@@ -34,7 +34,6 @@ use crate::base::duration::millis;
 use crate::base::label::node_label;
 use crate::base::roster::RosterFile;
 use crate::config::SettingView;
-use crate::protocol::concerns::ConcernView;
 use crate::protocol::election::LeaderView;
 use crate::protocol::health::HealthView;
 use crate::protocol::info::InfoView;
@@ -50,6 +49,7 @@ use crate::protocol::reload::ReloadView;
 use crate::protocol::rotation::RotatedView;
 use crate::protocol::strangers::StrangerView;
 use crate::protocol::top::TopView;
+use crate::protocol::warnings::WarningView;
 
 /// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each character.
 pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024;
@@ -404,7 +404,7 @@ pub(crate) struct StatsView {
     pub(crate) gauges: Vec<NumberView>,
     /// What an operator should look at.
     #[serde(default)]
-    pub(crate) concerns: Vec<ConcernView>,
+    pub(crate) concerns: Vec<WarningView>,
 }
 
 /// One number with its meaning.

@@ -18,9 +18,9 @@ use ratatui::crossterm::event;
 use ratatui::crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
-use crate::ask::connection::{ANSWER_WITHIN, Agent, connect};
-use crate::ask::query::earlier;
 use crate::base::failure::Failure;
+use crate::client::connection::{ANSWER_WITHIN, Agent, connect};
+use crate::client::query::earlier;
 use crate::protocol::top::TopView;
 use crate::protocol::{Reply, Request};
 

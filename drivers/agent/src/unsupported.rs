@@ -6,7 +6,7 @@ pub(crate) mod agent {
 
     pub(crate) fn run(
         _: &crate::cli::AgentArgs,
-        _: &crate::config::Given,
+        _: &crate::config::ResolvedOptions,
         _: Option<PathBuf>,
         _: bool,
     ) -> Result<(), crate::base::failure::Failure> {
@@ -20,7 +20,7 @@ pub(crate) mod client {
     use std::path::PathBuf;
 
     pub(crate) fn run(
-        _: &crate::cli::Ask,
+        _: &crate::cli::ClientCommand,
         _: Option<PathBuf>,
         _: bool,
     ) -> Result<(), crate::base::failure::Failure> {

@@ -59,16 +59,16 @@ fn keep_exit_statuses() {
     INSTALLED.call_once(|| _ = signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default()));
 }
 
-/// Why a command has brought no answer.
+/// The reason why a command produced no response.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Broken {
+pub(crate) struct HookError {
     /// In words that other members may read, such as `exit status 3`.
     pub(crate) reason: String,
     /// The first of what the command has written to standard error. It is for the operator alone.
     errors: String,
 }
 
-impl Broken {
+impl HookError {
     const fn new(reason: String) -> Self {
         Self { reason, errors: String::new() }
     }
@@ -79,7 +79,7 @@ impl Broken {
     }
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for HookError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.reason)?;
         if self.errors.is_empty() { Ok(()) } else { write!(f, ": {}", self.errors) }
@@ -109,8 +109,9 @@ impl Run<'_> {
     ///
     /// # Errors
     /// It cannot be started, has failed, has printed too much, or has taken too long.
-    pub(crate) fn output(&self) -> Result<Vec<u8>, Broken> {
-        let not_started = |error: std::io::Error| Broken::new(format!("cannot start the command: {error}"));
+    pub(crate) fn output(&self) -> Result<Vec<u8>, HookError> {
+        let not_started =
+            |error: std::io::Error| HookError::new(format!("cannot start the command: {error}"));
         let mut shell = Shell::start(self).map_err(not_started)?;
         let (until, mut pause) = (Instant::now() + self.within, LOOK_FIRST);
         let status = loop {
@@ -122,7 +123,7 @@ impl Run<'_> {
             }
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(Broken::new(format!("timed out after {}", span(millis(self.within)))));
+                return Err(HookError::new(format!("timed out after {}", span(millis(self.within)))));
             }
             thread::sleep(pause.min(left));
             pause = (pause * 2).min(LOOK_LAST);
@@ -130,14 +131,14 @@ impl Run<'_> {
         let (output, errors) = shell.leave();
         if !status.success() {
             let errors = harmless(String::from_utf8_lossy(&errors.bytes).trim());
-            return Err(Broken { reason: status.to_string().replace(": ", " "), errors });
+            return Err(HookError { reason: status.to_string().replace(": ", " "), errors });
         }
         let (mut bytes, mut all) = (output.bytes, output.all);
         if bytes.len() == all && bytes.ends_with(b"\n") {
             bytes.pop();
             all -= 1;
         }
-        if all > self.output_max { Err(Broken::too_long(all, self.output_max)) } else { Ok(bytes) }
+        if all > self.output_max { Err(HookError::too_long(all, self.output_max)) } else { Ok(bytes) }
     }
 }
 
@@ -275,7 +276,7 @@ pub(crate) fn command_answer(
     payload: &[u8],
     within: Duration,
     control: Option<&Path>,
-) -> Result<Vec<u8>, Broken> {
+) -> Result<Vec<u8>, HookError> {
     let env = [("BRUIT_QUERY", name), ("BRUIT_FROM", from)];
     let within = within.min(QUERY_WITHIN);
     Run { command, env: &env, control, input: payload, within, output_max: QUERY_BYTES_MAX }.output()
@@ -285,7 +286,7 @@ pub(crate) fn command_answer(
 mod tests {
     use super::*;
 
-    fn run(command: &str, millis: u64) -> Result<Vec<u8>, Broken> {
+    fn run(command: &str, millis: u64) -> Result<Vec<u8>, HookError> {
         let env = [("BRUIT_FROM", "$(touch /tmp/never); web-1")];
         let within = Duration::from_millis(millis);
         Run { command, env: &env, control: None, input: b"`never`", within, output_max: 40 }.output()
@@ -318,7 +319,7 @@ mod tests {
         assert_eq!(long.to_string(), "output too large: 41 bytes, maximum 40");
         let started = Instant::now();
         for slow in ["sleep 60", "sleep 60 | cat", "exec >&- 2>&-; sleep 60"] {
-            assert_eq!(run(slow, 200), Err(Broken::new("timed out after 0.2s".to_owned())), "{slow}");
+            assert_eq!(run(slow, 200), Err(HookError::new("timed out after 0.2s".to_owned())), "{slow}");
         }
         assert!(started.elapsed() < Duration::from_secs(30), "what it has started is killed as well");
     }

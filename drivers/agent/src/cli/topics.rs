@@ -5,7 +5,7 @@
 
 use clap::{Command, Subcommand};
 
-use super::Does;
+use super::CliCommand;
 
 /// Each heading with its commands, in display order.
 const TOPICS: [(&str, &[&str]); 9] = [
@@ -25,7 +25,7 @@ const TOPICS: [(&str, &[&str]); 9] = [
 
 /// Returns the help template of the top-level command.
 pub(super) fn help_template() -> String {
-    let all = Does::augment_subcommands(Command::new("bruit"));
+    let all = CliCommand::augment_subcommands(Command::new("bruit"));
     let (header, literal) = (all.get_styles().get_header(), all.get_styles().get_literal());
     let width = all.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or_default();
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();

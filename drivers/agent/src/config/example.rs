@@ -5,7 +5,7 @@ use std::fmt::Write;
 use bruit_udp::core::Config;
 use toml::{Table, Value};
 
-use super::in_force::{quoted, value_text};
+use super::effective::{quoted, value_text};
 use super::options::agent_options;
 
 /// The meaning of each setting, one a line, with a tab behind its name.

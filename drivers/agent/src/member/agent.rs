@@ -21,7 +21,7 @@ use crate::base::units::shortened;
 use crate::base::{command, paths};
 use crate::cli::{AgentArgs, Kinds, Preset};
 use crate::config;
-use crate::config::{Given, given_keys};
+use crate::config::{ResolvedOptions, key_source};
 use crate::member::answer::Answerer;
 use crate::member::control::{Caller, Connection, Control, Handler, Resume};
 use crate::member::hooks::{Answered, LAST_WITHIN};
@@ -54,7 +54,7 @@ const USUAL_PORT: u16 = 7_946;
 /// Runs a member until a signal, `bruit leave`, or the node's own stop.
 pub(crate) fn run(
     args: &AgentArgs,
-    given: &Given,
+    given: &ResolvedOptions,
     control: Option<PathBuf>,
     json: bool,
 ) -> Result<(), Failure> {
@@ -62,7 +62,7 @@ pub(crate) fn run(
     log::start(args.log_level, json);
     let Plan { config, multicast, identity, seeds, .. } = plan.clone();
     let path = control.map_or_else(|| paths::default_socket(&config.cluster, &identity.name), Ok)?;
-    let keys = given_keys::given(args.keyring.as_ref())?;
+    let keys = key_source::given(args.keyring.as_ref())?;
     let control = Control::bind(path)?;
     let http = args.hooks.http.map(http::bind).transpose()?;
     let signals = Signals::register(given.file.is_some()).map_err(Failure::refused)?;
@@ -475,12 +475,12 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::cli::{Cli, Does};
+    use crate::cli::{Cli, CliCommand};
 
     /// What an agent with these arguments says of an error at its start.
     fn failure(args: &[&str], error: &StartError) -> String {
         let cli = Cli::parse_from([&["bruit", "agent"], args].concat());
-        let Does::Agent(args) = cli.does else { panic!("it is the agent") };
+        let CliCommand::Agent(args) = cli.does else { panic!("it is the agent") };
         start_failure(error, &args).to_string()
     }
 
@@ -528,7 +528,9 @@ mod tests {
 
     #[test]
     fn a_failed_dns_lookup_is_not_a_usage_error() {
-        let Does::Agent(args) = Cli::parse_from(["bruit", "agent"]).does else { panic!("it is the agent") };
+        let CliCommand::Agent(args) = Cli::parse_from(["bruit", "agent"]).does else {
+            panic!("it is the agent")
+        };
         let code = |source| {
             start_failure(&StartError::Address { addr: "web-1:7946".to_owned(), source }, &args).code()
         };

@@ -24,7 +24,6 @@ use crate::member::recent::Recent;
 use crate::member::running::Running;
 use crate::member::strangers::Strangers;
 use crate::member::{refusals, rotation, vote};
-use crate::protocol::concerns::ConcernView;
 use crate::protocol::election::LeaderView;
 use crate::protocol::health::HealthView;
 use crate::protocol::info::InfoView;
@@ -34,8 +33,9 @@ use crate::protocol::messages::levels;
 use crate::protocol::probation::ListedView;
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::top::TopView;
+use crate::protocol::warnings::WarningView;
 use crate::protocol::{
-    NumberView, PeerView, Reply, Request, Response, SETTLES_WITHIN, StatsView, WhyView, concerns, probation,
+    NumberView, PeerView, Reply, Request, Response, SETTLES_WITHIN, StatsView, WhyView, probation, warnings,
 };
 
 /// A change of the roster is answered once all members hold it, or after this time.
@@ -268,11 +268,11 @@ impl Answerer {
     }
 
     /// What an operator should look at: what the member sees, and the troubles of the last minutes.
-    fn concerns(&self) -> Vec<ConcernView> {
-        let mut concerns = self.bruit.read(concerns::of);
+    fn concerns(&self) -> Vec<WarningView> {
+        let mut concerns = self.bruit.read(warnings::of);
         let now = self.bruit.clock().now();
-        concerns.extend(self.bruit.read(|node| concerns::replication(node, now)));
-        concerns.extend(self.bruit.read(|node| concerns::voters(node, &self.voters)));
+        concerns.extend(self.bruit.read(|node| warnings::replication(node, now)));
+        concerns.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
         concerns.extend(self.recent.troubles());
         concerns.extend(self.recent.write_failure().filter(|_| !self.bruit.unwritten_slots().is_empty()));
         concerns
@@ -450,7 +450,7 @@ impl Answerer {
                 if let Some(left) = probation::left_ms(node, id, now) {
                     return Err(format!("{label} is on probation: {}", probation::meaning(left)));
                 }
-                let others = concerns::clock_ahead(node, id).filter(|_| id != node.id());
+                let others = warnings::clock_ahead(node, id).filter(|_| id != node.id());
                 let told = concerns.into_iter().map(|concern| concern.text).chain(others);
                 let told: String = told.map(|text| format!("; {text}")).collect();
                 Err(match node.member(id).map(|member| member.state) {

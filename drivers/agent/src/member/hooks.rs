@@ -25,9 +25,9 @@ use crate::member::hub::Hub;
 use crate::member::line::Line;
 use crate::member::log::Printer;
 use crate::member::recent::Recent;
-use crate::protocol::concerns::ConcernView;
 use crate::protocol::member::MemberView;
 use crate::protocol::queries::failed;
+use crate::protocol::warnings::WarningView;
 
 /// The most queries that commands answer at one time.
 const QUERIES_MAX: usize = 16;
@@ -255,7 +255,7 @@ impl Hooks {
     /// Says that a command has failed, in a line and as a concern.
     fn tell(&self, option: &str, command: &str, reason: &str) {
         let text = format!("{option} {}: {reason}", quoted(command));
-        self.recent.worry(ConcernView::new("command", text.clone()));
+        self.recent.worry(WarningView::new("command", text.clone()));
         let fields = json!({ "option": option, "command": command, "text": reason });
         self.printer.print(&Line::new("command", text, fields).at(Level::WARN), self.bruit.clock().now());
     }

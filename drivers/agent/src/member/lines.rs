@@ -351,7 +351,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::cli::{Cli, Does};
+    use crate::cli::{Cli, CliCommand};
 
     fn addr(host: u64) -> SocketAddr {
         format!("10.0.0.{host}:7946").parse().expect("an address")
@@ -360,7 +360,7 @@ mod tests {
     /// The text of a notice that an agent with these arguments prints.
     fn text(args: &[&str], notice: Notice<'static>) -> String {
         let cli = Cli::parse_from([&["bruit", "agent", "--cluster", "shop"], args].concat());
-        let Does::Agent(args) = cli.does else { panic!("it is the agent") };
+        let CliCommand::Agent(args) = cli.does else { panic!("it is the agent") };
         let config = config::load(&args.config, None).expect("valid");
         let member = |id: NodeId| Seen {
             name: format!("web-{}", id.0),

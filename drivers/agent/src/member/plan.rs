@@ -12,7 +12,7 @@ use clap::ValueEnum;
 use crate::base::failure::Failure;
 use crate::base::interface;
 use crate::cli::{AgentArgs, Elect};
-use crate::config::Given;
+use crate::config::ResolvedOptions;
 use crate::member::identity::Identity;
 use crate::{cli, config};
 
@@ -34,11 +34,11 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Checks the arguments, and loads the settings.
-    pub(crate) fn of(args: &AgentArgs, given: &Given) -> Result<Self, Failure> {
+    pub(crate) fn of(args: &AgentArgs, given: &ResolvedOptions) -> Result<Self, Failure> {
         Self::unblamed(args, given).map_err(|failure| given.blame(failure))
     }
 
-    fn unblamed(args: &AgentArgs, given: &Given) -> Result<Self, Failure> {
+    fn unblamed(args: &AgentArgs, given: &ResolvedOptions) -> Result<Self, Failure> {
         let mut config = config::load(&args.config, given.file.as_ref())?;
         elect(args, &mut config)?;
         let multicast = multicast(args, &mut config)?;
@@ -127,7 +127,7 @@ fn seeds(join: &[String]) -> Result<Vec<String>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::Does;
+    use crate::cli::CliCommand;
 
     #[test]
     fn a_group_on_the_command_line_wins_over_that_of_the_file() {
@@ -139,7 +139,7 @@ mod tests {
         let mut words: Vec<_> = words.map(std::ffi::OsString::from).into();
         words.push(file.into());
         let (cli, given) = config::read(words, &|_| None).expect("it is right");
-        let Does::Agent(args) = cli.does else { panic!("it is the agent") };
+        let CliCommand::Agent(args) = cli.does else { panic!("it is the agent") };
         let plan = Plan::of(&args, &given).expect("valid");
         let group = "239.1.2.4:7000".parse().expect("an address");
         assert_eq!(plan.multicast.map(|(group, _)| group), Some(group));

@@ -9,8 +9,8 @@ use bruit_udp::{DriverNotice, Trouble};
 
 use crate::base::duration::millis;
 use crate::member::line::Line;
-use crate::protocol::concerns::ConcernView;
 use crate::protocol::event::EventView;
+use crate::protocol::warnings::WarningView;
 
 /// The most events that are kept.
 const EVENTS_MAX: usize = 64;
@@ -54,9 +54,9 @@ struct Kept {
     events: VecDeque<EventView>,
     changes: VecDeque<(Instant, NodeId)>,
     /// The latest troubles, with their lines.
-    troubles: VecDeque<(Instant, ConcernView)>,
+    troubles: VecDeque<(Instant, WarningView)>,
     /// The latest failed write to the state directory.
-    write_failure: Option<ConcernView>,
+    write_failure: Option<WarningView>,
     /// The members that `bruit top` pings now, each with the number of these pings.
     pings: BTreeMap<NodeId, usize>,
 }
@@ -64,7 +64,7 @@ struct Kept {
 impl Recent {
     /// Notes a notice and its line.
     pub(crate) fn note(&self, notice: &DriverNotice, line: &Line) {
-        match trouble(notice).map(|kind| ConcernView::new(kind, line.text.clone())) {
+        match trouble(notice).map(|kind| WarningView::new(kind, line.text.clone())) {
             Some(warning) if matches!(notice, DriverNotice::Trouble(trouble) if trouble.is_write_failure()) =>
             {
                 self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure = Some(warning);
@@ -88,7 +88,7 @@ impl Recent {
     }
 
     /// Notes a trouble that is told for some minutes. The same one again is told once.
-    pub(crate) fn worry(&self, trouble: ConcernView) {
+    pub(crate) fn worry(&self, trouble: WarningView) {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         kept.troubles.retain(|(_, earlier)| earlier.text != trouble.text);
         kept.troubles.push_back((Instant::now(), trouble));
@@ -116,7 +116,7 @@ impl Recent {
     }
 
     /// The last troubles of the last minutes.
-    pub(crate) fn troubles(&self) -> Vec<ConcernView> {
+    pub(crate) fn troubles(&self) -> Vec<WarningView> {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let kept = &mut kept.troubles;
         while kept.front().is_some_and(|(at, _)| at.elapsed() > LATELY || kept.len() > TROUBLES_MAX) {
@@ -126,7 +126,7 @@ impl Recent {
     }
 
     /// Returns the latest failed write. It applies for as long as the driver has unwritten slots.
-    pub(crate) fn write_failure(&self) -> Option<ConcernView> {
+    pub(crate) fn write_failure(&self) -> Option<WarningView> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure.clone()
     }
 

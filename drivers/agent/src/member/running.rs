@@ -7,9 +7,9 @@ use bruit_udp::Bruit;
 use bruit_udp::core::{Command, ElectionMode};
 
 use crate::base::failure::in_full;
-use crate::cli::{AgentArgs, Cli, Does};
+use crate::cli::{AgentArgs, Cli, CliCommand};
 use crate::config;
-use crate::config::{Given, SettingView, Wrong};
+use crate::config::{ArgsError, ResolvedOptions, SettingView};
 use crate::member::own_tags::OwnTags;
 use crate::member::plan::Plan;
 use crate::member::{log, service};
@@ -35,7 +35,7 @@ pub(crate) struct Now {
 
 impl Running {
     pub(crate) fn new(
-        given: &Given,
+        given: &ResolvedOptions,
         plan: &Plan,
         tags: OwnTags,
         chosen: Vec<(&'static str, String)>,
@@ -80,10 +80,12 @@ impl Running {
     fn read_again(&self, bruit: &Bruit) -> Result<ReloadView, String> {
         let read = config::read(self.words.clone(), &|name| std::env::var_os(name));
         let (cli, given) = read.map_err(|wrong| match wrong {
-            Wrong::Words(error) => error.to_string(),
-            Wrong::Rest(failure) => failure.to_string(),
+            ArgsError::Words(error) => error.to_string(),
+            ArgsError::Rest(failure) => failure.to_string(),
         })?;
-        let Cli { does: Does::Agent(args), .. } = cli else { return Err("this is no agent".to_owned()) };
+        let Cli { does: CliCommand::Agent(args), .. } = cli else {
+            return Err("this is no agent".to_owned());
+        };
         if given.file.is_none() {
             return Err("no configuration file to reload: the agent was started without --config".to_owned());
         }

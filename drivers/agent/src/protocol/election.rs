@@ -7,7 +7,7 @@ use bruit_udp::core::{Node, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::label::node_label;
-use crate::protocol::concerns::nobody_stands;
+use crate::protocol::warnings::nobody_stands;
 
 /// The leader, for display.
 #[derive(Clone, Debug, Serialize, Deserialize)]

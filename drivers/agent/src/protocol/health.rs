@@ -15,8 +15,8 @@ use bruit_udp::core::{MemberState, Node, Readiness, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{millis, span};
-use crate::protocol::concerns::ConcernView;
 use crate::protocol::probation;
+use crate::protocol::warnings::WarningView;
 
 /// Whether a member is healthy, and why. What an operator should look at all the same stands behind the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ impl HealthView {
     }
 
     /// The same with further sentences.
-    pub(crate) fn with(mut self, concerns: &[ConcernView]) -> Self {
+    pub(crate) fn with(mut self, concerns: &[WarningView]) -> Self {
         concerns.iter().for_each(|concern| self.reason += &format!("; {}", concern.text));
         self
     }

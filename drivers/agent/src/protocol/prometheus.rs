@@ -52,7 +52,7 @@ fn escaped(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::concerns::ConcernView;
+    use crate::protocol::warnings::WarningView;
 
     #[test]
     fn counters_and_gauges_have_the_labels_of_the_member_unless_the_scraper_has_them() {
@@ -62,7 +62,7 @@ mod tests {
             cluster: "docs".to_owned(),
             counters: vec![NumberView::new("probes", 3, "Probes started.")],
             gauges: vec![NumberView::new("health", 1, "One when well.")],
-            concerns: vec![ConcernView::new("disk", "it is full".to_owned())],
+            concerns: vec![WarningView::new("disk", "it is full".to_owned())],
         };
         let own = render(&stats, Labels::Own);
         let member = "cluster=\"docs\",node=\"a\\\"b\"";

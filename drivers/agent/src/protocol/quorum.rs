@@ -10,9 +10,9 @@ use crate::base::duration::{millis, span};
 use crate::base::label::harmless;
 use crate::base::seats::{has_left, left_voters};
 use crate::base::table::table;
-use crate::protocol::concerns::{ConcernView, NO_VOTERS_YET};
 use crate::protocol::probation;
 use crate::protocol::probation::ON_PROBATION;
+use crate::protocol::warnings::{NO_VOTERS_YET, WarningView};
 
 /// The standing of the agent's member, and the nodes of the roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -82,7 +82,7 @@ impl StatusView {
     }
 
     /// The same with what an operator should look at.
-    pub(crate) fn with(mut self, concerns: Vec<ConcernView>) -> Self {
+    pub(crate) fn with(mut self, concerns: Vec<WarningView>) -> Self {
         self.concerns = concerns.into_iter().map(|concern| concern.text).collect();
         self
     }

@@ -12,7 +12,7 @@ use super::{Task, locked};
 use crate::base::duration::{millis, span};
 use crate::base::label::{harmless, node_label};
 use crate::member::refusals;
-use crate::protocol::{Reply, Response, concerns};
+use crate::protocol::{Reply, Response, warnings};
 
 /// A free lock is granted within this time, so the client is not told earlier that it waits.
 const QUIET_FOR: Duration = Duration::from_millis(400);
@@ -118,7 +118,7 @@ impl<'a> Task<'a> {
         let voters = &self.locks.voters;
         let (is_temporary, text) = self.locks.bruit.read(|node| match rejected {
             Rejected::NoRoster if !voters.is_empty() => {
-                let missing = concerns::voters(node, voters).map(|missing| missing.text);
+                let missing = warnings::voters(node, voters).map(|missing| missing.text);
                 (true, missing.unwrap_or_else(|| "no roster yet: the voters are creating it".to_owned()))
             }
             // Other agents may have been started with --voters.

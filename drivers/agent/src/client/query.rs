@@ -6,14 +6,14 @@ use std::time::Duration;
 use bruit_udp::core;
 use bruit_udp::core::limits::{QUERY_BYTES_MAX, QUERY_NAME_BYTES_MAX};
 
-use crate::ask::connection::{ANSWER_WITHIN, Agent, connect};
-use crate::ask::follow::{end_on_signals, payload, show};
 use crate::base::bytes::Bytes;
-use crate::base::command::{Broken, command_answer};
+use crate::base::command::{HookError, command_answer};
 use crate::base::duration::millis;
 use crate::base::failure::Failure;
 use crate::base::label::quoted;
 use crate::cli::{AnswerArgs, QueryArgs};
+use crate::client::connection::{ANSWER_WITHIN, Agent, connect};
+use crate::client::follow::{end_on_signals, payload, show};
 use crate::protocol::queries::{AnsweredView, AskView, QueriedView, ReplyView, failed};
 use crate::protocol::{Reply, Request};
 
@@ -101,7 +101,7 @@ pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) ->
     }
 }
 
-fn run(command: &str, query: &QueriedView, control: Option<&Path>) -> Result<Vec<u8>, Broken> {
+fn run(command: &str, query: &QueriedView, control: Option<&Path>) -> Result<Vec<u8>, HookError> {
     let QueriedView { name, from, payload, within_ms, .. } = query;
     let payload = payload.to_vec().unwrap_or_default();
     command_answer(command, name, from, &payload, Duration::from_millis(*within_ms), control)

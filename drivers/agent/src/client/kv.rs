@@ -9,15 +9,15 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use crate::ask::connection::{ANSWER_WITHIN, Agent, connect};
-use crate::ask::follow;
-use crate::ask::text::text;
-use crate::ask::writes::{delete_of, put_of};
 use crate::base::failure::Failure;
 use crate::base::input;
 use crate::base::label::quoted;
 use crate::base::output::{print, print_bytes, print_raw};
 use crate::cli::KvCommand;
+use crate::client::connection::{ANSWER_WITHIN, Agent, connect};
+use crate::client::follow;
+use crate::client::text::text;
+use crate::client::writes::{delete_of, put_of};
 use crate::protocol::maps::KvView;
 use crate::protocol::{COMPLETE_WITHIN, Reply, Request};
 use backup::{Backup, batches};

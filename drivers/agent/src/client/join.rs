@@ -11,11 +11,11 @@ use bruit_driver::split_list;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::ask::connection::{ANSWER_WITHIN, Agent, connect};
 use crate::base::duration::{millis, span};
 use crate::base::failure::Failure;
 use crate::base::label::{harmless, label};
 use crate::base::output::print;
+use crate::client::connection::{ANSWER_WITHIN, Agent, connect};
 use crate::protocol::member::{MemberView, RouteView};
 use crate::protocol::{PeerView, Reply, Request};
 

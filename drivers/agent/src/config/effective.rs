@@ -1,4 +1,5 @@
-//! The settings in force with their sources, as `bruit config` prints them: a file that `--config` takes.
+//! The effective settings and their sources. `bruit config` prints them in the format that `--config`
+//! accepts.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::file::SAME;
-use super::given::{Given, Source};
 use super::options::{AgentOption, agent_options};
+use super::sources::{ResolvedOptions, Source};
 
 /// One setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +39,7 @@ impl SettingView {
 /// The settings of an agent: first its options, then those of the protocol. `chosen` are the values of options that were not
 /// given, and that the agent has chosen itself.
 pub(crate) fn in_force(
-    given: &Given,
+    given: &ResolvedOptions,
     preset: &str,
     config: &Config,
     chosen: &[(&str, String)],
@@ -71,7 +72,7 @@ pub(crate) fn in_force(
     settings
 }
 
-impl Given {
+impl ResolvedOptions {
     pub(super) fn source(&self, option: &str, source: Source) -> String {
         match source {
             Source::Flag => format!("--{option}"),

@@ -1,4 +1,4 @@
-//! The commands that ask a running agent.
+//! Command-line definitions of the client commands.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use super::{AnswerArgs, KvCommand, LockArgs, PutArgs, QueryArgs};
 
 /// The commands that ask a running agent.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Ask {
+pub(crate) enum ClientCommand {
     /// List the known members, sorted by name.
     Members(MembersArgs),
     /// Remove a permanently failed member.

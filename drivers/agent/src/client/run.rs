@@ -1,4 +1,4 @@
-//! The commands that ask a running agent: each sends a request over the local socket and prints the replies.
+//! Runs a client command: sends its request over the local socket and prints the replies.
 
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixStream;
@@ -8,10 +8,6 @@ use std::time::Duration;
 use bruit_udp::core::limits::ROSTER_BYTES_MAX;
 use serde_json::json;
 
-use crate::ask::connection::{ANSWER_WITHIN, Agent, connect};
-use crate::ask::text::{long_members_text, text};
-use crate::ask::writes::{delete_of, payload, put_of};
-use crate::ask::{follow, join, kv, lock, query};
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::failure::Failure;
@@ -19,16 +15,20 @@ use crate::base::input;
 use crate::base::output::{print, print_raw};
 use crate::base::roster::RosterFile;
 use crate::base::units::state_name;
-use crate::cli::{Ask, Domains, Format, Keys, KvCommand, MembersArgs, Peers, RosterCommand, Tags};
+use crate::cli::{ClientCommand, Domains, Format, Keys, KvCommand, MembersArgs, Peers, RosterCommand, Tags};
+use crate::client::connection::{ANSWER_WITHIN, Agent, connect};
+use crate::client::text::{long_members_text, text};
+use crate::client::writes::{delete_of, payload, put_of};
+use crate::client::{follow, join, kv, lock, query};
 use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
 use crate::protocol::prometheus::{self, Labels};
 use crate::protocol::strangers::strangers_text;
 use crate::protocol::{GIVES_UP_WITHIN, LEAVES_WITHIN, Reply, Request, SETTLES_WITHIN};
 
-pub(crate) fn run(ask: &Ask, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    let feature = if let Ask::Watch { initial: true, .. }
-    | Ask::Kv { does: KvCommand::Watch { initial: true, .. } } = ask
+pub(crate) fn run(ask: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    let feature = if let ClientCommand::Watch { initial: true, .. }
+    | ClientCommand::Kv { does: KvCommand::Watch { initial: true, .. } } = ask
     {
         "--initial"
     } else {
@@ -37,36 +37,36 @@ pub(crate) fn run(ask: &Ask, control: Option<PathBuf>, json: bool) -> Result<(),
     ask_agent(ask, control, json).map_err(|failure| query::earlier(failure, feature))
 }
 
-fn ask_agent(ask: &Ask, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    if let Ask::Kv { does } = ask {
+fn ask_agent(ask: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    if let ClientCommand::Kv { does } = ask {
         return kv::run(does, control, json);
     }
-    if let Ask::Join { seeds, wait } = ask {
+    if let ClientCommand::Join { seeds, wait } = ask {
         return join::join(seeds, *wait, control, json);
     }
-    if let Ask::Query(args) = ask {
+    if let ClientCommand::Query(args) = ask {
         return query::query(args, control, json);
     }
-    if let Ask::Lock(args) = ask {
+    if let ClientCommand::Lock(args) = ask {
         return lock::lock(args, control, json);
     }
-    if let Ask::Answer(args) = ask {
+    if let ClientCommand::Answer(args) = ask {
         return query::answer(args, control, json);
     }
     let (request, takes) = request(ask)?;
     let stream = connect(control)?;
     let mut agent = Agent::ask(&stream, &request)?;
-    if let Ask::Listen { .. } | Ask::Watch { .. } | Ask::Monitor = ask {
+    if let ClientCommand::Listen { .. } | ClientCommand::Watch { .. } | ClientCommand::Monitor = ask {
         return follow::listen(&mut agent, json);
     }
-    if let Ask::Broadcast { report: Some(within), .. } = ask {
+    if let ClientCommand::Broadcast { report: Some(within), .. } = ask {
         return follow::report(&mut agent, *within, json);
     }
     let mut reply = agent.reply(Some(takes + ANSWER_WITHIN))?;
-    if let (Reply::Keyring(keys), Ask::Keyring { does: None }) = (&reply, ask) {
+    if let (Reply::Keyring(keys), ClientCommand::Keyring { does: None }) = (&reply, ask) {
         return keyring(keys, &stream, json);
     }
-    if let (Reply::Members(members), Ask::Members(args)) = (&mut reply, ask) {
+    if let (Reply::Members(members), ClientCommand::Members(args)) = (&mut reply, ask) {
         let known = members.len();
         members.retain(|member| is_selected(&member.member, args));
         if members.is_empty() && known > 0 && !json {
@@ -78,16 +78,16 @@ fn ask_agent(ask: &Ask, control: Option<PathBuf>, json: bool) -> Result<(), Fail
             return Ok(());
         }
     }
-    if let (Reply::Config(settings), Ask::Config { changed: true, .. }) = (&mut reply, ask) {
+    if let (Reply::Config(settings), ClientCommand::Config { changed: true, .. }) = (&mut reply, ask) {
         settings.retain(|setting| !setting.default);
     }
     let is_no = match (&reply, ask) {
         (Reply::Health(health), _) => !health.healthy,
-        (Reply::Status(status), Ask::Status { check: true }) => !status.is_up(),
+        (Reply::Status(status), ClientCommand::Status { check: true }) => !status.is_up(),
         _ => false,
     };
     let undone = match (&reply, ask) {
-        (Reply::Left { votes: true, .. }, Ask::Leave { for_good: true, .. }) => {
+        (Reply::Left { votes: true, .. }, ClientCommand::Leave { for_good: true, .. }) => {
             Some("the member has left, but is still a voter")
         }
         (Reply::Rotated(rotated), _) if !rotated.lacking.is_empty() => Some(
@@ -96,7 +96,7 @@ fn ask_agent(ask: &Ask, control: Option<PathBuf>, json: bool) -> Result<(), Fail
         ),
         _ => None,
     };
-    let format = if let Ask::Stats { format } = ask { *format } else { Format::Text };
+    let format = if let ClientCommand::Stats { format } = ask { *format } else { Format::Text };
     match (reply, format) {
         (Reply::Stats(stats), Format::Prometheus) if !json => {
             print_raw(&prometheus::render(&stats, Labels::Own))
@@ -128,68 +128,77 @@ fn keyring(keys: &[KeyView], stream: &UnixStream, json: bool) -> Result<(), Fail
 }
 
 /// The request for a command, and the time that the agent may take to carry it out.
-fn request(ask: &Ask) -> Result<(Request, Duration), Failure> {
+fn request(ask: &ClientCommand) -> Result<(Request, Duration), Failure> {
     let request = match ask {
-        Ask::Members(_) => Request::Members {},
-        Ask::ForceLeave { member, yes: true } => Request::ForceLeave { member: member.clone() },
-        Ask::ForceLeave { member, yes: false } => {
+        ClientCommand::Members(_) => Request::Members {},
+        ClientCommand::ForceLeave { member, yes: true } => Request::ForceLeave { member: member.clone() },
+        ClientCommand::ForceLeave { member, yes: false } => {
             return Err(Failure::Usage(format!(
                 "all members would mark {member} as left, and it would stop if it is running; add --yes to \
                  confirm"
             )));
         }
-        Ask::Tags { does } => tags_request(does.as_ref()),
-        Ask::Peers { does: Peers::Add { addr } } => Request::PeersAdd { addr: *addr },
-        Ask::Peers { does: Peers::List } => Request::PeersList {},
-        Ask::Ping { member, addr } => Request::Ping { member: member.clone(), addr: *addr },
-        Ask::Keyring { does: None } => Request::Keyring {},
-        Ask::Keyring { does: Some(Keys::Rotate { now, within }) } => {
+        ClientCommand::Tags { does } => tags_request(does.as_ref()),
+        ClientCommand::Peers { does: Peers::Add { addr } } => Request::PeersAdd { addr: *addr },
+        ClientCommand::Peers { does: Peers::List } => Request::PeersList {},
+        ClientCommand::Ping { member, addr } => Request::Ping { member: member.clone(), addr: *addr },
+        ClientCommand::Keyring { does: None } => Request::Keyring {},
+        ClientCommand::Keyring { does: Some(Keys::Rotate { now, within }) } => {
             return Ok((Request::RotateKeys { now: *now, within_ms: millis(*within) }, *within));
         }
-        Ask::Stats { .. } => Request::Stats {},
-        Ask::Leave { for_good, within } => {
+        ClientCommand::Stats { .. } => Request::Stats {},
+        ClientCommand::Leave { for_good, within } => {
             let within = within.unwrap_or(if *for_good { GIVES_UP_WITHIN } else { LEAVES_WITHIN });
             let request = Request::Leave { within_ms: millis(within), for_good: *for_good };
             return Ok((request, within.saturating_add(LEAVES_WITHIN)));
         }
-        Ask::Why { member } => Request::Why { member: member.clone() },
-        Ask::Broadcast { topic, report, text } => {
+        ClientCommand::Why { member } => Request::Why { member: member.clone() },
+        ClientCommand::Broadcast { topic, report, text } => {
             let payload = Bytes::of(&payload("message", text)?);
             Request::Broadcast { topic: topic.clone(), payload, report_ms: report.map(millis) }
         }
-        Ask::Listen { topic } => Request::Listen { topic: topic.clone() },
-        Ask::Messages { topic, max } => Request::Messages { topic: topic.clone(), max: *max },
-        Ask::Pending => Request::Pending {},
-        Ask::Put(put) => Request::Write(put_of(put)?),
-        Ask::Delete { key, if_version } => Request::Write(delete_of(key, *if_version)),
-        Ask::Get { key, all: true, .. } => Request::GetAll { key: key.clone() },
-        Ask::Get { key, owner, all: false } => Request::Get { key: key.clone(), owner: owner.clone() },
-        Ask::Keys { prefix } => Request::Keys { prefix: prefix.clone() },
-        Ask::Snapshot => Request::Snapshot {},
-        Ask::Status { .. } => Request::Status {},
-        Ask::Health => Request::Health {},
-        Ask::Info => Request::Info {},
-        Ask::Monitor => Request::Monitor {},
-        Ask::Config { .. } => Request::Config {},
-        Ask::Reload => Request::Reload {},
-        Ask::Domains { does: None } => Request::Domains {},
-        Ask::Roster { does: RosterCommand::Show } => Request::Roster {},
-        Ask::Roster { does: RosterCommand::Set { file, force } } => {
+        ClientCommand::Listen { topic } => Request::Listen { topic: topic.clone() },
+        ClientCommand::Messages { topic, max } => Request::Messages { topic: topic.clone(), max: *max },
+        ClientCommand::Pending => Request::Pending {},
+        ClientCommand::Put(put) => Request::Write(put_of(put)?),
+        ClientCommand::Delete { key, if_version } => Request::Write(delete_of(key, *if_version)),
+        ClientCommand::Get { key, all: true, .. } => Request::GetAll { key: key.clone() },
+        ClientCommand::Get { key, owner, all: false } => {
+            Request::Get { key: key.clone(), owner: owner.clone() }
+        }
+        ClientCommand::Keys { prefix } => Request::Keys { prefix: prefix.clone() },
+        ClientCommand::Snapshot => Request::Snapshot {},
+        ClientCommand::Status { .. } => Request::Status {},
+        ClientCommand::Health => Request::Health {},
+        ClientCommand::Info => Request::Info {},
+        ClientCommand::Monitor => Request::Monitor {},
+        ClientCommand::Config { .. } => Request::Config {},
+        ClientCommand::Reload => Request::Reload {},
+        ClientCommand::Domains { does: None } => Request::Domains {},
+        ClientCommand::Roster { does: RosterCommand::Show } => Request::Roster {},
+        ClientCommand::Roster { does: RosterCommand::Set { file, force } } => {
             return Ok((Request::SetRoster { roster: roster(file)?, force: *force }, SETTLES_WITHIN));
         }
-        Ask::Leader { token: false } => Request::Leader {},
-        Ask::Leader { token: true } => Request::Token {},
-        Ask::Elect { priority } => Request::Elect { priority: *priority },
-        Ask::Resign => Request::Resign {},
-        Ask::Domains { does: Some(Domains::Activate { domain }) } => {
+        ClientCommand::Leader { token: false } => Request::Leader {},
+        ClientCommand::Leader { token: true } => Request::Token {},
+        ClientCommand::Elect { priority } => Request::Elect { priority: *priority },
+        ClientCommand::Resign => Request::Resign {},
+        ClientCommand::Domains { does: Some(Domains::Activate { domain }) } => {
             return Ok((Request::SetDomain { domain: domain.clone(), active: true }, SETTLES_WITHIN));
         }
-        Ask::Domains { does: Some(Domains::Deactivate { domain }) } => {
+        ClientCommand::Domains { does: Some(Domains::Deactivate { domain }) } => {
             return Ok((Request::SetDomain { domain: domain.clone(), active: false }, SETTLES_WITHIN));
         }
-        Ask::Watch { prefix, initial } => Request::Watch { prefix: prefix.clone(), initial: *initial },
-        Ask::Locks { prefix } => Request::Locks { prefix: prefix.clone() },
-        Ask::Join { .. } | Ask::Kv { .. } | Ask::Query(_) | Ask::Answer(_) | Ask::Lock(_) | Ask::Top => {
+        ClientCommand::Watch { prefix, initial } => {
+            Request::Watch { prefix: prefix.clone(), initial: *initial }
+        }
+        ClientCommand::Locks { prefix } => Request::Locks { prefix: prefix.clone() },
+        ClientCommand::Join { .. }
+        | ClientCommand::Kv { .. }
+        | ClientCommand::Query(_)
+        | ClientCommand::Answer(_)
+        | ClientCommand::Lock(_)
+        | ClientCommand::Top => {
             unreachable!("these commands have a way of their own")
         }
     };

@@ -1,5 +1,5 @@
-//! Where the options of an agent come from. What the command line gives wins over variables such as `BRUIT_BIND`, and these win
-//! over the file of `--config`.
+//! Resolves the agent's options. Command-line flags override environment variables such as `BRUIT_BIND`,
+//! which override the `--config` file.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -19,10 +19,10 @@ const KEYS: [&str; 2] = ["BRUIT_KEYRING", "BRUIT_KEYRING_TEXT"];
 /// What an estimate takes from the configuration of an agent, besides the settings.
 const OF_ESTIMATE: [&str; 2] = ["config", "preset"];
 
-/// Reads a variable of the environment.
+/// Reads an environment variable.
 pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
-/// The origin of a value.
+/// The source of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     Flag,
@@ -31,44 +31,47 @@ pub(crate) enum Source {
     File(usize),
 }
 
-/// What was given, and where.
+/// The value and the source of each option that was set.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Given {
+pub(crate) struct ResolvedOptions {
     pub(crate) file: Option<ConfigFile>,
     /// The values of each option by its long name.
     pub(super) values: BTreeMap<String, (Vec<String>, Source)>,
 }
 
-/// Why a command line could not be read.
+/// An error in parsing or resolving the command line.
 #[derive(Debug)]
-pub(crate) enum Wrong {
+pub(crate) enum ArgsError {
     /// It asks for help, or is wrong itself.
     Words(clap::Error),
     /// A variable or the file is wrong.
     Rest(Failure),
 }
 
-impl From<clap::Error> for Wrong {
+impl From<clap::Error> for ArgsError {
     fn from(error: clap::Error) -> Self {
         Self::Words(error)
     }
 }
 
-impl From<Failure> for Wrong {
+impl From<Failure> for ArgsError {
     fn from(failure: Failure) -> Self {
         Self::Rest(failure)
     }
 }
 
 /// Reads a command line, and completes it by variables and by the file that it names.
-pub(crate) fn read(words: Vec<OsString>, variables: Variables<'_>) -> Result<(Cli, Given), Wrong> {
+pub(crate) fn read(
+    words: Vec<OsString>,
+    variables: Variables<'_>,
+) -> Result<(Cli, ResolvedOptions), ArgsError> {
     let matches = Cli::command().try_get_matches_from(&words)?;
     let Some((name @ ("agent" | "estimate"), typed)) = matches.subcommand() else {
         let mut cli = Cli::from_arg_matches(&matches)?;
         if cli.control.is_none() {
             cli.control = variables("BRUIT_CONTROL").filter(|path| !path.is_empty()).map(Into::into);
         }
-        return Ok((cli, Given::default()));
+        return Ok((cli, ResolvedOptions::default()));
     };
     let config = typed.get_one::<std::path::PathBuf>("config").cloned();
     let config = config.or_else(|| variables("BRUIT_CONFIG").filter(|path| !path.is_empty()).map(Into::into));
@@ -88,7 +91,7 @@ pub(crate) fn read(words: Vec<OsString>, variables: Variables<'_>) -> Result<(Cl
         }
     }
     let cli = Cli::from_arg_matches(&Cli::command().try_get_matches_from(all)?)?;
-    Ok((cli, Given { file, values }))
+    Ok((cli, ResolvedOptions { file, values }))
 }
 
 /// The value of an option that the command line does not give.
@@ -117,7 +120,7 @@ fn typed_values(typed: &ArgMatches, option: &AgentOption) -> Vec<String> {
     if option.is_switch() { vec!["true".to_owned()] } else { values }
 }
 
-impl Given {
+impl ResolvedOptions {
     /// An error that begins with an option, such as `--bind: ..`, with the variable or the place in the file that gave it.
     pub(crate) fn blame(&self, failure: Failure) -> Failure {
         let place = |text: &str| {

@@ -1,11 +1,11 @@
-//! The commands that ask an agent.
+//! Client commands, which send requests to a running agent.
 
-pub(crate) mod client;
 pub(crate) mod connection;
 pub(crate) mod follow;
 pub(crate) mod join;
 pub(crate) mod kv;
 pub(crate) mod lock;
 pub(crate) mod query;
+pub(crate) mod run;
 pub(crate) mod text;
 pub(crate) mod writes;

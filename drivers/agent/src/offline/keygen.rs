@@ -5,10 +5,10 @@ use std::path::Path;
 use bruit_driver::{KeyFile, new_key};
 use serde_json::json;
 
-use crate::alone::passphrase;
 use crate::base::failure::Failure;
 use crate::base::output::print;
-use crate::config::given_keys::must_be_a_path;
+use crate::config::key_source::must_be_a_path;
+use crate::offline::passphrase;
 
 /// Makes a key, and adds it to a file or prints it. With a cluster the key follows from a passphrase.
 pub(crate) fn keygen(

@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::stderr::warn_if_writable;
 use super::timer::{self, Timer, now};
 use super::{BUSY, LOCK_REFUSED};
-use crate::ask::connection::{Agent, connect, send};
-use crate::ask::query::earlier;
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
+use crate::client::connection::{Agent, connect, send};
+use crate::client::query::earlier;
 use crate::protocol::locks::{LockRequest, LockedView};
 use crate::protocol::{Reply, Request, Response};
 

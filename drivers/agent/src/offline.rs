@@ -1,4 +1,4 @@
-//! The commands that need no agent.
+//! Commands that work without a running agent.
 
 pub(crate) mod aside;
 #[cfg(unix)]

@@ -4,11 +4,11 @@ use std::ffi::OsStr;
 
 use bruit_udp::core::Version;
 
-use crate::ask::follow;
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::failure::Failure;
 use crate::cli::PutArgs;
+use crate::client::follow;
 use crate::protocol::maps::WriteView;
 
 /// Returns the bytes to send or write. Warns if they are empty, which often means an unset variable in a

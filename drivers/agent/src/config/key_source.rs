@@ -1,5 +1,5 @@
-//! Where the keys of an agent come from. If a variable is set, it must name keys: an agent whose secret is missing must not run without
-//! encryption.
+//! Selects the source of the agent's encryption keys. A variable that is set must provide keys, so that an
+//! agent with a missing secret never runs unencrypted.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

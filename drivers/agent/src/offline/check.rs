@@ -13,9 +13,9 @@ use serde_json::json;
 
 use crate::base::failure::Failure;
 use crate::base::output::{print, print_raw};
-use crate::cli::{AgentArgs, Cli, Does};
+use crate::cli::{AgentArgs, Cli, CliCommand};
 use crate::config;
-use crate::config::{Wrong, given_keys};
+use crate::config::{ArgsError, key_source};
 use crate::member::agent::{full_address, start_failure};
 use crate::member::plan::Plan;
 
@@ -24,10 +24,10 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     let words = ["bruit".into(), "agent".into(), "--config".into(), OsString::from(file)];
     let read = config::read(words.into(), &|name| std::env::var_os(name));
     let (cli, given) = read.map_err(|wrong| match wrong {
-        Wrong::Words(error) => Failure::Usage(error.to_string()),
-        Wrong::Rest(failure) => failure,
+        ArgsError::Words(error) => Failure::Usage(error.to_string()),
+        ArgsError::Rest(failure) => failure,
     })?;
-    let Cli { does: Does::Agent(mut args), .. } = cli else {
+    let Cli { does: CliCommand::Agent(mut args), .. } = cli else {
         unreachable!("these are the words of an agent")
     };
     let is_named = args.config.cluster.as_ref().is_some_and(|name| !name.is_empty());
@@ -36,7 +36,7 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
         args.config.cluster = Some("any".to_owned());
     }
     let plan = Plan::of(&args, &given).map_err(invalid)?;
-    let keys = given_keys::given(args.keyring.as_ref())?;
+    let keys = key_source::given(args.keyring.as_ref())?;
     let read = keys.map(|(keys, _)| keys.read()).transpose().map_err(StartError::from);
     read.and_then(|_| start(&args, &plan))
         .map_err(|error| invalid(given.blame(start_failure(&error, &args))))?;

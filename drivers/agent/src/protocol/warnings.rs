@@ -1,4 +1,4 @@
-//! What an operator should look at although the member is healthy.
+//! Health warnings: conditions that need an operator's attention although the member is healthy.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -19,40 +19,40 @@ const AHEAD: Duration = Duration::from_secs(60);
 /// --check` recognises it, also in the response of an older agent, so it must not change.
 pub(crate) const NO_VOTERS_YET: &str = "there are no voters yet";
 
-/// One thing to look at.
+/// One health warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ConcernView {
+pub(crate) struct WarningView {
     /// What it is about in a word, such as `disk`. Alerts may name it.
     pub(crate) kind: String,
     pub(crate) text: String,
 }
 
-impl ConcernView {
+impl WarningView {
     pub(crate) fn new(kind: &str, text: String) -> Self {
         Self { kind: kind.to_owned(), text }
     }
 }
 
 /// What this member sees by itself.
-pub(crate) fn of(node: &Node) -> Vec<ConcernView> {
+pub(crate) fn of(node: &Node) -> Vec<WarningView> {
     let latest = node.live_members().max_by_key(|member| member.incarnation.epoch).map(|member| member.id);
-    let nobody = nobody_stands(node).map(|text| ConcernView::new("leader", text));
-    let clock = latest.and_then(|id| clock_ahead(node, id)).map(|text| ConcernView::new("clock", text));
+    let nobody = nobody_stands(node).map(|text| WarningView::new("leader", text));
+    let clock = latest.and_then(|id| clock_ahead(node, id)).map(|text| WarningView::new("clock", text));
     nobody.into_iter().chain(clock).collect()
 }
 
 /// The warning that this member's confirmed writes exist nowhere else.
-pub(crate) fn replication(node: &Node, now: Time) -> Option<ConcernView> {
+pub(crate) fn replication(node: &Node, now: Time) -> Option<WarningView> {
     let stall = span(millis(node.replication_stall(now)?));
     let text = format!(
         "replication stalled: writes have reached no other member for {stall}, and are lost if this member \
          fails; check the network for loss of large datagrams (`mtu`), and `broadcast.rate_bytes_max`"
     );
-    Some(ConcernView::new("replication", text))
+    Some(WarningView::new("replication", text))
 }
 
 /// What keeps the voters of `--voters` from being those of the cluster.
-pub(crate) fn voters(node: &Node, names: &[String]) -> Option<ConcernView> {
+pub(crate) fn voters(node: &Node, names: &[String]) -> Option<WarningView> {
     if names.is_empty() {
         return None;
     }
@@ -83,7 +83,7 @@ pub(crate) fn voters(node: &Node, names: &[String]) -> Option<ConcernView> {
         }
         FirstRoster::Own(_) | FirstRoster::Other(_) | _ => return None,
     };
-    Some(ConcernView::new("voters", text))
+    Some(WarningView::new("voters", text))
 }
 
 /// Nobody leads because all that could have resigned.

@@ -9,10 +9,10 @@ use bruit_udp::core::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use crate::ask::connection::{ANSWER_WITHIN, Agent};
-use crate::ask::text::text;
 use crate::base::command;
 use crate::base::failure::Failure;
+use crate::client::connection::{ANSWER_WITHIN, Agent};
+use crate::client::text::text;
 use crate::protocol::Reply;
 
 /// The longest payload that any settings allow.
