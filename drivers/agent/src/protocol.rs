@@ -17,8 +17,8 @@ pub(crate) mod queries;
 pub(crate) mod quorum;
 pub(crate) mod reload;
 pub(crate) mod rotation;
-pub(crate) mod strangers;
 pub(crate) mod top;
+pub(crate) mod unknown_senders;
 pub(crate) mod warnings;
 pub(crate) mod words;
 
@@ -47,8 +47,8 @@ use crate::protocol::queries::{AnsweredView, AskView, EndView, QueriedView, Repl
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::reload::ReloadView;
 use crate::protocol::rotation::RotatedView;
-use crate::protocol::strangers::StrangerView;
 use crate::protocol::top::TopView;
+use crate::protocol::unknown_senders::StrangerView;
 use crate::protocol::warnings::WarningView;
 
 /// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each character.

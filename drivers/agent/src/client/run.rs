@@ -23,7 +23,7 @@ use crate::client::{follow, join, kv, lock, query};
 use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
 use crate::protocol::prometheus::{self, Labels};
-use crate::protocol::strangers::strangers_text;
+use crate::protocol::unknown_senders::strangers_text;
 use crate::protocol::{GIVES_UP_WITHIN, LEAVES_WITHIN, Reply, Request, SETTLES_WITHIN};
 
 pub(crate) fn run(ask: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {

@@ -16,7 +16,7 @@ use crate::protocol::member::{MemberView, RouteView};
 use crate::protocol::messages::{LevelView, MessageView, shortened};
 use crate::protocol::probation::ListedView;
 use crate::protocol::quorum::DomainView;
-use crate::protocol::strangers::strangers_text;
+use crate::protocol::unknown_senders::strangers_text;
 use crate::protocol::words::tags_text;
 use crate::protocol::{NumberView, PeerView, Reply, WhyView, probation};
 

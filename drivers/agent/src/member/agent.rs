@@ -22,21 +22,21 @@ use crate::base::{command, paths};
 use crate::cli::{AgentArgs, Kinds, Preset};
 use crate::config;
 use crate::config::{ResolvedOptions, key_source};
-use crate::member::answer::Answerer;
 use crate::member::control::{Caller, Connection, Control, Handler, Resume};
+use crate::member::handler::RequestHandler;
 use crate::member::hooks::{Answered, LAST_WITHIN};
 use crate::member::hub::Hub;
 use crate::member::identity::Identity;
-use crate::member::line::Line;
-use crate::member::lines::{Known, Seen, line, reload_line};
+use crate::member::live_config::LiveConfig;
 use crate::member::locks::Locks;
 use crate::member::log::Printer;
+use crate::member::log_format::{Known, Seen, line, reload_line};
+use crate::member::log_line::Line;
 use crate::member::own_tags::{OwnTags, Tags};
 use crate::member::plan::{Group, Plan};
 use crate::member::recent::Recent;
-use crate::member::running::Running;
 use crate::member::signals::{End, Signals, leaving};
-use crate::member::strangers::Strangers;
+use crate::member::unknown_senders::UnknownSenders;
 use crate::member::unsaved::UnsavedKeys;
 use crate::member::{hooks, http, log, service};
 use crate::protocol::locks::LockRequest;
@@ -85,7 +85,7 @@ pub(crate) fn run(
         ("control", control.path().display().to_string()),
         ("preset", plan.preset.clone()),
     ];
-    let running = Arc::new(Running::new(given, &plan, tags, chosen));
+    let running = Arc::new(LiveConfig::new(given, &plan, tags, chosen));
     let keys = keys.map(|(_, from)| from);
     let has_disk = args.state.is_some() && !config.store.persist_after.is_zero();
     let settings = (identity, args.config.preset, config, keys);
@@ -97,7 +97,7 @@ pub(crate) fn run(
     let ran = hooks::start(&args.hooks, &bruit, &hub, &answered, &printer, (control.path(), &recent))
         .map_err(Failure::refused)?;
     command::keep_reaping().map_err(Failure::refused)?;
-    let strangers = Arc::new(Strangers::default());
+    let strangers = Arc::new(UnknownSenders::default());
     let locks =
         Locks::start(bruit.clone(), plan.voters.clone(), printer.clone()).map_err(Failure::refused)?;
     pass_notices(
@@ -113,7 +113,7 @@ pub(crate) fn run(
         if usage { Failure::Usage(format!("--join: {error}")) } else { Failure::refused(error) }
     })?;
     // Who asks sooner waits until there is something to ask.
-    let answerer = Answerer {
+    let answerer = RequestHandler {
         bruit: bruit.clone(),
         given: Mutex::new(Vec::new()),
         hub,
@@ -138,7 +138,7 @@ pub(crate) fn run(
 }
 
 /// What SIGHUP does if it does not end the agent: it reads the configuration again, and prints what came of it.
-fn reloader(bruit: &Bruit, running: &Arc<Running>, printer: Printer) -> impl Fn() + Send + use<> {
+fn reloader(bruit: &Bruit, running: &Arc<LiveConfig>, printer: Printer) -> impl Fn() + Send + use<> {
     let (bruit, running) = (bruit.clone(), Arc::clone(running));
     move || printer.print(&reload_line(&running.reload(&bruit)), bruit.clock().now())
 }
@@ -359,7 +359,7 @@ fn seen(node: &Node, id: NodeId) -> Seen {
 /// Passes the notices on to the hub, and ends the agent at a notice that says so. `taken` is the reason if another process has the name.
 fn pass_notices(
     notices: Notices,
-    (hub, strangers, locks): (Arc<Hub>, Arc<Strangers>, Arc<Locks>),
+    (hub, strangers, locks): (Arc<Hub>, Arc<UnknownSenders>, Arc<Locks>),
     ends: Sender<End>,
     taken: String,
 ) -> io::Result<()> {
@@ -396,10 +396,10 @@ fn end_of(notice: &DriverNotice, taken: &str) -> Option<End> {
 
 fn serve(
     control: &Control,
-    answerer: Answerer,
+    answerer: RequestHandler,
     seeds: &[String],
     ends: Sender<End>,
-) -> io::Result<Arc<Answerer>> {
+) -> io::Result<Arc<RequestHandler>> {
     let answerer = Arc::new(answerer);
     answerer.note(seeds.to_vec());
     control.serve(Requests { answerer: Arc::clone(&answerer), ends })?;
@@ -408,7 +408,7 @@ fn serve(
 
 /// Routes the requests of the control socket, and ends the agent after it has answered `bruit leave`.
 struct Requests {
-    answerer: Arc<Answerer>,
+    answerer: Arc<RequestHandler>,
     ends: Sender<End>,
 }
 

@@ -22,8 +22,8 @@ use crate::base::label::quoted;
 use crate::cli::HookArgs;
 use crate::member::backlog::{Backlog, Next, Waiting};
 use crate::member::hub::Hub;
-use crate::member::line::Line;
 use crate::member::log::Printer;
+use crate::member::log_line::Line;
 use crate::member::recent::Recent;
 use crate::protocol::member::MemberView;
 use crate::protocol::queries::failed;
@@ -149,7 +149,7 @@ impl Hooks {
     fn on_query(&self, id: MessageId, name: &str, command: &str, payload: &[u8], within: Duration) {
         let (hooks, name, command, payload) =
             (self.clone(), name.to_owned(), command.to_owned(), payload.to_vec());
-        let Some(place) = Place::take() else {
+        let Some(place) = QueryPermit::take() else {
             let reason = format!("too many query handlers: {QUERIES_MAX} are already running");
             self.tell("--on-query", &format!("{name}={command}"), &reason);
             let _ = self.bruit.respond(id, failed(reason));
@@ -261,17 +261,17 @@ impl Hooks {
     }
 }
 
-/// The place of a query among those that commands answer.
-struct Place;
+/// A permit to run a command in response to a query.
+struct QueryPermit;
 
-impl Place {
+impl QueryPermit {
     fn take() -> Option<Self> {
         let place = Self;
         (ANSWERED.fetch_add(1, Ordering::Relaxed) < QUERIES_MAX).then_some(place)
     }
 }
 
-impl Drop for Place {
+impl Drop for QueryPermit {
     fn drop(&mut self) {
         ANSWERED.fetch_sub(1, Ordering::Relaxed);
     }

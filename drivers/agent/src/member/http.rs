@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use crate::base::failure::Failure;
-use crate::member::answer::Answerer;
+use crate::member::handler::RequestHandler;
 use crate::protocol::Reply;
 use crate::protocol::prometheus::{self, Labels};
 
@@ -59,7 +59,7 @@ pub(crate) fn bind(addr: SocketAddr) -> Result<TcpListener, Failure> {
 }
 
 /// Answers clients on a thread of its own, until the process ends.
-pub(crate) fn serve(listener: TcpListener, answerer: Arc<Answerer>) -> io::Result<()> {
+pub(crate) fn serve(listener: TcpListener, answerer: Arc<RequestHandler>) -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = {
         let _entered = runtime.enter();
@@ -72,7 +72,7 @@ pub(crate) fn serve(listener: TcpListener, answerer: Arc<Answerer>) -> io::Resul
     thread::Builder::new().name("bruit-http".to_owned()).spawn(serve).map(drop)
 }
 
-async fn accept(listener: tokio::net::TcpListener, answerer: Arc<Answerer>) {
+async fn accept(listener: tokio::net::TcpListener, answerer: Arc<RequestHandler>) {
     let places = Arc::new(Semaphore::new(CLIENTS_MAX));
     loop {
         let Ok((stream, _)) = listener.accept().await else {
@@ -97,7 +97,7 @@ async fn accept(listener: tokio::net::TcpListener, answerer: Arc<Answerer>) {
 }
 
 /// The response to a request. A HEAD is answered as a GET, and hyper leaves its body out.
-fn answer(method: &Method, uri: &Uri, answerer: &Answerer) -> Response<Full<Bytes>> {
+fn answer(method: &Method, uri: &Uri, answerer: &RequestHandler) -> Response<Full<Bytes>> {
     let allowed = HeaderValue::from_static("GET, HEAD, OPTIONS");
     if method == Method::OPTIONS {
         // Balancers ask so whether a server is well.

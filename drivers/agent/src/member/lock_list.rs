@@ -7,7 +7,7 @@ use bruit_udp::{DriverNotice, Leadership, LockLine};
 
 use crate::base::duration::millis;
 use crate::base::label::node_label;
-use crate::member::answer::Answerer;
+use crate::member::handler::RequestHandler;
 use crate::protocol::Reply;
 use crate::protocol::locks::LockView;
 
@@ -15,7 +15,7 @@ use crate::protocol::locks::LockView;
 const LISTS_WITHIN: Duration = Duration::from_millis(500);
 const LIST_TRIES: u32 = 6;
 
-impl Answerer {
+impl RequestHandler {
     /// All holders of locks whose names begin with `prefix`, and who waits for them.
     pub(crate) fn locks(&self, prefix: &str) -> Result<Reply, String> {
         let (mut lines, mut from, mut skip) = (Vec::<LockLine>::new(), prefix.to_owned(), 0);

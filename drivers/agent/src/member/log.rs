@@ -17,7 +17,7 @@ use tracing_subscriber::{Registry, fmt, reload};
 
 use crate::base::duration::millis;
 use crate::cli::LogLevel;
-use crate::member::line::Line;
+use crate::member::log_line::Line;
 use crate::protocol::line::LineView;
 
 /// The target of the agent's lines.

@@ -8,13 +8,13 @@ use bruit_udp::{DriverNotice, RecvError, core};
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::label::{label, node_label};
-use crate::member::answer::Answerer;
 use crate::member::control::Caller;
+use crate::member::handler::RequestHandler;
 use crate::member::streams::{ENDED, LOOK_EVERY, TOO_MANY};
 use crate::protocol::Reply;
 use crate::protocol::queries::{AnsweredView, AskView, EndView, QueriedView, ReplyView};
 
-impl Answerer {
+impl RequestHandler {
     /// Asks the members. Sends each answer to the caller, and returns how it has ended.
     pub(crate) fn ask_members(&self, ask: AskView, caller: &Caller<'_>) -> Result<Reply, String> {
         let AskView { name, payload, zone, tags, within_ms } = ask;

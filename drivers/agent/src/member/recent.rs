@@ -8,7 +8,7 @@ use bruit_udp::core::{NodeId, Notice};
 use bruit_udp::{DriverNotice, Trouble};
 
 use crate::base::duration::millis;
-use crate::member::line::Line;
+use crate::member::log_line::Line;
 use crate::protocol::event::EventView;
 use crate::protocol::warnings::WarningView;
 

@@ -11,7 +11,7 @@ use signal_hook::flag;
 use signal_hook::low_level::signal_name;
 
 use crate::base::process::is_ignored;
-use crate::member::line::Line;
+use crate::member::log_line::Line;
 
 /// The exit code after a second Ctrl-C, which is the one that shells use.
 const INTERRUPTED: i32 = 130;

@@ -8,15 +8,15 @@ use bruit_udp::{DriverNotice, Follower, RecvError, StoreUpdate};
 
 use crate::base::bytes::Bytes;
 use crate::base::label::{node_label, quoted};
-use crate::member::answer::Answerer;
 use crate::member::control::Caller;
+use crate::member::handler::RequestHandler;
 use crate::protocol::maps::{ValueView, WatchStart, WriteView};
 use crate::protocol::{Reply, Response};
 
 /// The interval at which the agent checks that a watcher without changes is still connected.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-impl Answerer {
+impl RequestHandler {
     pub(crate) fn write(&self, write: WriteView) -> Result<Reply, String> {
         let (key, deletes) = (write.key.clone(), write.value.is_none());
         if deletes {

@@ -8,8 +8,8 @@ use bruit_udp::core::{Broadcast, MessageId, Notice};
 use bruit_udp::{DriverNotice, Notices, RecvError};
 
 use crate::base::label::node_label;
-use crate::member::answer::Answerer;
 use crate::member::control::Caller;
+use crate::member::handler::RequestHandler;
 use crate::member::log;
 use crate::protocol::messages::{LostView, MessageView};
 use crate::protocol::{Reply, Response};
@@ -20,7 +20,7 @@ pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(1);
 pub(crate) const TOO_MANY: &str = "too many clients are subscribed to this agent";
 pub(crate) const ENDED: &str = "this member has stopped";
 
-impl Answerer {
+impl RequestHandler {
     /// Sends a broadcast. With a report, sends its replies to the caller and returns the last one.
     pub(crate) fn broadcast(&self, message: Broadcast, caller: &Caller<'_>) -> Result<Reply, String> {
         let reported = message.report.is_some();

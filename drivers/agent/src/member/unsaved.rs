@@ -9,8 +9,8 @@ use tracing::Level;
 
 use crate::base::failure::Failure;
 use crate::member::hub::Hub;
-use crate::member::line::Line;
 use crate::member::log::Printer;
+use crate::member::log_line::Line;
 
 /// The maximum wait for the last notices of a stopped node.
 const NOTICES_WITHIN: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use bruit_udp::core::{Node, Rejected};
 
 use crate::base::label::node_label;
 use crate::base::seats::votes;
-use crate::member::refusals::{in_words, missing_voters};
+use crate::member::errors::{in_words, missing_voters};
 
 /// The vote of a member that leaves and may come back; none if it does not vote.
 pub(crate) fn kept(node: &Node) -> Option<String> {

@@ -14,7 +14,7 @@ use super::groups::Job;
 use super::{CountedGrant, Locks, Task, locked};
 use crate::base::duration::{millis, span};
 use crate::base::label::harmless;
-use crate::member::line::Line;
+use crate::member::log_line::Line;
 use crate::protocol::locks::LockedView;
 use crate::protocol::{Reply, Response};
 

@@ -11,7 +11,7 @@ use super::hold::Grant;
 use super::{Task, locked};
 use crate::base::duration::{millis, span};
 use crate::base::label::{harmless, node_label};
-use crate::member::refusals;
+use crate::member::errors;
 use crate::protocol::{Reply, Response, warnings};
 
 /// A free lock is granted within this time, so the client is not told earlier that it waits.
@@ -132,7 +132,7 @@ impl<'a> Task<'a> {
             other => {
                 let passes =
                     matches!(other, Rejected::NotStarted | Rejected::NotJoined | Rejected::TooMany { .. });
-                (passes, refusals::in_words(node, other))
+                (passes, errors::in_words(node, other))
             }
         });
         if is_temporary { Ok(Obstacle::Rejected(text)) } else { Err(self.refusal(&text)) }

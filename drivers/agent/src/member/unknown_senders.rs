@@ -1,4 +1,5 @@
-//! Who has lately sent datagrams that this agent cannot read, because it lacks their key: perhaps members with a wrong key file.
+//! Recent senders of datagrams that this agent cannot decrypt because it does not have their key. They may be
+//! members with the wrong key file.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -10,7 +11,7 @@ use bruit_udp::core::{KeyId, MemberState, Node, NodeId, Notice};
 
 use crate::base::duration::millis;
 use crate::base::label::node_label;
-use crate::protocol::strangers::StrangerView;
+use crate::protocol::unknown_senders::StrangerView;
 
 /// The most senders that are kept.
 const STRANGERS_MAX: usize = 64;
@@ -25,11 +26,11 @@ struct Stranger {
     at: Instant,
 }
 
-/// The senders of the last notices, the latest last.
+/// The senders from the most recent notices, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Strangers(Mutex<VecDeque<Stranger>>);
+pub(crate) struct UnknownSenders(Mutex<VecDeque<Stranger>>);
 
-impl Strangers {
+impl UnknownSenders {
     /// Notes the sender, if the notice is about one.
     pub(crate) fn note(&self, notice: &DriverNotice) {
         let (addr, id, key) = match notice.node() {
@@ -70,7 +71,7 @@ mod tests {
 
     #[test]
     fn the_latest_senders_are_kept_each_of_them_once() {
-        let strangers = Strangers::default();
+        let strangers = UnknownSenders::default();
         let note = |port: u16| {
             let (from, sender) = (SocketAddr::from(([10, 0, 0, 1], port)), NodeId(port.into()));
             strangers.note(&DriverNotice::Node(Notice::UnknownKey { from, sender, key: KeyId(7) }));

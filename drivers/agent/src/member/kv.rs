@@ -7,15 +7,15 @@ use bruit_udp::core::{Answer, Command, Expect, Notice, Rejected, Write};
 use bruit_udp::{DriverNotice, KvFollower, KvUpdate, RecvError};
 
 use crate::base::label::quoted;
-use crate::member::answer::Answerer;
 use crate::member::control::Caller;
+use crate::member::handler::RequestHandler;
 use crate::protocol::maps::{KvView, WatchStart, WriteView};
 use crate::protocol::{COMPLETE_WITHIN, Reply, Response};
 
 /// The interval at which the agent checks that a watcher without changes is still connected.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-impl Answerer {
+impl RequestHandler {
     /// Writes to the KV store. A conditional write first waits for the initial KV sync.
     pub(crate) fn kv_write(&self, writes: Vec<WriteView>) -> Result<Reply, String> {
         let writes = writes.into_iter().map(WriteView::write).collect::<Result<Vec<_>, _>>()?;

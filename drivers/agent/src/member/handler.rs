@@ -1,4 +1,4 @@
-//! The running member's answers to requests over the local socket.
+//! Handles the requests that arrive on the local socket.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,11 +19,11 @@ use crate::base::units::state_name;
 use crate::member::control::Caller;
 use crate::member::hooks::Answered;
 use crate::member::hub::Hub;
+use crate::member::live_config::LiveConfig;
 use crate::member::locks::Locks;
 use crate::member::recent::Recent;
-use crate::member::running::Running;
-use crate::member::strangers::Strangers;
-use crate::member::{refusals, rotation, vote};
+use crate::member::unknown_senders::UnknownSenders;
+use crate::member::{errors, rotation, vote};
 use crate::protocol::election::LeaderView;
 use crate::protocol::health::HealthView;
 use crate::protocol::info::InfoView;
@@ -43,23 +43,23 @@ const SPREADS_WITHIN: Duration = Duration::from_secs(5);
 /// The time between two attempts to change the roster, and between two looks at how far it has spread.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Answers requests about one member.
+/// Handles the requests for one member.
 #[derive(Debug)]
-pub(crate) struct Answerer {
+pub(crate) struct RequestHandler {
     pub(crate) bruit: Bruit,
     /// The seeds that were given, for `peers list`.
     pub(crate) given: Mutex<Vec<String>>,
     pub(crate) hub: Arc<Hub>,
-    pub(crate) running: Arc<Running>,
+    pub(crate) running: Arc<LiveConfig>,
     pub(crate) answered: Arc<Answered>,
     pub(crate) recent: Arc<Recent>,
-    pub(crate) strangers: Arc<Strangers>,
+    pub(crate) strangers: Arc<UnknownSenders>,
     pub(crate) locks: Arc<Locks>,
     /// The voters of `--voters`.
     pub(crate) voters: Vec<String>,
 }
 
-impl Answerer {
+impl RequestHandler {
     /// Returns the last response to a request. Responses before it are sent to the caller here.
     pub(crate) fn answer(&self, request: Request, caller: &Caller<'_>) -> Response {
         match self.reply(request, caller) {
@@ -151,7 +151,7 @@ impl Answerer {
             }
             Request::Leader {} => Ok(Reply::Leader(self.leader())),
             Request::Token {} => {
-                let nobody = || format!("this member is not the leader; {}", bruit.read(refusals::leader));
+                let nobody = || format!("this member is not the leader; {}", bruit.read(errors::leader));
                 let token = bruit.token().ok_or_else(nobody)?;
                 Ok(Reply::Token { token: token.to_string() })
             }
@@ -188,7 +188,7 @@ impl Answerer {
 
     /// Explains to the user why a command was rejected.
     pub(crate) fn refused(&self, rejected: &Rejected) -> String {
-        self.bruit.read(|node| refusals::in_words(node, rejected))
+        self.bruit.read(|node| errors::in_words(node, rejected))
     }
 
     fn leave(&self, within: Duration) -> Result<Reply, Rejected> {
@@ -223,7 +223,7 @@ impl Answerer {
             match self.bruit.change_roster(change.clone()) {
                 Err(Rejected::RosterUnsettled) if Instant::now() < until => thread::sleep(PAUSE),
                 Err(rejected) => {
-                    return Err(self.bruit.read(|node| refusals::of_roster(node, &change, &rejected)));
+                    return Err(self.bruit.read(|node| errors::of_roster(node, &change, &rejected)));
                 }
                 Ok(version) => break version,
             }

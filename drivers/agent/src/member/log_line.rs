@@ -1,9 +1,9 @@
-//! A line that the agent prints.
+//! One line of the agent's log.
 
 use serde_json::Value;
 use tracing::Level;
 
-/// A line to print: the name of the event, a text for people, and the fields for JSON.
+/// A log line: the event name, a human-readable message, and the JSON fields.
 #[derive(Debug)]
 pub(crate) struct Line {
     pub(crate) event: &'static str,

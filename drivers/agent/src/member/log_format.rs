@@ -20,13 +20,13 @@ use crate::base::units::versions;
 use crate::cli::Preset;
 use crate::config;
 use crate::member::identity::Identity;
-use crate::member::line::Line;
+use crate::member::log_line::Line;
 use crate::protocol::member::MemberView;
 use crate::protocol::messages::{LostView, MessageView, shortened};
 use crate::protocol::reload::ReloadView;
 use crate::protocol::words::tags_text;
 
-/// What the lines tell of this agent and of other members.
+/// The details of this agent and of other members that log lines include.
 #[derive(Debug)]
 pub(crate) struct Known<F> {
     pub(crate) identity: Identity,
@@ -40,7 +40,7 @@ pub(crate) struct Known<F> {
     pub(crate) member: F,
 }
 
-/// What the lines tell of a member.
+/// The details of a member that log lines include.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
     pub(crate) name: String,

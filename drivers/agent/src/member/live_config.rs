@@ -1,4 +1,5 @@
-//! What can change while the agent runs: `bruit reload`, `bruit tags set`, and the settings that `bruit config` prints.
+//! Configuration that can change at run time through `bruit reload` and `bruit tags set`, and that `bruit
+//! config` prints.
 
 use std::ffi::OsString;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,25 +16,26 @@ use crate::member::plan::Plan;
 use crate::member::{log, service};
 use crate::protocol::reload::ReloadView;
 
-/// The settings in force, and the words that have given them.
+/// The effective settings, and the command-line arguments that produced them.
 #[derive(Debug)]
-pub(crate) struct Running {
+pub(crate) struct LiveConfig {
     /// The command line of the agent.
     words: Vec<OsString>,
     /// What the agent has chosen for options that were not given.
     chosen: Vec<(&'static str, String)>,
-    now: Mutex<Now>,
+    now: Mutex<LiveState>,
 }
 
-/// Locked while a caller changes something, so that none undoes what another one does.
+/// The mutable settings. A caller holds the lock for a whole change, so that concurrent changes do not
+/// overwrite each other.
 #[derive(Debug)]
-pub(crate) struct Now {
+pub(crate) struct LiveState {
     pub(crate) tags: OwnTags,
     settings: Vec<SettingView>,
     seeds: Vec<String>,
 }
 
-impl Running {
+impl LiveConfig {
     pub(crate) fn new(
         given: &ResolvedOptions,
         plan: &Plan,
@@ -41,11 +43,11 @@ impl Running {
         chosen: Vec<(&'static str, String)>,
     ) -> Self {
         let settings = config::in_force(given, &plan.preset, &plan.config, &chosen);
-        let now = Now { tags, settings, seeds: plan.seeds.clone() };
+        let now = LiveState { tags, settings, seeds: plan.seeds.clone() };
         Self { words: std::env::args_os().collect(), chosen, now: Mutex::new(now) }
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Now> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, LiveState> {
         self.now.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -114,7 +116,7 @@ impl Running {
     }
 }
 
-impl Now {
+impl LiveState {
     /// Applies a changed setting. Returns whether that can be done while the member runs.
     fn apply(&mut self, name: &str, bruit: &Bruit, args: &AgentArgs, plan: &Plan) -> Result<bool, String> {
         let refused = |error: &dyn std::error::Error| format!("{name}: {}", in_full(error));

@@ -1,4 +1,4 @@
-//! Members that share no key with this one.
+//! Senders that share no encryption key with this member.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::duration::span;
 use crate::base::table::table;
 
-/// A sender whose datagrams are ignored, for display.
+/// A sender whose datagrams are dropped, formatted for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StrangerView {
     pub(crate) addr: SocketAddr,
