@@ -3,7 +3,7 @@
 //! The prefix of a check's id names its area: the simulator itself (CS), membership (CM), broadcast (CB),
 //! member maps and the KV store (CK), quorum (CQ), leader election and locks (CE), and encryption (CF).
 //!
-//! [`Checks`] runs all checks or a selection. Each check implements [`Check`] for a `Scene`, which combines
+//! [`Checks`] runs all checks or a selection. Each check implements [`Check`] for a `CheckContext`, which combines
 //! the current nodes with the ground truth collected from trace events. [`costs`] and [`timeline`] observe a
 //! run in the same way, but never fail.
 
@@ -60,11 +60,11 @@ pub use bounds::{Bounds, BroadcastBounds};
 pub(crate) use nodes::rests;
 pub use nodes::{Nodes, Traffic};
 
-pub(crate) use scene::Scene;
+pub(crate) use scene::CheckContext;
 
 /// A check of the table: its id, its promise in a few words, and its constructor.
 type Row = (&'static str, &'static str, fn() -> BoxedCheck);
-type BoxedCheck = Box<dyn for<'a> Check<Scene<'a>>>;
+type BoxedCheck = Box<dyn for<'a> Check<CheckContext<'a>>>;
 
 /// All checks in the order in which they run. Those of the simulator come first, because an error of the simulator
 /// explains every other violation.
@@ -129,7 +129,7 @@ const TABLE: [Row; 58] = [
     ("CF5", "replayed datagrams have no effect", new::<Repeats>),
 ];
 
-fn new<C: for<'a> Check<Scene<'a>> + Default + 'static>() -> BoxedCheck {
+fn new<C: for<'a> Check<CheckContext<'a>> + Default + 'static>() -> BoxedCheck {
     Box::new(C::default())
 }
 
@@ -210,11 +210,11 @@ impl Checks {
     fn each<N: Nodes>(
         &mut self,
         nodes: &N,
-        mut f: impl FnMut(&mut BoxedCheck, &Scene<'_>) -> Result<(), Violation>,
+        mut f: impl FnMut(&mut BoxedCheck, &CheckContext<'_>) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         let Self { config, bounds, world, messages, checks, audit, .. } = self;
         let (check, judged, at) = (TABLE[0].0, audit.counter(0), nodes.now());
-        let mut scene = Scene { check, judged, at, world, messages, nodes, config, bounds };
+        let mut scene = CheckContext { check, judged, at, world, messages, nodes, config, bounds };
         checks.iter_mut().try_for_each(|(row, boxed)| {
             (scene.check, scene.judged) = (TABLE[*row].0, audit.counter(*row));
             f(boxed, &scene)

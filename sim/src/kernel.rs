@@ -19,11 +19,11 @@ mod operator;
 pub(crate) mod payload;
 pub(crate) mod queries;
 mod recorder;
-mod roads;
 mod sim;
 mod step;
 #[cfg(test)]
 mod tests;
+mod topology;
 
 pub use applied::Applied;
 pub use assertion::Assertion;

@@ -7,18 +7,18 @@
 
 mod address;
 mod counters;
-mod cut;
 mod damage;
 mod delay;
+mod endpoint;
 mod filter;
 pub mod forge;
 mod link;
 mod loss;
 mod lost;
+mod nat;
+mod partition;
 mod pool;
-mod roads;
-mod spot;
-mod translator;
+mod topology;
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -28,24 +28,24 @@ use serde::{Deserialize, Serialize};
 
 pub use address::{BRUIT_PORT, Port};
 pub use counters::{Counters, DropReason};
-pub use cut::{CutId, Flap, Gray, InFlight, Partition};
+pub use endpoint::{Family, NETWORKS_MAX};
 pub use filter::{Filter, Passing};
 pub use link::{Delay, Link, Loss, Reorder};
 pub use lost::Lost;
-pub use spot::{Family, NETWORKS_MAX};
-pub use translator::Translation;
+pub use nat::Translation;
+pub use partition::{CutId, Flap, Gray, InFlight, Partition};
 
 pub(crate) use address::{AddressBook, AddressNumber};
 pub(crate) use damage::Damage;
+pub(crate) use endpoint::{Endpoint, Lan};
 pub(crate) use pool::{Datagram, DatagramId, Datagrams};
-pub(crate) use roads::{End, Road, Roads};
-pub(crate) use spot::{Lan, Spot};
+pub(crate) use topology::{Destination, End, Topology};
 
 use crate::base::{Index, Lookup, Purpose, Streams};
-use cut::Cuts;
 use link::Profile;
 use loss::Bursts;
 use lost::Ledger;
+use partition::Partitions;
 
 /// The network settings: a default for all links, and overrides.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,7 +108,7 @@ pub(crate) struct Network {
     zone_names: Vec<String>,
     zone_links: Vec<(u32, u32, usize)>,
     links: Lookup<(u32, u32), usize>,
-    cuts: Cuts,
+    cuts: Partitions,
     bursts: Bursts,
     /// The datagrams that are lost at random, if somebody wants to know them, or names them.
     ledger: Option<Box<Ledger>>,
@@ -117,7 +117,7 @@ pub(crate) struct Network {
     seed: u64,
     counters: Counters,
     /// What differs from one address for each process, which all others reach; `None` if nothing does.
-    roads: Option<Box<Roads>>,
+    roads: Option<Box<Topology>>,
 }
 
 #[derive(Clone, Debug)]
@@ -152,7 +152,7 @@ impl Network {
             zone_names: Vec::new(),
             zone_links: Vec::new(),
             links: Default::default(),
-            cuts: Cuts::default(),
+            cuts: Partitions::default(),
             bursts: Bursts::default(),
             ledger: None,
             last_arrival: Default::default(),
@@ -194,12 +194,12 @@ impl Network {
         &mut self.counters
     }
 
-    pub(crate) fn roads(&self) -> Option<&Roads> {
+    pub(crate) fn roads(&self) -> Option<&Topology> {
         self.roads.as_deref()
     }
 
     /// The roads, for a change. From then on each datagram looks for one.
-    pub(crate) fn roads_mut(&mut self) -> &mut Roads {
+    pub(crate) fn roads_mut(&mut self) -> &mut Topology {
         self.roads.get_or_insert_default()
     }
 
@@ -293,8 +293,8 @@ impl Network {
         let mut extra = 0;
         if self.cuts.any() {
             match self.cuts.judge(now, from, to, self.streams.cut.of(sender)) {
-                cut::Passage::Blocked => return Verdict::Drop(DropReason::Cut),
-                cut::Passage::Open { extra_delay } => extra = extra_delay,
+                partition::Passage::Blocked => return Verdict::Drop(DropReason::Cut),
+                partition::Passage::Open { extra_delay } => extra = extra_delay,
             }
         }
         if profile.loses() && self.is_lost(now, &profile, from, to) {

@@ -26,9 +26,9 @@
 //! # Ok::<(), bruit_sim::scenario::ScenarioError>(())
 //! ```
 
-#[cfg(all(test, feature = "toml"))]
-mod roads;
 mod run;
+#[cfg(all(test, feature = "toml"))]
+mod topology;
 
 use core::fmt;
 use core::time::Duration;

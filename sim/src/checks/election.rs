@@ -16,16 +16,16 @@ pub(super) use tokens::Tokens;
 
 use bruit_core::Life;
 
-use super::scene::Scene;
+use super::scene::CheckContext;
 use crate::base::Index;
 
 /// The fencing token of a process that leads now, by its own clock.
-fn token(index: Index, scene: &Scene<'_>) -> Option<u64> {
+fn token(index: Index, scene: &CheckContext<'_>) -> Option<u64> {
     scene.node(index)?.election().token(scene.nodes.local_now(index))
 }
 
 /// The life of the roster that a process follows. A member that knows nothing of lives names none.
-fn life(index: Index, scene: &Scene<'_>) -> Life {
+fn life(index: Index, scene: &CheckContext<'_>) -> Life {
     scene.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
 }
 

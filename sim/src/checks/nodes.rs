@@ -10,7 +10,7 @@ use bruit_core::{
 
 use crate::base::{Index, MILLION};
 use crate::kernel::{Cluster, have_equal_keys};
-use crate::network::{Counters, Link, Loss, Roads};
+use crate::network::{Counters, Link, Loss, Topology};
 use crate::process::{Process, Status};
 
 /// The cluster state that checks inspect in addition to trace events.
@@ -215,7 +215,7 @@ impl<P: Process> Nodes for Cluster<P> {
     }
 
     fn is_translated(&self) -> bool {
-        self.network.roads().is_some_and(Roads::has_translators)
+        self.network.roads().is_some_and(Topology::has_translators)
     }
 
     fn disk(&self, index: Index) -> Option<Vec<(Slot, Vec<u8>)>> {

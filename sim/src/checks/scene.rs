@@ -12,9 +12,9 @@ use super::world::World;
 use crate::base::Index;
 use crate::kernel::{Happening, Violation};
 
-/// The view of a check on a run, lent for one happening.
+/// A check's view of the run, borrowed for one trace event.
 #[derive(Clone, Copy)]
-pub(crate) struct Scene<'a> {
+pub(crate) struct CheckContext<'a> {
     /// The id of the check that looks.
     pub(super) check: &'static str,
     /// The number of judgements of that check.
@@ -33,7 +33,7 @@ pub(crate) struct Scene<'a> {
     pub(crate) bounds: &'a Bounds,
 }
 
-impl Scene<'_> {
+impl CheckContext<'_> {
     /// Counts one judgement of the present check: a case that it would object to if it were bad.
     pub(super) fn judges(&self) {
         self.judged.set(self.judged.get() + 1);

@@ -4,7 +4,7 @@
 use bruit_core::{MemberState, Time};
 
 use super::changes::is_late;
-use super::scene::Scene;
+use super::scene::CheckContext;
 use crate::base::Index;
 
 /// The precondition compares all pairs, so it is not evaluated for more processes than this.
@@ -18,7 +18,7 @@ pub(super) struct Steady {
     pub(super) has_broken_link: bool,
 }
 
-impl Scene<'_> {
+impl CheckContext<'_> {
     /// Returns the current steady period, if it began no later than `before`.
     pub(super) fn steady_since(&self, before: Time) -> Option<Steady> {
         let Self { world, nodes, .. } = self;

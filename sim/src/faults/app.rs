@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use bruit_core::Config;
 
-use super::draw::{Drawing, QUIET, likelihood};
+use super::draw::{PlanBuilder, QUIET, likelihood};
 use super::{Act, Kind, Plan, Preset, mixed};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
@@ -34,7 +34,7 @@ pub(crate) fn draw(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], has_
         kinds.retain(|kind| !FOR_THREE.contains(kind));
     }
     let (stay_down, acts, busy) = (Vec::new(), Vec::new(), Vec::new());
-    let mut drawing = Drawing { random, nodes, safety, stay_down, acts, busy };
+    let mut drawing = PlanBuilder { random, nodes, safety, stay_down, acts, busy };
     let network = NetworkConfig::uniform(drawing.link(&kinds));
     kinds.iter().for_each(|kind| drawing.acts_of(*kind));
     if has_requests {
@@ -84,7 +84,7 @@ pub(crate) fn stress(plan: &mut Plan, config: &Config, may_pause: bool) {
 }
 
 /// From a few requests to many. Each has a number, which decides its own random choices.
-fn requests(drawing: &mut Drawing) {
+fn requests(drawing: &mut PlanBuilder) {
     let count = drawing.random.between(1, 40);
     let room = u64::try_from((drawing.safety - QUIET).as_millis()).expect("less than a minute");
     for number in 1..=count {

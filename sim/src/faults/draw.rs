@@ -20,8 +20,8 @@ const TRIES: u32 = 32;
 /// The number of cuts of each kind in a plan that has the kind.
 const CUTS: u32 = 4;
 
-/// A plan while it is drawn.
-pub(super) struct Drawing {
+/// A plan that is being generated.
+pub(super) struct PlanBuilder {
     pub(super) random: Random,
     pub(super) nodes: u32,
     pub(super) safety: Duration,
@@ -40,7 +40,7 @@ pub(super) fn basic(seed: u64) -> Plan {
 
 /// Draws the basic plan of a seed with those of its kinds of fault that `keeps` accepts. Its acts are not in order yet, and
 /// more can be drawn.
-pub(super) fn plan(seed: u64, mut keeps: impl FnMut(Kind) -> bool) -> (Plan, Drawing) {
+pub(super) fn plan(seed: u64, mut keeps: impl FnMut(Kind) -> bool) -> (Plan, PlanBuilder) {
     let mut random = Random::of(seed, Purpose::Plan, 0);
     let preset = if random.chance(300_000) { Preset::Local } else { Preset::Lan };
     let nodes = if random.chance(100_000) { random.between(17, 32) } else { random.between(3, 12) };
@@ -55,7 +55,7 @@ pub(super) fn plan(seed: u64, mut keeps: impl FnMut(Kind) -> bool) -> (Plan, Dra
     kinds.retain(|kind| keeps(*kind));
     let nodes = u32::try_from(nodes).expect("a few");
     let mut drawing =
-        Drawing { random, nodes, safety, stay_down: Vec::new(), acts: Vec::new(), busy: Vec::new() };
+        PlanBuilder { random, nodes, safety, stay_down: Vec::new(), acts: Vec::new(), busy: Vec::new() };
     let network = NetworkConfig::uniform(drawing.link(&kinds));
     // Crashes are drawn last, because other faults have no effect on a member that stays down.
     let (crashes, others): (Vec<Kind>, Vec<Kind>) = kinds.iter().partition(|kind| **kind == Kind::Crashes);
@@ -89,7 +89,7 @@ pub(super) const fn likelihood(kind: Kind, chance: u32) -> u32 {
     }
 }
 
-impl Drawing {
+impl PlanBuilder {
     pub(super) fn ppm(&mut self, low: u64, high: u64) -> u32 {
         u32::try_from(self.random.between(low, high)).expect("at most a million")
     }

@@ -14,14 +14,14 @@ mod identity;
 mod lives;
 mod machine;
 mod membership;
-mod roads;
 mod store;
+mod topology;
 
 use core::time::Duration;
 
 use bruit_core::ElectionMode;
 
-use super::draw::{self, Drawing};
+use super::draw::{self, PlanBuilder};
 use super::{Act, DELAY, Kind, Plan, given_up, keys, kv, locks, queries, rosters, settings, writes};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
@@ -59,7 +59,7 @@ const FORGETFUL: [Kind; 11] = [
 const SPAWN: Op = Op::Spawn { count: 1, through: None, seeds: SEEDS };
 
 struct Wide {
-    drawing: Drawing,
+    drawing: PlanBuilder,
     plan: Plan,
     /// The starts of further processes, by their times.
     births: Vec<Birth>,
@@ -98,7 +98,7 @@ pub(super) fn lives(seed: u64) -> Plan {
 /// Draws a part of the wide plan, with members that do not all reach each other, or not at the addresses that
 /// they know.
 pub(super) fn roads(seed: u64) -> Plan {
-    plan(seed, &roads::kinds(&mut Random::of(seed, Purpose::Wide, roads::KINDS)))
+    plan(seed, &topology::kinds(&mut Random::of(seed, Purpose::Wide, topology::KINDS)))
 }
 
 /// Generates part of the wide plan, with faults that put KV data at risk.
@@ -114,7 +114,7 @@ pub(super) fn plan(seed: u64, always: &[Kind]) -> Plan {
 /// Turns each group of faults that needs a plan of its own on or off independently.
 pub(super) fn optional_kinds(seed: u64, random: &mut Random) -> Vec<Kind> {
     let groups =
-        [(150_000, lives::kinds(random)), (150_000, roads::kinds(random)), (150_000, store::kinds(seed))];
+        [(150_000, lives::kinds(random)), (150_000, topology::kinds(random)), (150_000, store::kinds(seed))];
     groups.into_iter().filter(|(ppm, _)| random.chance(*ppm)).flat_map(|(_, kinds)| kinds).collect()
 }
 
@@ -132,7 +132,7 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
         always.contains(&kind)
             || !never.contains(&kind)
                 && (lives.is_empty() || !FORGETFUL.contains(&kind))
-                && (alone.is_empty() || roads::keeps(seed, kind))
+                && (alone.is_empty() || topology::keeps(seed, kind))
     };
     let (plan, drawing) = draw::plan(seed, |kind| random.chance(keep) && fits(kind));
     let mut kinds = Kind::WIDE.to_vec();
@@ -145,7 +145,7 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     }
     let has_locks = always.contains(&Kind::Locks);
     let mut wide =
-        Wide { drawing: Drawing { random, ..drawing }, plan, births: Vec::new(), lives, has_locks };
+        Wide { drawing: PlanBuilder { random, ..drawing }, plan, births: Vec::new(), lives, has_locks };
     kinds.retain(|kind| wide.draws(|wide| wide.births_of(*kind)) || !BIRTHS.contains(kind));
     if alone.contains(&Kind::LateNames) {
         wide.late_names();
@@ -163,7 +163,7 @@ pub(super) fn plan_without(seed: u64, always: &[Kind], never: &[Kind]) -> Plan {
     let mut lives = wide.lives.clone();
     lives.retain(|kind| wide.draws(|wide| wide.lives_of(*kind)));
     kinds.extend(lives);
-    wide.drawing.random = Random::of(seed, Purpose::Wide, roads::ACTS);
+    wide.drawing.random = Random::of(seed, Purpose::Wide, topology::ACTS);
     kinds.extend(alone.into_iter().filter(|kind| {
         match kind {
             // The first are drawn with the other starts, and the others come after the plan.

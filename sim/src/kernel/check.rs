@@ -12,7 +12,7 @@ use crate::base::Index;
 ///
 /// `View` is the state that the check may inspect in addition to trace events. A check run by a
 /// [`Sim`](crate::Sim) inspects the [`Cluster`](crate::Cluster), and therefore every application process. The
-/// built-in checks inspect a `Scene`, the ground truth about a run.
+/// built-in checks inspect a `CheckContext`, the ground truth about a run.
 ///
 /// A check observes every trace event in order. Its time per event must not grow with the cluster size.
 pub trait Check<View: ?Sized> {

@@ -13,7 +13,7 @@ use crate::process::{Note, Process, Status};
 
 /// A process and its host. The process is missing while it is crashed.
 #[derive(Clone, Debug)]
-pub(crate) struct Place<P> {
+pub(crate) struct ProcessEntry<P> {
     pub(crate) process: Option<P>,
     pub(crate) host: Host,
 }
@@ -22,7 +22,7 @@ pub(crate) struct Place<P> {
 #[derive(Clone, Debug)]
 pub struct Cluster<P> {
     pub(crate) now: Time,
-    pub(crate) places: Vec<Place<P>>,
+    pub(crate) places: Vec<ProcessEntry<P>>,
     pub(crate) network: Network,
     pub(crate) addresses: AddressBook,
     pub(crate) datagrams: Datagrams,

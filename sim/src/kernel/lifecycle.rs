@@ -5,7 +5,7 @@ use core::time::Duration;
 use bruit_core::{Boot, Command, NodeId, Slot, Time};
 
 use super::check::Violation;
-use super::cluster::Place;
+use super::cluster::ProcessEntry;
 use super::happening::{Happening, Memory};
 use super::op::Release;
 use super::sim::Sim;
@@ -73,7 +73,7 @@ impl<P: Process> Sim<P> {
             files: Files::default(),
             random: None,
         };
-        self.cluster.places.push(Place { process: None, host });
+        self.cluster.places.push(ProcessEntry { process: None, host });
         index
     }
 
@@ -167,7 +167,7 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn crash(&mut self, index: Index) -> Result<(), Violation> {
-        let Place { process, host } = &mut self.cluster.places[index.get()];
+        let ProcessEntry { process, host } = &mut self.cluster.places[index.get()];
         if host.status == Status::Crashed {
             return Ok(());
         }

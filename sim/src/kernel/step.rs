@@ -5,7 +5,7 @@ use core::time::Duration;
 use bruit_core::Time;
 
 use super::check::Violation;
-use super::cluster::{Cluster, Place};
+use super::cluster::{Cluster, ProcessEntry};
 use super::happening::Happening;
 use super::sim::Sim;
 use crate::base::{Index, mix, of_bytes};
@@ -200,7 +200,7 @@ impl<P: Process> Sim<P> {
     ) -> Option<R> {
         let Self { cluster, engine, seed, .. } = self;
         let Cluster { now, places, network, addresses, datagrams, changes, notes, .. } = cluster;
-        let Place { process, host } = &mut places[index.get()];
+        let ProcessEntry { process, host } = &mut places[index.get()];
         let process = process.as_mut()?;
         engine.hash.add(now.as_nanos());
         engine.hash.add(digest ^ u64::from(index.0).rotate_left(32));
@@ -237,7 +237,7 @@ impl<P: Process> Sim<P> {
 
     /// Asks a process for its next wake-up, which may have changed.
     pub(super) fn reschedule(&mut self, index: Index, now: Time) {
-        let Place { process, host } = &mut self.cluster.places[index.get()];
+        let ProcessEntry { process, host } = &mut self.cluster.places[index.get()];
         let wake = process.as_ref().and_then(P::next_wake);
         host.next_wake = wake.map_or(Time::MAX, |wake| host.clock.true_at(wake));
         if host.status == Status::Running && host.next_wake < host.wanted {

@@ -4,7 +4,7 @@ mod disk;
 mod identity;
 mod operator;
 mod purity;
-mod roads;
+mod topology;
 mod transmit;
 
 use core::cell::RefCell;

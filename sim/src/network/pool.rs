@@ -3,14 +3,14 @@
 use bruit_core::Time;
 
 use super::address::{AddressNumber, Port};
-use super::spot::Spot;
+use super::endpoint::Endpoint;
 use crate::base::Index;
 
 /// A datagram under way.
 #[derive(Clone, Debug)]
 pub(crate) struct Datagram {
     pub(crate) from: Index,
-    pub(crate) source: Spot,
+    pub(crate) source: Endpoint,
     pub(crate) target: AddressNumber,
     pub(crate) port: Port,
     pub(crate) damaged: bool,

@@ -39,14 +39,14 @@ pub(crate) struct Engine {
     /// The queries that the node was shown in the present input.
     pub(crate) queried: Vec<MessageId>,
     /// What was sent in the present input to those who speak in the name of others.
-    pub(crate) stolen: Vec<Stolen>,
+    pub(crate) stolen: Vec<Intercepted>,
     /// The outbox of all nodes; `None` while one uses it.
     pub(super) outbox: Option<Box<Outbox>>,
 }
 
-/// A datagram to somebody who speaks in the name of a process.
+/// A datagram that is addressed to a spoofer.
 #[derive(Clone, Debug)]
-pub(crate) struct Stolen {
+pub(crate) struct Intercepted {
     /// The process in whose name they speak.
     pub(crate) victim: Index,
     /// The source of the datagram, as they see it.

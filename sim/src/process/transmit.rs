@@ -3,12 +3,12 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::engine::Stolen;
+use super::engine::Intercepted;
 use super::io::Io;
 use super::queue::Due;
 use crate::base::{Index, of_bytes, scale};
 use crate::network::{
-    AddressNumber, BRUIT_PORT, Damage, Datagram, DropReason, End, Fate, Port, Road, Spot, Verdict,
+    AddressNumber, BRUIT_PORT, Damage, Datagram, Destination, DropReason, End, Endpoint, Fate, Port, Verdict,
 };
 
 /// A datagram that is about to be sent.
@@ -18,7 +18,7 @@ struct Outgoing<'a> {
     bytes: &'a [u8],
     digest: u64,
     /// The source that the receiver sees.
-    source: Spot,
+    source: Endpoint,
 }
 
 impl Io<'_> {
@@ -29,8 +29,8 @@ impl Io<'_> {
     /// Sends a datagram from another port of the machine than the usual one.
     pub(super) fn transmit_from(&mut self, from: Option<u16>, port: Port, to: SocketAddr, bytes: &[u8]) {
         let digest = of_bytes(bytes);
-        let usual = Spot::usual(self.host.address);
-        let source = Spot { port: from.unwrap_or(usual.port), ..usual };
+        let usual = Endpoint::usual(self.host.address);
+        let source = Endpoint { port: from.unwrap_or(usual.port), ..usual };
         let fate = if self.engine.filter.is_some() && port == BRUIT_PORT {
             self.filter(bytes, source, to)
         } else {
@@ -41,7 +41,7 @@ impl Io<'_> {
     }
 
     /// Sends what the filter leaves of a datagram of the node.
-    fn filter(&mut self, bytes: &[u8], source: Spot, to: SocketAddr) -> Fate {
+    fn filter(&mut self, bytes: &[u8], source: Endpoint, to: SocketAddr) -> Fate {
         let owner = self.network.owner(to, self.addresses);
         let filter = self.engine.filter.as_ref();
         match filter.and_then(|filter| filter.apply(self.me, owner, bytes)) {
@@ -74,11 +74,11 @@ impl Io<'_> {
         let from = (self.me, self.host.address, datagram.source.port);
         let road = self.network.roads_mut().find(self.now, from, to, self.addresses);
         match road {
-            Some(Road { source, end: End::Process(owner, target) }) => {
+            Some(Destination { source, end: End::Process(owner, target) }) => {
                 self.send_on(Outgoing { source, ..datagram }, Some(target), Some(owner))
             }
-            Some(Road { source, end: End::Thief(victim) }) => {
-                self.engine.stolen.push(Stolen {
+            Some(Destination { source, end: End::Spoofer(victim) }) => {
+                self.engine.stolen.push(Intercepted {
                     victim,
                     source: source.addr(),
                     bytes: datagram.bytes.to_vec(),

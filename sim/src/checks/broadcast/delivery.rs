@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use crate::base::Index;
 use crate::checks::messages::Sent;
 use crate::checks::nodes::rests;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Violation};
 
 /// CB4: judged at the end, if the run was calm for long enough. Messages that were sent within that time are left out.
@@ -30,7 +30,7 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    fn judge(&self, node: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge(&self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let receiver = scene.messages.receiver(node);
         if !self.is_owed(node, scene) {
             return Ok(());
@@ -56,7 +56,7 @@ impl Case<'_> {
         Err(scene.violation(node, text))
     }
 
-    fn is_owed(&self, node: Index, scene: &Scene<'_>) -> bool {
+    fn is_owed(&self, node: Index, scene: &CheckContext<'_>) -> bool {
         let receiver = scene.messages.receiver(node);
         let cached = scene.config.broadcast.history == History::Cached;
         // A member that has joined again is a newcomer.
@@ -72,7 +72,7 @@ impl Case<'_> {
 
     /// Whether a holder could be asked for the message from the time the member joined until it gave up. Nobody is told of the
     /// loss of a message that was sent before.
-    fn could_ask(&self, node: Index, scene: &Scene<'_>) -> bool {
+    fn could_ask(&self, node: Index, scene: &CheckContext<'_>) -> bool {
         let Some(joined) = scene.world.joined(node) else { return false };
         let patience = joined + scene.config.broadcast.lost_after;
         self.holders.iter().any(|holder| {
@@ -84,7 +84,7 @@ impl Case<'_> {
 
     /// Whether the member still accepts messages of that epoch: the last two epochs of an origin are open, and in the order of
     /// the origin no message of the former follows one of the latter.
-    fn is_open(&self, node: Index, scene: &Scene<'_>) -> bool {
+    fn is_open(&self, node: Index, scene: &CheckContext<'_>) -> bool {
         let known = scene.nodes.epoch(node, self.id.origin);
         let behind = known.map_or(u64::MAX, |epoch| epoch.saturating_sub(self.id.epoch));
         let receiver = scene.messages.receiver(node);
@@ -93,8 +93,8 @@ impl Case<'_> {
     }
 }
 
-impl Check<Scene<'_>> for Delivery {
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Delivery {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let (Some(calm), Some(sides)) = (scene.world.calm(), scene.world.sides()) else { return Ok(()) };
         let bound = scene.bounds.broadcast.repair + scene.transfer();
         // Where nobody waits for anything, no message comes any more.
@@ -128,7 +128,7 @@ impl Check<Scene<'_>> for Delivery {
 }
 
 /// Whether `node` shows that member alive. That it should is judged by CM7.
-fn shows_alive(node: Index, id: NodeId, scene: &Scene<'_>) -> bool {
+fn shows_alive(node: Index, id: NodeId, scene: &CheckContext<'_>) -> bool {
     scene.world.id(node) == id
         || matches!(scene.nodes.view(node, id), Some(MemberState::Alive | MemberState::Suspect))
 }

@@ -10,7 +10,7 @@ use bruit_core::{
 
 use super::limits::EPOCHS_OPEN;
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CB3: judges each delivery, each report of a loss, and the marks of each node at the end.
@@ -18,7 +18,7 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct Holes;
 
 impl Holes {
-    fn delivered(node: Index, id: MessageId, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn delivered(node: Index, id: MessageId, scene: &CheckContext<'_>) -> Result<(), Violation> {
         scene.judges();
         let receiver = scene.messages.receiver(node);
         let object = |text: String| Err(scene.violation(node, text));
@@ -47,7 +47,7 @@ impl Holes {
     fn lost(
         node: Index,
         (origin, epoch, first, last): (NodeId, u64, u64, u64),
-        scene: &Scene<'_>,
+        scene: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let receiver = scene.messages.receiver(node);
         let object = |text: &str| {
@@ -77,7 +77,7 @@ impl Holes {
 
     /// Whether `node` could have had a message of `other` before it reported it as lost. If only some members are asked, or
     /// nothing of the epoch may be delivered any more, nothing is judged.
-    fn could_serve(node: Index, other: Index, id: MessageId, scene: &Scene<'_>) -> bool {
+    fn could_serve(node: Index, other: Index, id: MessageId, scene: &CheckContext<'_>) -> bool {
         let asks_all = usize::from(scene.config.broadcast.lost_peers) >= scene.nodes.len();
         let latest = scene.messages.receiver(node).latest(id.origin);
         let passed = latest.is_some_and(|latest| latest.epoch > id.epoch);
@@ -100,7 +100,7 @@ impl Holes {
     }
 
     /// Compares a mark, which says what is settled and what is asked for, with what the application was told.
-    fn mark(node: Index, mark: &Mark, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn mark(node: Index, mark: &Mark, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Mark { origin, epoch, contiguous, highest, gaps } = mark;
         let receiver = scene.messages.receiver(node);
         let lost = receiver.lost(*origin, *epoch);
@@ -142,15 +142,15 @@ impl Holes {
 
 /// Whether an earlier boot may have been given the message, and may have stored that on the disk; or whether it was sent before
 /// the member's first contact, so that nobody is told if it is missing.
-fn earlier(node: Index, id: MessageId, scene: &Scene<'_>) -> bool {
+fn earlier(node: Index, id: MessageId, scene: &CheckContext<'_>) -> bool {
     // Nobody is given a query as a message.
     let Some(sent) = scene.messages.get(id).map(|sent| sent.at) else { return scene.messages.is_query(id) };
     let predates = scene.world.in_cluster_since(node).is_some_and(|since| sent <= since);
     predates || scene.messages.receiver(node).remembers().is_some_and(|since| sent <= since)
 }
 
-impl Check<Scene<'_>> for Holes {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Holes {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Notice { node, notice: Notice::Delivered { id, .. } } => {
                 Self::delivered(node, *id, scene)
@@ -162,7 +162,7 @@ impl Check<Scene<'_>> for Holes {
         }
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let members = scene.world.indices().filter(|node| scene.nodes.is_member(*node));
         for node in members {
             let unjudged = |origin| scene.world.has_twin(origin) || scene.world.has_hidden(node, origin);

@@ -5,7 +5,7 @@
 use bruit_core::{Answer, MessageId, NodeId, Notice};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::payload::stamp;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -17,7 +17,7 @@ impl Integrity {
     fn delivered(
         node: Index,
         (id, topic, payload, hops): (MessageId, &str, &[u8], u8),
-        scene: &Scene<'_>,
+        scene: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let object = |text: String| Err(scene.violation(node, text));
         scene.judges();
@@ -42,7 +42,7 @@ impl Integrity {
         object(format!("delivered {id} after {hops} hops, but its sender is {}", sent.by))
     }
 
-    fn accepted(node: Index, id: MessageId, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn accepted(node: Index, id: MessageId, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let own = scene.world.id(node);
         if scene.world.has_twin(own) {
             return Ok(());
@@ -64,8 +64,8 @@ impl Integrity {
     }
 }
 
-impl Check<Scene<'_>> for Integrity {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Integrity {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             // Members of earlier versions take a query for a message.
             Happening::Notice { notice: Notice::Delivered { id, .. }, .. }

@@ -3,7 +3,7 @@
 use bruit_core::{MessageId, Notice, Time};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CB6: judges each delivery after the bound, and at the end each message that was not delivered, unless some member was
@@ -12,7 +12,7 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct Latency;
 
 impl Latency {
-    fn judge(node: Index, id: MessageId, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge(node: Index, id: MessageId, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(sent) = scene.messages.get(id) else { return Ok(()) };
         let bound = scene.bounds.broadcast.everywhere + scene.transfer();
         let took = scene.at.since(sent.at);
@@ -37,15 +37,15 @@ impl Latency {
     }
 }
 
-impl Check<Scene<'_>> for Latency {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Latency {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Notice { node, notice: Notice::Delivered { id, .. } } => Self::judge(node, *id, scene),
             _ => Ok(()),
         }
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         for (id, sent) in scene.messages.iter() {
             let unjudged = |node: &Index| {
                 scene.messages.receiver(*node).times(id) > 0 || scene.world.has_hidden(*node, id.origin)

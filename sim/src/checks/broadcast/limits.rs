@@ -2,7 +2,7 @@
 
 use bruit_core::limits::{ERRANDS_MAX, QUEUE_MAX, RANGES_MAX, REASSEMBLIES_MAX};
 
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// The number of epochs of one origin that are open (rule C1).
@@ -12,8 +12,8 @@ pub(super) const EPOCHS_OPEN: usize = 2;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limits;
 
-impl Check<Scene<'_>> for Limits {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Limits {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Happening::Handled { node } = *happening else { return Ok(()) };
         scene.judges();
         let (usage, pending) = (scene.nodes.usage(node), scene.nodes.pending(node));

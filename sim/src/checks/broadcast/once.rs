@@ -3,15 +3,15 @@
 
 use bruit_core::Notice;
 
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CB2: judges each delivery. `Receiver` in `messages.rs` says which deliveries a boot must remember.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Once;
 
-impl Check<Scene<'_>> for Once {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Once {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Happening::Notice { node, notice: Notice::Delivered { id, .. } } = *happening else {
             return Ok(());
         };

@@ -6,7 +6,7 @@ use bruit_core::{Answer, Command, MessageId, NodeId, Notice, Reply, Time};
 use core::time::Duration;
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::queries::{reply, responds_after};
 use crate::kernel::{Check, Happening, Violation};
 
@@ -38,7 +38,7 @@ impl Queries {
         &mut self,
         node: Index,
         (query, from, replied): (MessageId, NodeId, &Reply),
-        scene: &Scene<'_>,
+        scene: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         scene.judges();
         let object = |text: &str| {
@@ -65,7 +65,7 @@ impl Queries {
         node: Index,
         query: MessageId,
         silent: &[NodeId],
-        scene: &Scene<'_>,
+        scene: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let Some(asked) = self.asked.get_mut(&(node, query)) else {
             return Err(scene.violation(node, format!("completed {query}, which it never sent")));
@@ -112,8 +112,8 @@ impl Queries {
     }
 }
 
-impl Check<Scene<'_>> for Queries {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Queries {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Command { node, command: Command::Query(query) } => {
                 self.asking.insert(node, query.within);

@@ -4,7 +4,7 @@ use bruit_core::broadcast::Repair;
 use bruit_core::wire::{self, Kind};
 
 use super::is_of_broadcast;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
@@ -12,8 +12,8 @@ use crate::network::BRUIT_PORT;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Quiet;
 
-impl Check<Scene<'_>> for Quiet {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Quiet {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *happening else { return Ok(()) };
         let (Some(last), Some(calm)) = (scene.messages.last(), scene.world.calm()) else { return Ok(()) };
         if !scene.world.is_whole() || scene.quiet_from(calm) > scene.at {

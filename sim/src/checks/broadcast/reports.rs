@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{Answer, MessageId, NodeId, Notice, Time, broadcast::Reached};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
 /// CB11: compares each report with the members that have had the message.
@@ -31,7 +31,7 @@ struct Open {
 }
 
 impl Reports {
-    fn has(&self, id: MessageId, member: NodeId, scene: &Scene<'_>) -> bool {
+    fn has(&self, id: MessageId, member: NodeId, scene: &CheckContext<'_>) -> bool {
         // A message that waits for ordering or for the disk is cached, but not yet delivered. A member that
         // restarted after the message was sent may have had it before.
         let sent = scene.messages.get(id).map(|sent| sent.at);
@@ -49,7 +49,7 @@ impl Reports {
     }
 
     /// Opens the report that a process has asked for, unless it is open or has ended.
-    fn open(&mut self, node: Index, id: MessageId, scene: &Scene<'_>) {
+    fn open(&mut self, node: Index, id: MessageId, scene: &CheckContext<'_>) {
         if let Some(within) = scene.messages.asked(node).and_then(|(asked, _)| asked.report)
             && !self.ended.contains(&(node, id))
         {
@@ -63,7 +63,7 @@ impl Reports {
         node: Index,
         id: MessageId,
         reached: &Reached,
-        scene: &Scene<'_>,
+        scene: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let Some(Open { members, .. }) = self.open.get(&(node, id)) else {
             if self.resumed.contains_key(&node) {
@@ -92,8 +92,8 @@ impl Reports {
     }
 }
 
-impl Check<Scene<'_>> for Reports {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Reports {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Notice { node, notice: Notice::Delivered { id, .. } } => {
                 self.had.entry(*id).or_default().insert(scene.world.id(node));
@@ -121,7 +121,7 @@ impl Check<Scene<'_>> for Reports {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         // A paused process may have its tick late, and clocks run at different speeds.
         let late = |open: &Open| open.ends + scene.bounds.agreement < scene.at;
         match self.open.iter().find(|((node, _), open)| late(open) && scene.world.is_up(*node)) {

@@ -6,7 +6,7 @@ use bruit_core::ElectionMode;
 
 use super::token;
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CE1: judged whenever a process that leads has handled something. A paused process has its lease until its clock says otherwise.
@@ -18,14 +18,14 @@ pub(crate) struct Exclusion {
 
 /// Whether two processes follow rosters of two lives, which have a leader each until one gives way to the other (rule E17). Nobody votes for
 /// leaders of both, unless the two rosters have one version.
-fn are_apart(one: Index, other: Index, scene: &Scene<'_>) -> bool {
+fn are_apart(one: Index, other: Index, scene: &CheckContext<'_>) -> bool {
     let version = |index| scene.node(index).map(|node| node.quorum().version());
     let (life, others) = (super::life(one, scene), super::life(other, scene));
     life != others && !life.is_unknown() && !others.is_unknown() && version(one) != version(other)
 }
 
-impl Check<Scene<'_>> for Exclusion {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Exclusion {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         // Two processes of one voter can vote for two leaders (rule E8).
         if scene.config.election.mode != ElectionMode::Lease || scene.world.has_twins() {
             return Ok(());

@@ -7,7 +7,7 @@ use bruit_core::election::Leadership;
 use bruit_core::{Command, ElectionMode, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CE3: judged at the end, whenever a process is told of a leader, and whenever one ceases to lead or begins to.
@@ -20,7 +20,7 @@ pub(crate) struct Leaders {
 }
 
 /// Whether a process may take votes away that were given up: it leads, or the vote is its own (rule E18).
-fn takes_votes(index: Index, scene: &Scene<'_>) -> bool {
+fn takes_votes(index: Index, scene: &CheckContext<'_>) -> bool {
     super::token(index, scene).is_some()
         || scene.node(index).is_some_and(|node| node.quorum().gives_up_vote())
 }
@@ -33,13 +33,13 @@ struct Candidate {
 
 impl Leaders {
     /// Whether everything has been calm for long enough that the leader stays.
-    fn is_settled(&self, bound: Duration, scene: &Scene<'_>) -> bool {
+    fn is_settled(&self, bound: Duration, scene: &CheckContext<'_>) -> bool {
         let calm = scene.world.calm().map(|calm| calm.max(self.changed));
         calm.is_some_and(|calm| calm + bound + scene.config.election.grant() * 3 <= scene.at)
     }
 
     /// The members of one side that may lead, highest first. With leases there are none without a majority of the voters.
-    fn candidates(side: &[Index], scene: &Scene<'_>) -> Vec<Candidate> {
+    fn candidates(side: &[Index], scene: &CheckContext<'_>) -> Vec<Candidate> {
         let nodes = || side.iter().filter_map(|index| Some((*index, scene.node(*index)?)));
         let is_leased = scene.config.election.mode == ElectionMode::Lease;
         let votes = |node: &Node, id| {
@@ -64,12 +64,12 @@ impl Leaders {
     }
 
     /// Returns a member of `side` that could lead.
-    pub(super) fn any_candidate(side: &[Index], scene: &Scene<'_>) -> Option<Index> {
+    pub(super) fn any_candidate(side: &[Index], scene: &CheckContext<'_>) -> Option<Index> {
         Self::candidates(side, scene).first().map(|candidate| candidate.index)
     }
 
     /// A process is told that it leads when it begins to, and that it does not when its lease ends.
-    fn judge_told(&self, node: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge_told(&self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let (Some(told), Some(state)) = (self.told.get(&node), scene.node(node)) else { return Ok(()) };
         if state.next_wake().is_some_and(|wake| wake <= scene.nodes.local_now(node)) {
             // Its lease may have ended, and the tick that tells it follows.
@@ -83,7 +83,7 @@ impl Leaders {
         Err(scene.violation(node, format!("the last notice was that {told}, but its token is {token:?}")))
     }
 
-    fn judge(side: &[Index], scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge(side: &[Index], scene: &CheckContext<'_>) -> Result<(), Violation> {
         let candidates = Self::candidates(side, scene);
         let leads = |index: Index| super::token(index, scene);
         let leader = side.iter().find_map(|index| Some((*index, leads(*index)?)));
@@ -117,8 +117,8 @@ impl Leaders {
     }
 }
 
-impl Check<Scene<'_>> for Leaders {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Leaders {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if scene.config.election.mode == ElectionMode::Off {
             return Ok(());
         }
@@ -148,7 +148,7 @@ impl Check<Scene<'_>> for Leaders {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if scene.config.election.mode == ElectionMode::Off || !self.is_settled(Duration::ZERO, scene) {
             return Ok(());
         }

@@ -8,21 +8,21 @@ use bruit_core::{Command, ElectionMode, Life, Notice, Time};
 
 use super::life;
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 use crate::process::Status;
 
 /// Locks are given out by leases. Two processes of one voter can grant two, and two processes of one member have one lock.
-pub(super) fn are_judged(scene: &Scene<'_>) -> bool {
+pub(super) fn are_judged(scene: &CheckContext<'_>) -> bool {
     scene.config.election.mode == ElectionMode::Lease && !scene.world.has_twins()
 }
 
-fn running<'a>(scene: &'a Scene<'_>) -> impl Iterator<Item = Index> + 'a {
+fn running<'a>(scene: &'a CheckContext<'_>) -> impl Iterator<Item = Index> + 'a {
     (0..scene.nodes.len()).map(Index::new).filter(|index| scene.nodes.status(*index) == Status::Running)
 }
 
 /// The token under which a process holds a name now, by its own clock.
-pub(super) fn token(index: Index, name: &str, scene: &Scene<'_>) -> Option<u64> {
+pub(super) fn token(index: Index, name: &str, scene: &CheckContext<'_>) -> Option<u64> {
     scene.node(index)?.locks().token(name, scene.nodes.local_now(index))
 }
 
@@ -33,8 +33,8 @@ pub(crate) struct Holders {
     by_name: BTreeMap<String, BTreeMap<Index, Life>>,
 }
 
-impl Check<Scene<'_>> for Holders {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Holders {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if !are_judged(scene) {
             return Ok(());
         }
@@ -66,8 +66,8 @@ pub(crate) struct LockTokens {
     has_forgotten: bool,
 }
 
-impl Check<Scene<'_>> for LockTokens {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for LockTokens {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if !are_judged(scene) {
             return Ok(());
         }
@@ -106,7 +106,7 @@ pub(crate) struct Line {
 
 impl Line {
     /// Whether a leader has led for so long that all former locks have ended.
-    fn is_settled(&self, scene: &Scene<'_>) -> bool {
+    fn is_settled(&self, scene: &CheckContext<'_>) -> bool {
         let calm = scene.world.calm().map(|calm| calm.max(self.changed));
         let leads = || running(scene).any(|index| super::token(index, scene).is_some());
         calm.is_some_and(|calm| calm + scene.bounds.agreement + scene.config.election.grant() * 8 <= scene.at)
@@ -114,8 +114,8 @@ impl Line {
     }
 }
 
-impl Check<Scene<'_>> for Line {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Line {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if !are_judged(scene) {
             return Ok(());
         }
@@ -139,7 +139,7 @@ impl Check<Scene<'_>> for Line {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if !are_judged(scene)
             || !self.is_settled(scene)
             || scene.world.sides().is_none_or(|sides| sides.len() != 1)

@@ -10,7 +10,7 @@ use bruit_core::{Command, Notice, Time};
 use super::leaders::Leaders;
 use super::locks::{are_judged, token};
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::checks::steady::Steady;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -31,14 +31,14 @@ pub(crate) struct LockProgress {
 
 /// Returns the steady period if it is long enough. With tiny limits, a leader rejects requests and resigns
 /// under load by design.
-fn steady(scene: &Scene<'_>) -> Option<Steady> {
+fn steady(scene: &CheckContext<'_>) -> Option<Steady> {
     let before = scene.at.since(Time::ZERO).checked_sub(scene.config.election.grant() * SETTLE)?;
     let is_tiny = |index: &Index| scene.node(*index).is_some_and(|node| node.locks().has_tiny_limits());
     scene.steady_since(Time::ZERO + before).filter(|steady| !steady.members.iter().any(is_tiny))
 }
 
 impl LockProgress {
-    fn poll(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn poll(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let lease = scene.config.election.lease;
         self.next_poll = scene.at + lease / 2;
         for (name, used) in &mut self.used {
@@ -68,8 +68,8 @@ impl LockProgress {
     }
 }
 
-impl Check<Scene<'_>> for LockProgress {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for LockProgress {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if !are_judged(scene) {
             return Ok(());
         }

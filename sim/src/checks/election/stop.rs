@@ -10,7 +10,7 @@ use bruit_core::{Command, Life, Notice, Time};
 use super::life;
 use super::locks::are_judged;
 use crate::base::{Index, MILLION};
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CE7: checked at each grant.
@@ -28,7 +28,7 @@ struct Holder {
 }
 
 /// Returns the true time at which a holder's time to stop ends at the earliest, if its lock lasts for `left`.
-fn stops_by(left: Duration, scene: &Scene<'_>) -> Time {
+fn stops_by(left: Duration, scene: &CheckContext<'_>) -> Time {
     let settings = &scene.config.election;
     scene.at + (left + settings.lease) / MILLION * (MILLION - settings.drift_ppm)
 }
@@ -39,7 +39,13 @@ impl TimeToStop {
         all.filter(move |(_, holder)| holder.node == node && !holder.has_crashed)
     }
 
-    fn on_grant(&mut self, node: Index, name: &str, token: u64, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn on_grant(
+        &mut self,
+        node: Index,
+        name: &str,
+        token: u64,
+        scene: &CheckContext<'_>,
+    ) -> Result<(), Violation> {
         scene.judges();
         let holder = Holder { node, token, has_crashed: false, stops_by: stops_by(Duration::ZERO, scene) };
         match self.0.insert((life(node, scene), name.to_owned()), holder) {
@@ -55,8 +61,8 @@ impl TimeToStop {
     }
 }
 
-impl Check<Scene<'_>> for TimeToStop {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for TimeToStop {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if !are_judged(scene) {
             return Ok(());
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bruit_core::election::Leadership;
 use bruit_core::{ElectionMode, Life, Notice};
 
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
 /// CE2: judged when a process is told that it leads.
@@ -16,8 +16,8 @@ pub(crate) struct Tokens {
     has_forgotten: bool,
 }
 
-impl Check<Scene<'_>> for Tokens {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Tokens {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let settings = &scene.config.election;
         if settings.mode != ElectionMode::Lease || scene.world.has_twins() {
             return Ok(());

@@ -8,7 +8,7 @@ use bruit_core::kv::{Cursor, Keys};
 use bruit_core::{Boot, Node, Notice, Slot, Time, Version};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
 /// The time between two restores of one disk. A restore costs as much as a process start.
@@ -31,7 +31,7 @@ struct Process {
 }
 
 impl Process {
-    fn on_handled(&mut self, index: Index, node: &Node, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn on_handled(&mut self, index: Index, node: &Node, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let now = scene.nodes.local_now(index);
         match self.mark {
             None if self.has_changed && now >= self.next_mark => {
@@ -59,7 +59,7 @@ fn permanent(kv: Keys<'_>) -> BTreeMap<String, Version> {
         .collect()
 }
 
-fn verify(index: Index, node: &Node, cursor: Cursor, scene: &Scene<'_>) -> Result<(), Violation> {
+fn verify(index: Index, node: &Node, cursor: Cursor, scene: &CheckContext<'_>) -> Result<(), Violation> {
     let (Some(disk), Ok(changes)) = (scene.nodes.disk(index), node.kv().changes("", cursor)) else {
         return Ok(());
     };
@@ -83,8 +83,8 @@ fn verify(index: Index, node: &Node, cursor: Cursor, scene: &Scene<'_>) -> Resul
     ))
 }
 
-impl Check<Scene<'_>> for Durability {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Durability {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Notice { node, notice: Notice::KvChanged }
                 if !scene.config.store.persist_after.is_zero() =>

@@ -8,7 +8,7 @@ use bruit_core::kv::{Change, Cursor, Keys};
 use bruit_core::{Answer, Command, Expect, Notice, Version, Write};
 
 use crate::base::{Index, of_bytes};
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CK5: judges each change that a node shows, and in the end the writes of all processes that still run.
@@ -37,7 +37,7 @@ struct Reader {
 
 impl LastWrite {
     /// Who waits for others and knows none has no part of the cluster, so it takes no write with a condition (rule D16).
-    fn may_compare(&self, node: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn may_compare(&self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let compares = |writes: &Vec<Write>| writes.iter().any(|write| write.expect != Expect::Anything);
         let is_alone = || scene.node(node).is_some_and(|inside| inside.members().count() <= 1);
         if self.waiting.contains(&node) && self.asked.get(&node).is_some_and(compares) && is_alone() {
@@ -70,7 +70,7 @@ impl LastWrite {
     }
 
     /// What a process has shown, it shows in the end, unless something later has replaced it.
-    fn is_kept(&self, node: Index, kv: Keys<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn is_kept(&self, node: Index, kv: Keys<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         for (key, seen) in self.readers.get(&node).into_iter().flat_map(|reader| &reader.seen) {
             scene.judges();
             let shown = kv.entry(key).map(|entry| entry.version);
@@ -81,7 +81,7 @@ impl LastWrite {
         Ok(())
     }
 
-    fn on_changes(&mut self, node: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn on_changes(&mut self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(inside) = scene.node(node) else { return Ok(()) };
         let kv = inside.kv();
         let new = || Reader { cursor: kv.cursor(), seen: BTreeMap::new() };
@@ -107,8 +107,8 @@ impl LastWrite {
     }
 }
 
-impl Check<Scene<'_>> for LastWrite {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for LastWrite {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Command { node, command: Command::Kv(writes) } => {
                 let values = writes.iter().filter_map(|write| Some((&write.key, write.value.as_ref()?)));
@@ -134,7 +134,7 @@ impl Check<Scene<'_>> for LastWrite {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         for node in self.readers.keys().copied().filter(|node| scene.nodes.is_member(*node)) {
             if let Some(kv) = scene.node(node).map(bruit_core::Node::kv).filter(|kv| kv.is_kept()) {
                 self.is_kept(node, kv, scene)?;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Answer, Command, Time, Version, Write};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// The time in which a write arrives if nothing is lost, even during a flood (rule C13).
@@ -50,7 +50,7 @@ impl WriteProgress {
 
     /// Returns how long a write may take if it has to wait for anti-entropy across a broken link, or for
     /// other traffic under a configured rate limit.
-    fn further_delay(&self, has_broken_link: bool, scene: &Scene<'_>) -> Duration {
+    fn further_delay(&self, has_broken_link: bool, scene: &CheckContext<'_>) -> Duration {
         let (bounds, members) =
             (&scene.bounds.broadcast, u32::try_from(scene.nodes.len()).unwrap_or(u32::MAX));
         let is_limited = scene.config.broadcast.rate_bytes_max < u32::MAX;
@@ -58,7 +58,7 @@ impl WriteProgress {
         bounds.transfer(queued, members) + if has_broken_link { bounds.hop } else { Duration::ZERO }
     }
 
-    fn verify(&mut self, writer: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn verify(&mut self, writer: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(write) = self.followed.remove(&writer) else { return Ok(()) };
         let before = Time::ZERO + write.at.since(Time::ZERO).saturating_sub(SETTLE);
         let Some(steady) = scene.steady_since(before) else { return Ok(()) };
@@ -89,8 +89,8 @@ impl WriteProgress {
     }
 }
 
-impl Check<Scene<'_>> for WriteProgress {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for WriteProgress {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Command { command: Command::Kv(writes) | Command::Write(writes), .. } = *happening {
             self.bytes +=
                 writes.iter().flat_map(|write| &write.value).map(|value| value.len() as u64).sum::<u64>();

@@ -5,7 +5,7 @@ use core::time::Duration;
 use bruit_core::kv::{Entry, Keys};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Violation, have_equal_keys};
 
 /// A value that ends as soon as this may have ended at another member already.
@@ -27,8 +27,8 @@ fn missing<'a>(of: Keys<'a>, at: Keys<'a>) -> Option<Entry<'a>> {
     })
 }
 
-impl Check<Scene<'_>> for Shared {
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Shared {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let calm = scene.world.calm().is_some_and(|calm| calm + scene.bounds.agreement <= scene.at);
         // Members that report equal fingerprints have converged, however recently.
         let has_converged =

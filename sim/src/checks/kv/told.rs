@@ -7,7 +7,7 @@ use bruit_core::Notice;
 use bruit_core::kv::{Change, Cursor, Keys};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 type Known = BTreeMap<String, Vec<u8>>;
@@ -22,8 +22,8 @@ fn all(kv: Keys<'_>) -> Known {
     kv.list("").map(|entry| (entry.key.into_owned(), entry.bytes.into_owned())).collect()
 }
 
-impl Check<Scene<'_>> for KvWatched {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for KvWatched {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.watchers.remove(&node);
@@ -47,7 +47,7 @@ impl Check<Scene<'_>> for KvWatched {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         // A node that has stopped tells nothing any more, and values end there as well.
         for (node, (_, known)) in self.watchers.iter().filter(|(node, _)| scene.nodes.is_member(**node)) {
             let Some(kv) = scene.node(*node).map(bruit_core::Node::kv) else { continue };

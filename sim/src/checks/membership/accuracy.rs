@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Member, MemberChange, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{Scene, change};
+use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
 /// CM2: judges each Down notice by the faults of the observer, of the subject, and of the link between them.
@@ -26,7 +26,7 @@ impl Accuracy {
         member: &Member<'_>,
         change: MemberChange,
         suspected: Option<Time>,
-        scene: &Scene<'_>,
+        scene: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let id = member.id;
         let Some(subject) = scene.world.only(id) else { return Ok(()) };
@@ -53,8 +53,8 @@ impl Accuracy {
     }
 }
 
-impl Check<Scene<'_>> for Accuracy {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Accuracy {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Crashed { node } = *happening {
             self.suspected.retain(|(observer, _), _| *observer != node);
         }

@@ -4,7 +4,7 @@
 use bruit_core::NodeId;
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Violation};
 
 /// CM7: judged once, at the end, if nothing has changed for the agreement bound.
@@ -12,7 +12,7 @@ use crate::kernel::{Check, Violation};
 pub(crate) struct Agreement;
 
 impl Agreement {
-    fn judge_side(side: &[Index], scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge_side(side: &[Index], scene: &CheckContext<'_>) -> Result<(), Violation> {
         let mut expected: Vec<NodeId> = side.iter().map(|node| scene.world.id(*node)).collect();
         expected.sort_unstable();
         for observer in side {
@@ -41,8 +41,8 @@ impl Agreement {
     }
 }
 
-impl Check<Scene<'_>> for Agreement {
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Agreement {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let calm = scene.world.calm().is_some_and(|calm| calm + scene.bounds.agreement <= scene.at);
         let Some(sides) = scene.world.sides().filter(|_| calm) else { return Ok(()) };
         for side in sides {

@@ -9,7 +9,7 @@ use bruit_core::wire::{Alive, Described, Kind, Message, Record, Swim, Verdict, c
 use bruit_core::{Incarnation, MemberChange, MemberState, NodeId, Notice, Time, broadcast::Repair};
 
 use crate::base::Index;
-use crate::checks::scene::{Scene, change};
+use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
@@ -37,7 +37,7 @@ struct Doubts {
 }
 
 impl Doubts {
-    fn hear(&mut self, node: Index, bytes: &[u8], scene: &Scene<'_>) {
+    fn hear(&mut self, node: Index, bytes: &[u8], scene: &CheckContext<'_>) {
         self.of.clear();
         let Ok(datagram) = open(bytes, cluster_tag(&scene.config.cluster)) else { return };
         self.heard_by = Some((node, datagram.header.sender));
@@ -84,7 +84,7 @@ impl Budget {
         header.sequence > 0 && self.latest.insert(from, number) == Some(number)
     }
 
-    fn gossip(&mut self, from: Index, bytes: &[u8], scene: &Scene<'_>) -> Result<(), Violation> {
+    fn gossip(&mut self, from: Index, bytes: &[u8], scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Ok(datagram) = open(bytes, cluster_tag(&scene.config.cluster)) else { return Ok(()) };
         // Answers to a reconciliation, a join or a doubt are not gossip, nor are verdicts that are sent to their subject,
         // nor updates that a member sends about itself.
@@ -127,7 +127,7 @@ impl Budget {
         Ok(())
     }
 
-    fn settled(&mut self, from: Index, bytes: &[u8], scene: &Scene<'_>) -> Result<(), Violation> {
+    fn settled(&mut self, from: Index, bytes: &[u8], scene: &CheckContext<'_>) -> Result<(), Violation> {
         let calm = scene.world.calm().filter(|_| scene.world.is_whole());
         // The estimate does not include broadcasts.
         let calm = calm.map(|calm| (calm + scene.bounds.agreement).max(scene.quiet_from(calm)));
@@ -196,8 +196,8 @@ fn digest(record: Record<'_>) -> u64 {
         .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-impl Check<Scene<'_>> for Budget {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Budget {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         // After a leave, a process may gossip the same updates again.
         if let Happening::Crashed { node } | Happening::Notice { node, notice: Notice::Departed { .. } } =
             *happening

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bruit_core::{MemberState, Time};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CM1: judges each crash once the completeness bound has passed without a new disturbance.
@@ -19,7 +19,7 @@ pub(crate) struct Completeness {
 }
 
 impl Completeness {
-    fn judge(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(calm) = scene.world.calm() else {
             self.next = Some(scene.at + scene.bounds.period);
             return Ok(());
@@ -40,11 +40,11 @@ impl Completeness {
         Ok(())
     }
 
-    fn is_due(&self, since: Time, calm: Time, scene: &Scene<'_>) -> bool {
+    fn is_due(&self, since: Time, calm: Time, scene: &CheckContext<'_>) -> bool {
         since.max(calm) + scene.bounds.completeness <= scene.at
     }
 
-    fn judge_one(&self, crashed: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge_one(&self, crashed: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(since) = scene.world.crashed(crashed) else { return Ok(()) };
         let id = scene.world.id(crashed);
         // Another process with the id may run.
@@ -69,8 +69,8 @@ impl Completeness {
     }
 }
 
-impl Check<Scene<'_>> for Completeness {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Completeness {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Crashed { node } = *happening {
             self.waiting.insert(node, scene.at);
             self.next.get_or_insert(scene.at + scene.bounds.completeness);
@@ -81,7 +81,7 @@ impl Check<Scene<'_>> for Completeness {
         if self.next.is_some_and(|next| next <= scene.at) { self.judge(scene) } else { Ok(()) }
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         self.judge(scene)
     }
 }

@@ -5,7 +5,7 @@ use bruit_core::wire::{Kind, describe};
 use bruit_core::{MemberState, Time};
 
 use crate::base::{Index, Lookup};
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
@@ -19,7 +19,7 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    fn hear(&mut self, from: Index, to: Index, bytes: &[u8], scene: &Scene<'_>) {
+    fn hear(&mut self, from: Index, to: Index, bytes: &[u8], scene: &CheckContext<'_>) {
         let pair = (from.0, to.0);
         // A period more or less makes no difference to the bound, and few datagrams need to be decoded.
         if self.heard.get(&pair).is_some_and(|last| scene.at < *last + scene.bounds.period) {
@@ -30,7 +30,7 @@ impl Contact {
         }
     }
 
-    fn judge(&self, from: Index, to: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge(&self, from: Index, to: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let id = scene.world.id(to);
         let bound = scene.bounds.contact;
         let free =
@@ -55,15 +55,15 @@ impl Contact {
     }
 }
 
-impl Check<Scene<'_>> for Contact {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Contact {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Delivered { from, to, port: BRUIT_PORT, bytes, damaged: false, .. } = *happening {
             self.hear(from, to, bytes, scene);
         }
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         for from in scene.world.indices().filter(|node| scene.world.joined(*node).is_some()) {
             for to in scene.world.indices().filter(|to| *to != from) {
                 self.judge(from, to, scene)?;

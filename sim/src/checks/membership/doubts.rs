@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Incarnation, MemberChange, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{Scene, change};
+use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
 /// CM16: nobody begins to suspect a running member that a third one reaches, once nothing has changed for 20
@@ -20,7 +20,7 @@ pub(crate) struct Doubts {
 }
 
 /// A member that runs and that another one besides `observer` reaches, as `observer` reaches that one.
-fn has_helper(observer: Index, subject: Index, scene: &Scene<'_>) -> bool {
+fn has_helper(observer: Index, subject: Index, scene: &CheckContext<'_>) -> bool {
     let joins = |a: Index, b: Index| scene.world.undisturbed(a, b).is_some();
     scene.world.indices().any(|helper| {
         ![observer, subject].contains(&helper)
@@ -30,8 +30,8 @@ fn has_helper(observer: Index, subject: Index, scene: &Scene<'_>) -> bool {
     })
 }
 
-impl Check<Scene<'_>> for Doubts {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Doubts {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some((observer, change, member)) = change(happening) else { return Ok(()) };
         if change == MemberChange::Up {
             self.returned.insert(member.id, scene.at);

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use bruit_core::{MemberChange, MemberState, NodeId, Phase, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{Scene, change};
+use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
 /// CM8: checks a node's own state after each event, each Down notice about a member that has left, and the
@@ -20,7 +20,7 @@ impl Farewell {
     /// Whether nothing kept the news of this leave from the observer: either nothing disturbed the two of them and all others
     /// since before the leave, or a member that has heard of it, and that nothing disturbed towards the observer since
     /// before the leave, had the time to pass it on.
-    fn could_hear(&self, observer: Index, subject: Index, left: Time, scene: &Scene<'_>) -> bool {
+    fn could_hear(&self, observer: Index, subject: Index, left: Time, scene: &CheckContext<'_>) -> bool {
         let free = |a: Index, b: Index| {
             a == b || scene.world.undisturbed(a, b).is_some_and(|free| free == Time::ZERO || free < left)
         };
@@ -33,8 +33,8 @@ impl Farewell {
     }
 }
 
-impl Check<Scene<'_>> for Farewell {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Farewell {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Handled { node: index } = *happening {
             let Some(node) = scene.node(index) else { return Ok(()) };
             let state = scene.nodes.view(index, node.id());
@@ -73,7 +73,7 @@ impl Check<Scene<'_>> for Farewell {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         for subject in scene.world.indices() {
             let id = scene.world.id(subject);
             let Some(left) = scene.world.left(subject).filter(|_| !scene.world.is_replaced(subject)) else {

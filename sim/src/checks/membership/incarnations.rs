@@ -11,7 +11,7 @@ use bruit_core::wire::{Alive, Message, Swim, cluster_tag, open};
 use bruit_core::{Command, ElectionMode, Incarnation, MemberState, Node, NodeId, Notice};
 
 use crate::base::Index;
-use crate::checks::scene::{Scene, change};
+use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Memory, Violation};
 use lives::Lives;
 
@@ -51,7 +51,7 @@ impl Incarnations {
         *counter = incarnation.counter.max(*counter);
     }
 
-    fn handled(&mut self, index: Index, node: &Node, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn handled(&mut self, index: Index, node: &Node, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let now = node.incarnation();
         let account = self.accounts.entry(index).or_default();
         let slept = core::mem::replace(&mut account.sleeps, node.quorum().sleeps());
@@ -86,7 +86,7 @@ impl Incarnations {
         Ok(())
     }
 
-    fn delivered(&mut self, to: Index, bytes: &[u8], scene: &Scene<'_>) {
+    fn delivered(&mut self, to: Index, bytes: &[u8], scene: &CheckContext<'_>) {
         let Ok(datagram) = open(bytes, cluster_tag(&scene.config.cluster)) else { return };
         let me = scene.world.id(to);
         let account = self.accounts.entry(to).or_default();
@@ -118,7 +118,7 @@ impl Incarnations {
         observer: Index,
         id: NodeId,
         incarnation: Incarnation,
-        scene: &Scene<'_>,
+        scene: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         // A node that has not handled any event yet has issued the incarnation that it started with.
         for subject in scene.world.processes(id) {
@@ -158,8 +158,8 @@ fn rises(before: Incarnation, now: Incarnation) -> u64 {
     }
 }
 
-impl Check<Scene<'_>> for Incarnations {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Incarnations {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Some((observer, change, member)) = change(happening) {
             if change == bruit_core::MemberChange::Forgotten {
                 self.told.remove(&(observer, member.id));
@@ -227,7 +227,7 @@ impl Check<Scene<'_>> for Incarnations {
         }
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let settled = scene.world.calm().is_some_and(|calm| calm + scene.bounds.agreement <= scene.at);
         if settled { self.lives.judge(scene) } else { Ok(()) }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Command, MemberChange, MemberState, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{Scene, change};
+use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
 /// CM10: judges each join once the bound has passed without a new disturbance.
@@ -32,7 +32,7 @@ struct Waiting {
 }
 
 impl Joining {
-    fn judge(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let again = scene.at + scene.bounds.period;
         let quiet =
             scene.world.calm().filter(|_| scene.world.indices().all(|node| self.is_reachable(node, scene)));
@@ -62,7 +62,7 @@ impl Joining {
     }
 
     /// Judges what a node reports of an address through which it cannot join.
-    fn judge_failure(node: Index, notice: &Notice<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge_failure(node: Index, notice: &Notice<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let (addr, silent) = match notice {
             Notice::SeedSilent { addr, .. } => (*addr, true),
             Notice::SeedOfOtherCluster { addr } => (*addr, false),
@@ -89,12 +89,12 @@ impl Joining {
         Ok(())
     }
 
-    fn is_reachable(&self, node: Index, scene: &Scene<'_>) -> bool {
+    fn is_reachable(&self, node: Index, scene: &CheckContext<'_>) -> bool {
         self.waiting.keys().all(|joiner| scene.world.is_connected(*joiner, node))
     }
 
     /// Judges a join. Returns the time at which it is judged again, if two sides have met just now.
-    fn judge_one(&self, joiner: Index, scene: &Scene<'_>) -> Result<Option<Time>, Violation> {
+    fn judge_one(&self, joiner: Index, scene: &CheckContext<'_>) -> Result<Option<Time>, Violation> {
         let (Some(_), Some(node)) = (scene.world.joined(joiner), scene.node(joiner)) else { return Ok(None) };
         let id = node.id();
         if scene.world.only(id).is_none() || !scene.nodes.is_member(joiner) {
@@ -156,8 +156,8 @@ impl Joining {
     }
 }
 
-impl Check<Scene<'_>> for Joining {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Joining {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Command { node, command: Command::Join { seeds } } = *happening {
             let (since, seeds) = (scene.at, seeds.clone());
             self.waiting.insert(node, Waiting { since, seeds, meets: Time::ZERO });
@@ -183,7 +183,7 @@ impl Check<Scene<'_>> for Joining {
         if self.next.is_some_and(|next| next <= scene.at) { self.judge(scene) } else { Ok(()) }
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         self.judge(scene)
     }
 }

@@ -13,7 +13,7 @@ use bruit_core::{Boot, Command, ElectionMode, Event, MemberState, Node, NodeId, 
 
 use crate::base::{Index, Random};
 use crate::checks::Bounds;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::forge;
 
@@ -88,7 +88,7 @@ impl Lattice {
     }
 
     /// A fresh node that got the updates in this order, twice.
-    fn fed(&self, order: &[usize], scene: &Scene<'_>) -> Node {
+    fn fed(&self, order: &[usize], scene: &CheckContext<'_>) -> Node {
         let boot = Boot::new(FRESH, "fresh", virtual_addr(FRESH.0), 1, [5; 32]);
         let mut config = scene.config.clone();
         // The fresh node and the sender take places in its table that the original does not need.
@@ -118,7 +118,7 @@ impl Lattice {
 
     /// The roots of a fresh node that got the updates in this order and then heard nothing until every member that was
     /// alive had been probed, suspected and called Down.
-    fn settled(&self, order: &[usize], scene: &Scene<'_>) -> [u64; 3] {
+    fn settled(&self, order: &[usize], scene: &CheckContext<'_>) -> [u64; 3] {
         let mut node = self.fed(order, scene);
         // Members that wait for admission are not counted by the node.
         let ids: BTreeSet<NodeId> = self.updates.iter().map(Update::id).collect();
@@ -138,7 +138,7 @@ impl Lattice {
         &self,
         roots: impl Fn(&[usize]) -> [u64; 3],
         orders: u64,
-        scene: &Scene<'_>,
+        scene: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let mut order: Vec<usize> = (0..self.updates.len()).collect();
         let first = roots(&order);
@@ -159,8 +159,8 @@ impl Lattice {
     }
 }
 
-impl Check<Scene<'_>> for Lattice {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Lattice {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Delivered { to, bytes, .. } = *happening
             && to == Index::new(0)
             && self.updates.len() < UPDATES_MAX
@@ -170,7 +170,7 @@ impl Check<Scene<'_>> for Lattice {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if self.updates.is_empty() {
             return Ok(());
         }

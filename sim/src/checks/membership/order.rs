@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{Admission, Command, Member, MemberChange, MemberState, NodeId};
 
 use crate::base::{Index, mix, of_bytes};
-use crate::checks::scene::{Scene, change};
+use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Memory, Violation};
 
 /// What an observer has last reported of a member.
@@ -38,14 +38,14 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    fn save(&mut self, observer: Index, scene: &Scene<'_>) {
+    fn save(&mut self, observer: Index, scene: &CheckContext<'_>) {
         let Some(node) = scene.node(observer) else { return };
         let told = self.told.range((observer, NodeId(0))..=(observer, NodeId(u64::MAX)));
         self.saved.insert(node.id(), told.map(|((_, id), told)| (*id, *told)).collect());
     }
 
     /// A process that goes on from a snapshot does not report again what it had reported before.
-    fn resume(&mut self, observer: Index, scene: &Scene<'_>) {
+    fn resume(&mut self, observer: Index, scene: &CheckContext<'_>) {
         let Some(saved) = scene.node(observer).and_then(|node| self.saved.get(&node.id())) else { return };
         self.told.extend(saved.iter().map(|(id, told)| ((observer, *id), *told)));
     }
@@ -82,8 +82,8 @@ const fn next(state: Option<MemberState>, change: MemberChange) -> Option<Option
     })
 }
 
-impl Check<Scene<'_>> for Order {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Order {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Crashed { node } = *happening {
             self.told.retain(|(observer, _), _| *observer != node);
             self.vetoed.retain(|(observer, _)| *observer != node);
@@ -133,7 +133,7 @@ impl Check<Scene<'_>> for Order {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         for ((observer, id), told) in &self.told {
             if scene.world.joined(*observer).is_none() {
                 continue;

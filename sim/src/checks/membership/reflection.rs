@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bruit_core::wire::{Kind, describe};
 
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::Fate;
 
@@ -19,8 +19,8 @@ pub(crate) struct Reflection {
     left: BTreeMap<SocketAddr, u64>,
 }
 
-impl Check<Scene<'_>> for Reflection {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Reflection {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Forged { from, bytes, fate, .. } => {
                 let copies = if let Fate::Carried { copies, .. } = fate { u64::from(copies) } else { 0 };

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Hearsay, MemberChange, MemberState, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{Scene, change};
+use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
 /// CM6: the time since which each observer suspects a member.
@@ -19,8 +19,8 @@ pub(crate) struct Refutation {
     shown: Option<((Index, NodeId), Time)>,
 }
 
-impl Check<Scene<'_>> for Refutation {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Refutation {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Crashed { node } = *happening {
             self.suspected.retain(|(observer, _), _| *observer != node);
         }
@@ -67,7 +67,7 @@ impl Check<Scene<'_>> for Refutation {
         Err(scene.violation(observer, text))
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         // A freeze postpones the end of a suspicion at most once.
         let bound = scene.bounds.suspicion.1 + scene.bounds.freeze + scene.bounds.period;
         let over = self.suspected.iter().filter(|(_, since)| **since + bound < scene.at);

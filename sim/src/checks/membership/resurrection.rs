@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use bruit_core::{Incarnation, MemberChange, MemberState, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{Scene, change};
+use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
 /// CM3: the highest incarnation at which each observer held each member Down or Left, and the time at which the first
@@ -17,8 +17,8 @@ pub(crate) struct NoResurrection {
     declared: HashMap<(NodeId, Incarnation), Time>,
 }
 
-impl Check<Scene<'_>> for NoResurrection {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for NoResurrection {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Crashed { node } = *happening {
             // The next boot of the observer remembers nothing.
             self.held.retain(|(observer, _), _| *observer != node);

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bruit_core::{MemberChange, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{Scene, change};
+use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
 /// The returns of one member at one observer that are allowed in a minute: those of a link that flaps every ten seconds.
@@ -30,7 +30,7 @@ pub(crate) struct Stability {
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Stability {
-    fn returned(&mut self, observer: Index, id: NodeId, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn returned(&mut self, observer: Index, id: NodeId, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let returns = self.returns.entry((observer, id)).or_default();
         while returns.front().is_some_and(|at| *at + MINUTE < scene.at) {
             returns.pop_front();
@@ -47,7 +47,7 @@ impl Stability {
     /// Judges the members that are held Down by somebody. An observer is healthy towards a member if nothing has disturbed
     /// the two for the time of a refutation. It may hold the member Down for that time, or for the time of a reunion if that
     /// came of a disturbance, which may end in Down within a doubt after its end (check CM2).
-    fn judge(&self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge(&self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let bound = scene.bounds.refutation;
         for (id, down) in &self.down {
             let is_old = |since: &Time| *since + bound < scene.at;
@@ -93,8 +93,8 @@ impl Stability {
     }
 }
 
-impl Check<Scene<'_>> for Stability {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Stability {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Crashed { node } = *happening {
             for down in self.down.values_mut() {
                 down.remove(&node);
@@ -120,7 +120,7 @@ impl Check<Scene<'_>> for Stability {
         self.judge(scene)
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         self.judge(scene)
     }
 }

@@ -8,7 +8,7 @@ use bruit_core::quorum::Reason;
 use bruit_core::{Command, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// The time for which a process that no longer runs may still be reported as a running one with the same id: what it sent
@@ -30,7 +30,7 @@ pub(crate) struct Stopping {
 impl Stopping {
     /// Whether another process than this one has this boot number, or had it at this time or later. A former life of the
     /// process is another one.
-    fn has_other_since(&self, node: Index, boot: u64, since: Time, scene: &Scene<'_>) -> bool {
+    fn has_other_since(&self, node: Index, boot: u64, since: Time, scene: &CheckContext<'_>) -> bool {
         let id = scene.world.id(node);
         let now = self
             .running
@@ -39,7 +39,7 @@ impl Stopping {
         now || self.ended.get(&(id, boot)).is_some_and(|ended| *ended >= since)
     }
 
-    fn notified(&self, node: Index, notice: &Notice<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn notified(&self, node: Index, notice: &Notice<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let id = scene.world.id(node);
         match notice {
             Notice::IdentityConflict { other, stopped } => {
@@ -74,7 +74,7 @@ impl Stopping {
     }
 
     /// Whether a node that was a member has stopped being one although no notice said so.
-    fn handled(&mut self, node: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn handled(&mut self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let boot = scene.nodes.node(node).filter(|_| scene.nodes.is_member(node)).map(Node::boot);
         let former = match boot {
             Some(boot) => self.running.insert(node, boot),
@@ -92,15 +92,15 @@ impl Stopping {
         Ok(())
     }
 
-    fn ended(&mut self, node: Index, scene: &Scene<'_>) {
+    fn ended(&mut self, node: Index, scene: &CheckContext<'_>) {
         if let Some(boot) = self.running.remove(&node) {
             self.ended.insert((scene.world.id(node), boot), scene.at);
         }
     }
 }
 
-impl Check<Scene<'_>> for Stopping {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Stopping {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Notice { node, notice } => self.notified(node, notice, scene)?,
             Happening::Handled { node } => self.handled(node, scene)?,

@@ -7,7 +7,7 @@ use bruit_core::wire::{Kind, describe};
 use bruit_core::{Route, Time};
 
 use crate::base::{Index, Lookup};
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
@@ -15,7 +15,7 @@ use crate::network::BRUIT_PORT;
 /// the two reach each other.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Theft {
-    thieves: BTreeMap<SocketAddr, Thief>,
+    thieves: BTreeMap<SocketAddr, Spoofer>,
     /// What they have said.
     forged: BTreeSet<Vec<u8>>,
     /// When a datagram of the first process last arrived at the second one.
@@ -26,7 +26,7 @@ pub(crate) struct Theft {
 
 /// Somebody who speaks in the name of a process.
 #[derive(Clone, Debug)]
-struct Thief {
+struct Spoofer {
     victim: Index,
     since: Time,
     /// The processes that did not know where the victim is. Who speaks first for a member that has moved without
@@ -35,18 +35,22 @@ struct Thief {
 }
 
 impl Theft {
-    fn meet(&self, victim: Index, scene: &Scene<'_>) -> Thief {
+    fn meet(&self, victim: Index, scene: &CheckContext<'_>) -> Spoofer {
         let knows = |by: &Index| {
             let held = scene.node(*by).and_then(|node| node.member(scene.world.id(victim)));
             let is_at = |addr| held.is_some_and(|held| held.addr == addr || held.route == Route::At(addr));
             self.moved.get(&victim).is_none_or(|addr| is_at(*addr))
         };
-        Thief { victim, since: scene.at, strangers: scene.world.indices().filter(|by| !knows(by)).collect() }
+        Spoofer {
+            victim,
+            since: scene.at,
+            strangers: scene.world.indices().filter(|by| !knows(by)).collect(),
+        }
     }
 
     /// Whether a process must know that the victim is not at the address of the thief.
-    fn is_judged(&self, by: Index, thief: &Thief, scene: &Scene<'_>) -> bool {
-        let Thief { victim, since, ref strangers } = *thief;
+    fn is_judged(&self, by: Index, thief: &Spoofer, scene: &CheckContext<'_>) -> bool {
+        let Spoofer { victim, since, ref strangers } = *thief;
         let Some(free) = scene.world.undisturbed(by, victim) else { return false };
         // While it is heard from nowhere else, the member may be looked for there.
         let is_recent = free > Time::ZERO && scene.at <= free + scene.bounds.doubt;
@@ -56,8 +60,8 @@ impl Theft {
     }
 }
 
-impl Check<Scene<'_>> for Theft {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Theft {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Forged { name, from, bytes, .. } => {
                 if !self.thieves.contains_key(&from) {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{NodeId, Notice, Phase, Time};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// The epochs that the processes of one id may use after a twin has started, for each of them beyond the first: as many
@@ -29,8 +29,8 @@ struct Conflict {
     epochs: usize,
 }
 
-impl Check<Scene<'_>> for Twins {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Twins {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Cloned { id, .. } => {
                 let conflict = self.conflicts.entry(id).or_default();
@@ -76,7 +76,7 @@ impl Check<Scene<'_>> for Twins {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         for (id, conflict) in &self.conflicts {
             let processes = scene.world.processes(*id);
             let runs = |node: &&Index| scene.world.joined(**node).is_some() && scene.nodes.is_member(**node);

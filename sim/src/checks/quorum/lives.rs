@@ -6,7 +6,7 @@ use bruit_core::quorum::Roster;
 use bruit_core::{Command, Life, Node, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
 /// CQ3: judged when a process begins to follow a roster of another origin, or one from its disk.
@@ -25,7 +25,7 @@ pub(crate) struct Lives {
 }
 
 impl Lives {
-    fn judge(&mut self, index: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge(&mut self, index: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let was_ordered = self.ordered.remove(&index);
         let Some(node) = scene.node(index) else { return Ok(()) };
         let quorum = node.quorum();
@@ -55,7 +55,7 @@ impl Lives {
         Ok(())
     }
 
-    fn is_together(&self, index: Index, roster: &Roster, scene: &Scene<'_>) -> bool {
+    fn is_together(&self, index: Index, roster: &Roster, scene: &CheckContext<'_>) -> bool {
         let origin = life(index, scene).origin();
         let voters = || roster.nodes.iter().filter(|(_, seat)| seat.voter && roster.is_active(&seat.domain));
         let has_voters = voters().next().is_some();
@@ -72,7 +72,7 @@ impl Lives {
     }
 
     /// Whether a process must know that somebody holds a roster of another origin. Voters without a roster do not count then.
-    fn is_disputed(&self, index: Index, scene: &Scene<'_>) -> bool {
+    fn is_disputed(&self, index: Index, scene: &CheckContext<'_>) -> bool {
         let own = life(index, scene).origin();
         let bound = scene.bounds.agreement;
         let is_old = |at: Option<&Time>| at.is_some_and(|at| *at + bound <= scene.at);
@@ -92,17 +92,17 @@ fn knows_none(node: &Node) -> bool {
     quorum.roster().is_some() && !quorum.sleeps() && quorum.life().is_unknown()
 }
 
-fn life(index: Index, scene: &Scene<'_>) -> Life {
+fn life(index: Index, scene: &CheckContext<'_>) -> Life {
     scene.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
 }
 
 /// Whether something was so at a time from which others may not know yet that it has ended.
-fn is_recent(at: Option<&Time>, scene: &Scene<'_>) -> bool {
+fn is_recent(at: Option<&Time>, scene: &CheckContext<'_>) -> bool {
     at.is_some_and(|at| *at + scene.bounds.completeness + scene.bounds.freeze >= scene.at)
 }
 
-impl Check<Scene<'_>> for Lives {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Lives {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Command { node, command: Command::ChangeRoster(_) }
             | Happening::Cloned { node, .. }
@@ -115,7 +115,7 @@ impl Check<Scene<'_>> for Lives {
     }
 
     /// In the end all members of a side are of one life, if anybody follows a roster there.
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(calm) = scene.world.calm() else { return Ok(()) };
         let Some(sides) = scene.world.sides().filter(|_| calm + scene.bounds.agreement <= scene.at) else {
             return Ok(());

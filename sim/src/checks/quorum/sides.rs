@@ -7,7 +7,7 @@ use bruit_core::quorum::{QuorumState, RosterVersion, Tally};
 use bruit_core::{Life, Time};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// The time between two judgements.
@@ -20,7 +20,7 @@ pub(crate) struct Sides {
 }
 
 impl Sides {
-    fn judge(scene: &Scene<'_>, is_end: bool) -> Result<(), Violation> {
+    fn judge(scene: &CheckContext<'_>, is_end: bool) -> Result<(), Violation> {
         let Some(calm) = scene.world.calm() else { return Ok(()) };
         let bound =
             if is_end { scene.bounds.agreement } else { scene.bounds.completeness + scene.bounds.freeze };
@@ -32,7 +32,12 @@ impl Sides {
         Ok(())
     }
 
-    fn judge_one(index: Index, members: &[Index], scene: &Scene<'_>, is_end: bool) -> Result<(), Violation> {
+    fn judge_one(
+        index: Index,
+        members: &[Index],
+        scene: &CheckContext<'_>,
+        is_end: bool,
+    ) -> Result<(), Violation> {
         let version =
             |node: &Index| scene.node(*node).map_or(RosterVersion::NONE, |node| node.quorum().version());
         // Rosters that sleep wait for their voters, or for an operator, and are no reason to agree (rule E17).
@@ -77,8 +82,8 @@ impl Sides {
     }
 }
 
-impl Check<Scene<'_>> for Sides {
-    fn observe(&mut self, _: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Sides {
+    fn observe(&mut self, _: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if scene.at < self.next {
             return Ok(());
         }
@@ -86,7 +91,7 @@ impl Check<Scene<'_>> for Sides {
         Self::judge(scene, false)
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         Self::judge(scene, true)
     }
 }

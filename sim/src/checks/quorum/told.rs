@@ -7,7 +7,7 @@ use bruit_core::{Life, Notice, Phase, Time};
 
 use super::is_one_cluster;
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CQ4: judged when a process takes a roster of another life, and at its ticks while its roster sleeps.
@@ -31,7 +31,7 @@ struct Known {
 }
 
 impl Told {
-    fn judge(&mut self, index: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge(&mut self, index: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let was_ticked = self.ticked.take() == Some(index);
         let Some(node) = scene.node(index) else { return Ok(()) };
         let known = self.processes.entry(index).or_default();
@@ -61,8 +61,8 @@ impl Told {
     }
 }
 
-impl Check<Scene<'_>> for Told {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Told {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Notice { node, notice: Notice::LeftAside { life, .. } } => {
                 self.processes.entry(node).or_default().left.push(*life);

@@ -6,7 +6,7 @@ use bruit_core::quorum::{NodeStatus, QuorumState, Reason, Tally};
 use bruit_core::{Node, Notice};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CQ1: counts the votes of each node itself, after each event.
@@ -17,7 +17,7 @@ pub(crate) struct Votes {
 }
 
 impl Votes {
-    fn judge(index: Index, node: &Node, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn judge(index: Index, node: &Node, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let quorum = node.quorum();
         let Some(roster) = quorum.roster() else { return Ok(()) };
         scene.judges();
@@ -50,8 +50,8 @@ impl Votes {
     }
 }
 
-impl Check<Scene<'_>> for Votes {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Votes {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Handled { node } if scene.nodes.is_member(node) => {
                 scene.node(node).map_or(Ok(()), |inside| Self::judge(node, inside, scene))

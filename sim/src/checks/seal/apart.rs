@@ -7,7 +7,7 @@ use bruit_core::wire::KeyIds;
 use bruit_core::{Command, NodeId, Notice, Time};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CF4: judged at the end, of members that were left alone with their present keys for long enough.
@@ -22,20 +22,20 @@ pub(crate) struct Apart {
 }
 
 impl Apart {
-    fn is_told(&self, scene: &Scene<'_>, observer: Index, other: Index) -> bool {
+    fn is_told(&self, scene: &CheckContext<'_>, observer: Index, other: Index) -> bool {
         self.alone.contains(&observer) || self.told.contains(&(observer, scene.world.id(other)))
     }
 
     /// Since when two members could have told each other of their keys.
-    fn since(&self, scene: &Scene<'_>, a: Index, b: Index) -> Option<Time> {
+    fn since(&self, scene: &CheckContext<'_>, a: Index, b: Index) -> Option<Time> {
         let joined = scene.world.joined(a)?.max(scene.world.joined(b)?);
         let changed = [a, b].map(|index| self.changed.get(&index).copied().unwrap_or_default());
         Some(scene.world.undisturbed(a, b)?.max(joined).max(changed[0]).max(changed[1]))
     }
 }
 
-impl Check<Scene<'_>> for Apart {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Apart {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Notice { node, notice } => match notice {
                 Notice::NoSharedKey { id: of, .. }
@@ -52,7 +52,7 @@ impl Check<Scene<'_>> for Apart {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let config = &scene.config.membership;
         let within = config.heal_interval + 2 * scene.bounds.period + Duration::from_secs(10);
         for (a, b) in scene.world.indices().flat_map(|a| scene.world.indices().map(move |b| (a, b))) {

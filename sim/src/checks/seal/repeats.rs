@@ -4,7 +4,7 @@ use bruit_core::wire::describe;
 use bruit_core::{Event, Incarnation, MemberState, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CF5: judged at each datagram of an encrypted cluster that comes again.
@@ -41,8 +41,8 @@ impl Repeats {
     }
 }
 
-impl Check<Scene<'_>> for Repeats {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Repeats {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Replayed { to, bytes } => {
                 // A datagram that names no receiver is new to a process that has started since.

@@ -5,7 +5,7 @@ use bruit_core::limits::ENDS_KEYS_AFTER;
 use core::time::Duration;
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation, calendar};
 
 /// A new key needs at most so long in a group that nothing disturbs: the members that have it double in two seconds.
@@ -17,12 +17,12 @@ const ENDS_WITHIN: Duration = Duration::from_secs(ENDS_KEYS_AFTER.as_secs() + 30
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OneRing;
 
-impl Check<Scene<'_>> for OneRing {
-    fn observe(&mut self, _: &Happening<'_>, _: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for OneRing {
+    fn observe(&mut self, _: &Happening<'_>, _: &CheckContext<'_>) -> Result<(), Violation> {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(calm) = scene.world.calm().filter(|_| scene.world.is_whole()) else { return Ok(()) };
         let since = |index: Index| scene.world.joined(index).map(|joined| joined.max(calm));
         let is_settled = |index: &Index| since(*index).is_some_and(|since| since + SPREADS_WITHIN < scene.at);
@@ -53,14 +53,14 @@ impl Check<Scene<'_>> for OneRing {
 }
 
 /// Whether a member has neither a key nor a later one that has replaced it. It may have missed the one between.
-fn lacks(scene: &Scene<'_>, index: Index, key: KeyId) -> bool {
+fn lacks(scene: &CheckContext<'_>, index: Index, key: KeyId) -> bool {
     let keyring = scene.node(index).and_then(|node| node.keyring());
     let has_later = || keyring?.rotations().find(|(_, rotation)| rotation.replaces.contains(key));
     reads(scene, index, key) == Some(false) && has_later().is_none()
 }
 
 /// Whether a member reads what is encrypted under a key; `None` if it has no keys.
-fn reads(scene: &Scene<'_>, index: Index, key: KeyId) -> Option<bool> {
+fn reads(scene: &CheckContext<'_>, index: Index, key: KeyId) -> Option<bool> {
     scene.node(index)?.keyring().map(|keyring| keyring.ids().any(|id| id == key))
 }
 

@@ -3,15 +3,15 @@
 use bruit_core::wire::describe;
 use bruit_core::{KeyId, Keyring};
 
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CF1: judged at each datagram of a cluster with key files.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sealed;
 
-impl Check<Scene<'_>> for Sealed {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Sealed {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Happening::Encrypted { from, bytes, .. } = *happening else { return Ok(()) };
         let Some(node) = scene.node(from) else { return Ok(()) };
         scene.judges();

@@ -2,7 +2,7 @@
 
 use bruit_core::wire::{Kind, describe};
 
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CF2: no quarter of a key stands in a datagram, be it encrypted or not, nor in a serialised node.
@@ -26,8 +26,8 @@ fn passes_key(datagram: &[u8]) -> bool {
     describe(datagram).is_ok_and(|datagram| datagram.kinds().any(|kind| kind == Kind::NewKey))
 }
 
-impl Check<Scene<'_>> for Secret {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Secret {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let (from, bytes) = match *happening {
             Happening::Encrypted { from, bytes, keys } => {
                 if self.quarters.len() < 4 * keys.len() {
@@ -51,7 +51,7 @@ impl Check<Scene<'_>> for Secret {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if self.quarters.is_empty() {
             return Ok(());
         }

@@ -6,7 +6,7 @@ use std::panic::catch_unwind;
 
 use bruit_core::Node;
 
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// A node with fewer than eight members is checked after one event in eight, and one with twice as many half as often, because
@@ -37,8 +37,8 @@ impl Bookkeeping {
     }
 }
 
-impl Check<Scene<'_>> for Bookkeeping {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Bookkeeping {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Happening::Handled { node: index } = *happening else { return Ok(()) };
         let Some(node) = scene.node(index) else { return Ok(()) };
         self.events += 1;
@@ -52,7 +52,7 @@ impl Check<Scene<'_>> for Bookkeeping {
         }
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         for index in scene.world.indices() {
             let failed = scene.node(index).and_then(Self::judge);
             if let Some(text) = failed {

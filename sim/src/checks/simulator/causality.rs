@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bruit_core::Time;
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::Fate;
 
@@ -21,8 +21,8 @@ pub(crate) struct Causality {
     addressed: BTreeMap<Index, Time>,
 }
 
-impl Check<Scene<'_>> for Causality {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Causality {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::NetworkChanged => self.network_changed = Some(scene.at),
             Happening::Started { node } | Happening::Cloned { node, .. } | Happening::Moved { node, .. } => {

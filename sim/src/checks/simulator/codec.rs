@@ -2,7 +2,7 @@
 
 use bruit_core::wire::{self, Message};
 
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
@@ -33,8 +33,8 @@ impl Codec {
     }
 }
 
-impl Check<Scene<'_>> for Codec {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Codec {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Happening::Sent { from, port: BRUIT_PORT, bytes, .. } = happening else { return Ok(()) };
         let Some(node) = scene.node(*from) else { return Ok(()) };
         scene.judges();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::Fate;
 
@@ -20,7 +20,7 @@ pub(crate) struct Conservation {
 }
 
 impl Conservation {
-    fn carried(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn carried(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Sent { from, fate, .. } | Happening::Forged { name: from, fate, .. } => {
                 let copies = match fate {
@@ -44,8 +44,8 @@ impl Conservation {
     }
 }
 
-impl Check<Scene<'_>> for Conservation {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Conservation {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(traffic) = scene.nodes.traffic() else { return Ok(()) };
         if *self.complete.get_or_insert(traffic.counters.sent == 0) {
             self.carried(happening, scene)?;
@@ -64,7 +64,7 @@ impl Check<Scene<'_>> for Conservation {
         Err(scene.violation_of_cluster(text))
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(traffic) = scene.nodes.traffic().filter(|_| self.complete == Some(true)) else {
             return Ok(());
         };

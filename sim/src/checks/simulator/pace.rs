@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bruit_core::wire::describe;
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// The most datagrams that one process may send in a simulated second. A payload of the greatest length to a thousand members
@@ -20,8 +20,8 @@ pub(crate) struct Pace {
     sent: BTreeMap<Index, u32>,
 }
 
-impl Check<Scene<'_>> for Pace {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Pace {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Happening::Sent { from, bytes, .. } = *happening else { return Ok(()) };
         let second = scene.at.as_millis() / 1_000;
         if self.second != second {

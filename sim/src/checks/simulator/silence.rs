@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Node, NodeId, Slot, Time};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 use crate::process::Status;
 
@@ -38,7 +38,7 @@ impl Silence {
         None
     }
 
-    fn ticked(&self, node: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn ticked(&self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(inside) = scene.node(node) else { return Ok(()) };
         let (wanted, local) = (Node::next_wake(inside), scene.nodes.local_now(node));
         if wanted.is_some_and(|wanted| wanted <= local) || self.resumed.get(&node) == Some(&scene.at) {
@@ -51,7 +51,12 @@ impl Silence {
         Err(scene.violation(node, text))
     }
 
-    fn durable(&mut self, node: Index, write: (Slot, u64), scene: &Scene<'_>) -> Result<(), Violation> {
+    fn durable(
+        &mut self,
+        node: Index,
+        write: (Slot, u64),
+        scene: &CheckContext<'_>,
+    ) -> Result<(), Violation> {
         let writing = self.writing.entry(node).or_default();
         match writing.iter().position(|begun| *begun == write) {
             Some(position) => {
@@ -69,8 +74,8 @@ impl Silence {
     }
 }
 
-impl Check<Scene<'_>> for Silence {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Silence {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match Self::active(happening).map(|node| (node, scene.nodes.status(node))) {
             Some((node, status @ (Status::Crashed | Status::Paused))) => {
                 return Err(scene.violation(node, format!("is active while {status:?}")));

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{NodeId, Notice, Version};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
 /// CK1: judged whenever a map changes, and once at the end, if nothing has changed for the agreement bound.
@@ -20,14 +20,14 @@ pub(crate) struct Copies {
 }
 
 /// The values of one owner as a reader shows them.
-fn read(reader: Index, owner: NodeId, scene: &Scene<'_>) -> Vec<(String, Vec<u8>, Version)> {
+fn read(reader: Index, owner: NodeId, scene: &CheckContext<'_>) -> Vec<(String, Vec<u8>, Version)> {
     let Some(node) = scene.nodes.node(reader) else { return Vec::new() };
     let values = node.store().map(owner, "");
     values.map(|value| (value.key.into_owned(), value.bytes.into_owned(), value.version)).collect()
 }
 
-impl Check<Scene<'_>> for Copies {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Copies {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Restarted { node, memory: Memory::Snapshot } = *happening {
             let epoch = scene.node(node).map(|inside| inside.incarnation().epoch);
             self.repeated.extend(epoch.map(|epoch| (scene.world.id(node), epoch)));
@@ -53,7 +53,7 @@ impl Check<Scene<'_>> for Copies {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let calm = scene.world.calm().is_some_and(|calm| calm + scene.bounds.agreement <= scene.at);
         let Some(sides) = scene.world.sides().filter(|_| calm) else { return Ok(()) };
         for side in sides {

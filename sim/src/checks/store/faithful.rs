@@ -7,7 +7,7 @@ use bruit_core::store::{Change, Cursor};
 use bruit_core::{Command, NodeId, Notice, Version, Write};
 
 use crate::base::{Index, of_bytes};
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CK2: judges each change that a node shows.
@@ -29,7 +29,7 @@ struct Reader {
 }
 
 impl Faithful {
-    fn on_changes(&mut self, node: Index, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn on_changes(&mut self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(inside) = scene.node(node) else { return Ok(()) };
         let store = inside.store();
         let new = || Reader { cursor: store.cursor(), seen: BTreeMap::new() };
@@ -70,8 +70,8 @@ impl Faithful {
     }
 }
 
-impl Check<Scene<'_>> for Faithful {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Faithful {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Command { node, command: Command::Write(writes) } => {
                 self.asked.insert(node, writes.clone());

@@ -7,7 +7,7 @@ use bruit_core::store::{Change, Cursor, Maps};
 use bruit_core::{NodeId, Notice};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// Values by owner and key. A new process of an owner that writes the same values again changes nothing (rule D4).
@@ -34,8 +34,8 @@ fn all(store: &Maps<'_>) -> Known {
     values.collect()
 }
 
-impl Check<Scene<'_>> for Watched {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &Scene<'_>) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Watched {
+    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.watchers.remove(&node);
@@ -65,7 +65,7 @@ impl Check<Scene<'_>> for Watched {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         // A node that has stopped tells nothing any more, and values end there as well.
         for (node, watcher) in self.watchers.iter().filter(|(node, _)| scene.nodes.is_member(**node)) {
             let Some(inside) = scene.node(*node) else { continue };

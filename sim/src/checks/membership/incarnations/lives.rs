@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{Incarnation, NodeId};
 
 use crate::base::Index;
-use crate::checks::scene::Scene;
+use crate::checks::scene::CheckContext;
 use crate::kernel::{Memory, Violation};
 
 /// The incarnations of ended lives, as far as any other member has reported them to its application.
@@ -38,7 +38,7 @@ impl Lives {
         *counter = incarnation.counter.max(*counter);
     }
 
-    fn is_present(&self, id: NodeId, incarnation: Incarnation, scene: &Scene<'_>) -> bool {
+    fn is_present(&self, id: NodeId, incarnation: Incarnation, scene: &CheckContext<'_>) -> bool {
         scene.world.processes(id).iter().any(|process| {
             let used = self.issued.get(process).and_then(|epochs| epochs.get(&incarnation.epoch).copied());
             // A node that has not handled any event yet has issued the incarnation that it started with.
@@ -54,7 +54,7 @@ impl Lives {
         observer: Index,
         id: NodeId,
         incarnation: Incarnation,
-        scene: &Scene<'_>,
+        scene: &CheckContext<'_>,
     ) {
         self.reported.entry(id).or_default().insert(incarnation);
         let held = self.held.entry((observer, id)).or_insert(incarnation);
@@ -77,7 +77,7 @@ impl Lives {
     }
 
     /// The life of a process ends, as does all that it knows of others.
-    pub(super) fn crash(&mut self, node: Index, scene: &Scene<'_>) {
+    pub(super) fn crash(&mut self, node: Index, scene: &CheckContext<'_>) {
         self.issued.remove(&node);
         self.held.retain(|(observer, _), _| *observer != node);
         self.held_ended.retain(|(observer, _), _| *observer != node);
@@ -107,7 +107,7 @@ impl Lives {
     }
 
     /// A process goes on from a snapshot: the life that was saved has not ended, up to the incarnation that it was at.
-    pub(super) fn resume(&mut self, node: Index, scene: &Scene<'_>) {
+    pub(super) fn resume(&mut self, node: Index, scene: &CheckContext<'_>) {
         self.restarted.insert(node);
         self.unaware.insert(node);
         let Some(process) = scene.node(node) else { return };
@@ -122,7 +122,7 @@ impl Lives {
 
     /// Judges the present life of each restarted process: it is above every ended life that a running process holds, and
     /// equal to none that any process ever held, unless only those who hold the ended life can tell it.
-    pub(super) fn judge(&self, scene: &Scene<'_>) -> Result<(), Violation> {
+    pub(super) fn judge(&self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let is_member = |node: Index| scene.world.joined(node).is_some() && scene.nodes.is_member(node);
         for index in self.restarted.iter().copied().filter(|node| is_member(*node)) {
             let Some(node) = scene.node(index) else { continue };

@@ -1,23 +1,23 @@
 use super::*;
-use crate::network::spot::Family;
+use crate::network::endpoint::Family;
 
 const FIRST: Lan = Lan { number: 1, family: Family::Ipv4 };
 const SIXTH: Lan = Lan { number: 0, family: Family::Ipv6 };
 
 /// An address book of `count` processes, and no roads yet.
-fn world(count: u32) -> (AddressBook, Roads) {
+fn world(count: u32) -> (AddressBook, Topology) {
     let mut book = AddressBook::default();
     (0..count).for_each(|index| _ = book.assign(Index(index)));
-    (book, Roads::default())
+    (book, Topology::default())
 }
 
 /// The receiver of a datagram, and the source that it sees.
-fn send(roads: &mut Roads, book: &AddressBook, from: u32, to: &str) -> Option<(u32, String)> {
+fn send(roads: &mut Topology, book: &AddressBook, from: u32, to: &str) -> Option<(u32, String)> {
     send_at(roads, book, Time::ZERO, (from, SOCKET_PORT), to)
 }
 
 fn send_at(
-    roads: &mut Roads,
+    roads: &mut Topology,
     book: &AddressBook,
     now: Time,
     (from, port): (u32, u16),

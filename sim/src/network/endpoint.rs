@@ -1,14 +1,14 @@
-//! Addresses beside the usual ones. A process has the same number in every network, so its number and the
-//! network give the address, and the address gives them back:
+//! Addresses beyond the default network. A process has the same number in every network, so an address maps
+//! one-to-one to a process number and a network:
 //!
-//! | address of process number 5 | where |
+//! | address of process number 5 | meaning |
 //! |---|---|
-//! | `10.0.0.5:7569` | the usual network |
+//! | `10.0.0.5:7569` | the default network |
 //! | `13.0.0.5:7569` | network 3 |
 //! | `[fd00:0:0:3::5]:7569` | network 3, over IPv6 |
-//! | `100.0.0.5:20569` | the external side of its NAT, in the usual network |
-//! | `101.0.0.5:7569` | a service, in the usual network |
-//! | `102.0.0.5:7569` | its spoofer, in the usual network |
+//! | `100.0.0.5:20569` | the external side of its NAT, in the default network |
+//! | `101.0.0.5:7569` | a service, in the default network |
+//! | `102.0.0.5:7569` | a spoofer that impersonates it, in the default network |
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -36,7 +36,7 @@ pub enum Family {
     Ipv6,
 }
 
-/// A network, in which its processes reach each other. Network 0 over IPv4 is the usual one.
+/// A network whose processes can reach each other. IPv4 network 0 is the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Lan {
     pub(crate) number: u8,
@@ -47,7 +47,7 @@ impl Lan {
     pub(crate) const USUAL: Self = Self { number: 0, family: Family::Ipv4 };
 }
 
-/// What an address leads to.
+/// The kind of host behind an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     /// A process in this network.
@@ -57,18 +57,18 @@ pub(crate) enum Side {
     /// One of the processes of a service.
     Service,
     /// Somebody who speaks in the name of a process.
-    Thief,
+    Spoofer,
 }
 
-/// An address and port, taken apart.
+/// A socket address, split into its components.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Spot {
+pub(crate) struct Endpoint {
     pub(crate) number: AddressNumber,
     pub(crate) side: Side,
     pub(crate) port: u16,
 }
 
-impl Spot {
+impl Endpoint {
     /// The address of a process in a network, at its usual port.
     pub(crate) const fn inside(number: AddressNumber, lan: Lan) -> Self {
         Self { number, side: Side::Inside(lan), port: SOCKET_PORT }
@@ -80,14 +80,14 @@ impl Spot {
 
     /// The address of the spoofer that impersonates a process.
     pub(crate) const fn thief(victim: AddressNumber) -> Self {
-        Self { number: victim, side: Side::Thief, port: SOCKET_PORT }
+        Self { number: victim, side: Side::Spoofer, port: SOCKET_PORT }
     }
 
     /// The network in which the address can be reached.
     pub(crate) const fn lan(self) -> Lan {
         match self.side {
             Side::Inside(lan) => lan,
-            Side::Outside | Side::Service | Side::Thief => Lan::USUAL,
+            Side::Outside | Side::Service | Side::Spoofer => Lan::USUAL,
         }
     }
 
@@ -101,7 +101,7 @@ impl Spot {
             }
             Side::Outside => OUTSIDE,
             Side::Service => SERVICE,
-            Side::Thief => THIEF,
+            Side::Spoofer => THIEF,
         };
         SocketAddr::new(IpAddr::V4(self.number.ip(first)), self.port)
     }
@@ -127,7 +127,7 @@ impl Spot {
         match first {
             OUTSIDE => Some(Side::Outside),
             SERVICE => Some(Side::Service),
-            THIEF => Some(Side::Thief),
+            THIEF => Some(Side::Spoofer),
             _ => {
                 let number = first.checked_sub(USUAL).filter(|number| *number <= NETWORKS_MAX)?;
                 Some(Side::Inside(Lan { number, family: Family::Ipv4 }))
@@ -143,16 +143,16 @@ mod tests {
     #[test]
     fn each_address_is_read_as_it_was_written() {
         let number = AddressNumber::new(0x01_0205).expect("it is a number");
-        let sides = [Side::Outside, Side::Service, Side::Thief].into_iter();
+        let sides = [Side::Outside, Side::Service, Side::Spoofer].into_iter();
         let lans = [0, 1, NETWORKS_MAX].into_iter().flat_map(|number| {
             [Family::Ipv4, Family::Ipv6].map(|family| Side::Inside(Lan { number, family }))
         });
         for side in sides.chain(lans) {
-            let spot = Spot { number, side, port: 20_001 };
-            assert_eq!(Spot::read(spot.addr()), Some(spot), "{}", spot.addr());
+            let spot = Endpoint { number, side, port: 20_001 };
+            assert_eq!(Endpoint::read(spot.addr()), Some(spot), "{}", spot.addr());
         }
         for nobody in ["9.0.0.1:7569", "91.0.0.1:7569", "10.0.0.0:7569", "[fd01::1]:7569", "[::1]:7569"] {
-            assert_eq!(Spot::read(nobody.parse().expect("an address")), None, "{nobody}");
+            assert_eq!(Endpoint::read(nobody.parse().expect("an address")), None, "{nobody}");
         }
     }
 }

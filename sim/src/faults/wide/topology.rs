@@ -1,5 +1,5 @@
-//! The kinds of fault of roads: members in several networks, addresses that change, translators, services,
-//! thieves, and the loss of a whole site.
+//! Topology faults: members in several networks, address changes, NATs, service addresses, spoofers, and the
+//! loss of a whole site.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "only the kinds of roads are drawn here")]
 

@@ -1,4 +1,4 @@
-//! The operations that decide at which addresses processes reach each other.
+//! Operations that determine the addresses at which processes reach each other.
 
 use core::net::{Ipv4Addr, SocketAddr};
 use core::time::Duration;
@@ -12,7 +12,8 @@ use super::op::Op;
 use super::sim::Sim;
 use crate::base::{Index, of_bytes};
 use crate::network::{
-    BRUIT_PORT, Datagram, DropReason, End, Family, Fate, Lan, NETWORKS_MAX, Spot, Translation, Verdict, forge,
+    BRUIT_PORT, Datagram, DropReason, End, Endpoint, Family, Fate, Lan, NETWORKS_MAX, Translation, Verdict,
+    forge,
 };
 use crate::process::queue::Due;
 use crate::process::{Process, Status};
@@ -178,11 +179,11 @@ impl<P: Process> Sim<P> {
     /// Sends a datagram in the name of a process, over its links.
     fn send_for(&mut self, victim: Index, to: SocketAddr, bytes: &[u8]) -> Result<(), Violation> {
         let now = self.cluster.now;
-        let source = Spot::thief(self.cluster.places[victim.get()].host.address);
+        let source = Endpoint::thief(self.cluster.places[victim.get()].host.address);
         let end = self.cluster.network.roads_mut().arrive(now, source, to, &self.cluster.addresses);
         let (owner, target) = match end {
             Some(End::Process(owner, target)) => (Some(owner), Some(target)),
-            Some(End::Thief(_)) | None => (None, None),
+            Some(End::Spoofer(_)) | None => (None, None),
         };
         self.applied.forged += 1;
         let fate = match (self.cluster.network.send(now, victim, owner, bytes.len()), target) {

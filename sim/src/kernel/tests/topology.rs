@@ -1,4 +1,4 @@
-//! Addresses in several networks, addresses that change untold, and those who speak in the name of others.
+//! Tests for multiple networks, silent address changes and spoofing.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -75,7 +75,7 @@ fn a_member_behind_a_translator_joins_at_the_port_that_others_see() {
     assert_eq!(node.addr().to_string(), "100.0.0.4:20569");
 }
 
-/// Counts the datagrams that come in the name of somebody else, and those that answer them.
+/// Counts spoofed datagrams and the responses to them.
 struct Forged(std::rc::Rc<core::cell::Cell<u32>>);
 
 impl Check<Cluster<Node>> for Forged {
@@ -104,7 +104,7 @@ fn a_thief_speaks_for_a_member_and_answers_if_it_is_to() {
     assert!(count(true) >= 8);
 }
 
-/// A process that keeps the sources of the datagrams that it receives.
+/// A process that records the source address of each datagram that it receives.
 #[derive(Default)]
 struct Listener(Vec<SocketAddr>);
 

@@ -1,9 +1,10 @@
-//! Roads: which processes reach each other at all, at which address, and which source a datagram then shows.
+//! The network topology: which processes can reach each other, at which addresses, and with which source
+//! address.
 //!
-//! Without any of this each process has one address and reaches all others. It may have addresses in several
-//! networks, sit behind a translator, or be one of those that a service address leads to. A datagram shows
-//! the address that its sender has in the network of the receiver. If it has none there, nothing is
-//! delivered. Cuts lie between processes, whatever the addresses.
+//! By default each process has one address and reaches all others. A process may instead have addresses in
+//! several networks, be behind a NAT, or be a backend of a service address. A datagram's source is the
+//! sender's address in the receiver's network; without such an address the datagram is not delivered.
+//! Partitions apply to processes, regardless of their addresses.
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,20 +12,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::Time;
 
 use super::address::{AddressBook, AddressNumber, SOCKET_PORT};
-use super::spot::{Lan, Side, Spot};
-use super::translator::{PUBLISHED, Translation, Translator};
+use super::endpoint::{Endpoint, Lan, Side};
+use super::nat::{Nat, PUBLISHED, Translation};
 use crate::base::{Index, mix};
 
-/// The ways of one process.
+/// The networks and the NAT of one process.
 #[derive(Clone, Debug)]
-struct Ways {
+struct HostNetworks {
     lans: BTreeSet<Lan>,
-    translator: Option<Translator>,
+    translator: Option<Nat>,
     /// How many further sockets the process has opened. It reads the usual one and the latest of these.
     sockets: u16,
 }
 
-impl Default for Ways {
+impl Default for HostNetworks {
     fn default() -> Self {
         let mut lans = BTreeSet::new();
         lans.insert(Lan::USUAL);
@@ -32,7 +33,7 @@ impl Default for Ways {
     }
 }
 
-impl Ways {
+impl HostNetworks {
     fn reads(&self, port: u16) -> bool {
         port == SOCKET_PORT || self.sockets > 0 && port == SOCKET_PORT + self.sockets
     }
@@ -52,11 +53,11 @@ impl Ways {
     }
 }
 
-/// Where a datagram goes.
+/// The recipient of a datagram, and the source address that it sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Road {
+pub(crate) struct Destination {
     /// The source that the receiver sees.
-    pub(crate) source: Spot,
+    pub(crate) source: Endpoint,
     pub(crate) end: End,
 }
 
@@ -65,13 +66,13 @@ pub(crate) enum End {
     /// The process with this address.
     Process(Index, AddressNumber),
     /// The spoofer that impersonates this process.
-    Thief(Index),
+    Spoofer(Index),
 }
 
-/// All that differs from one address for each process.
+/// All deviations from the default of one address per process.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Roads {
-    hosts: BTreeMap<Index, Ways>,
+pub(crate) struct Topology {
+    hosts: BTreeMap<Index, HostNetworks>,
     /// The processes that start without an address and learn it from others.
     learners: BTreeSet<Index>,
     /// The processes whose address has changed since they were last told it.
@@ -82,7 +83,7 @@ pub(crate) struct Roads {
     stolen: BTreeSet<Index>,
 }
 
-impl Roads {
+impl Topology {
     /// Gives a process an address in one more network; with `only` it has none elsewhere.
     pub(crate) fn add(&mut self, node: Index, lan: Lan, only: bool) {
         let ways = self.hosts.entry(node).or_default();
@@ -95,7 +96,7 @@ impl Roads {
     pub(crate) fn translate(&mut self, node: Index, kind: Translation) {
         let ways = self.hosts.entry(node).or_default();
         ways.lans.remove(&Lan::USUAL);
-        ways.translator = Some(Translator::new(kind));
+        ways.translator = Some(Nat::new(kind));
         // A process behind a NAT does not know its external address, unless a port is published.
         if kind == Translation::Published {
             self.learners.remove(&node)
@@ -160,37 +161,37 @@ impl Roads {
 
     /// The address of the service that leads to this process, if it can send there itself.
     pub(crate) fn service_of(&self, node: Index) -> Option<SocketAddr> {
-        if !self.hosts.get(&node).is_none_or(Ways::sends_to_usual) {
+        if !self.hosts.get(&node).is_none_or(HostNetworks::sends_to_usual) {
             return None;
         }
         let (number, _) = self.services.iter().find(|(_, nodes)| nodes.contains(&node))?;
-        Some(Spot { number: *number, side: Side::Service, port: SOCKET_PORT }.addr())
+        Some(Endpoint { number: *number, side: Side::Service, port: SOCKET_PORT }.addr())
     }
 
     /// The address of a process as it would name it: that in the usual network, if others reach it there.
     pub(crate) fn addr(&self, node: Index, number: AddressNumber) -> SocketAddr {
         let Some(ways) = self.hosts.get(&node) else { return number.addr() };
         if ways.is_published() {
-            return Spot { number, side: Side::Outside, port: PUBLISHED }.addr();
+            return Endpoint { number, side: Side::Outside, port: PUBLISHED }.addr();
         }
-        Spot::inside(number, ways.lans.first().copied().unwrap_or_default()).addr()
+        Endpoint::inside(number, ways.lans.first().copied().unwrap_or_default()).addr()
     }
 
     /// The address of a process as `observer` reaches it, if there is one, and the usual one otherwise.
     pub(crate) fn addr_for(&self, observer: Index, node: Index, number: AddressNumber) -> SocketAddr {
         let (from, to) = (self.lans(observer), self.lans(node));
         let common = from.intersection(&to).next();
-        common.map_or_else(|| self.addr(node, number), |lan| Spot::inside(number, *lan).addr())
+        common.map_or_else(|| self.addr(node, number), |lan| Endpoint::inside(number, *lan).addr())
     }
 
     /// The networks in which a process can send.
     fn lans(&self, node: Index) -> BTreeSet<Lan> {
-        self.hosts.get(&node).map_or_else(|| Ways::default().lans, |ways| ways.lans.clone())
+        self.hosts.get(&node).map_or_else(|| HostNetworks::default().lans, |ways| ways.lans.clone())
     }
 
     /// Whether two processes can exchange datagrams at some of their addresses, cuts aside.
     pub(crate) fn link(&self, a: Index, b: Index) -> bool {
-        let usual = Ways::default();
+        let usual = HostNetworks::default();
         let [one, other] = [a, b].map(|node| self.hosts.get(&node).unwrap_or(&usual));
         a == b
             || !one.lans.is_disjoint(&other.lans)
@@ -218,13 +219,13 @@ impl Roads {
 
     /// The process that an address belongs to now.
     pub(crate) fn owner(&self, to: SocketAddr, book: &AddressBook) -> Option<Index> {
-        let spot = Spot::read(to)?;
+        let spot = Endpoint::read(to)?;
         let owner = book.find(spot.number)?;
         let has = |lan: Lan| self.lans(owner).contains(&lan);
         let is_its = match spot.side {
             Side::Inside(lan) => has(lan) && spot.port == SOCKET_PORT,
             Side::Outside => self.hosts.get(&owner).is_some_and(|ways| ways.translator.is_some()),
-            Side::Service | Side::Thief => false,
+            Side::Service | Side::Spoofer => false,
         };
         is_its.then_some(owner)
     }
@@ -237,33 +238,33 @@ impl Roads {
         (from, number, port): (Index, AddressNumber, u16),
         to: SocketAddr,
         book: &AddressBook,
-    ) -> Option<Road> {
-        let target = Spot::read(to)?;
+    ) -> Option<Destination> {
+        let target = Endpoint::read(to)?;
         let lan = target.lan();
         let source = match self.hosts.get_mut(&from) {
             Some(ways) if !ways.lans.contains(&lan) => {
                 let translator = ways.translator.as_mut().filter(|_| lan == Lan::USUAL)?;
-                Spot { number, side: Side::Outside, port: translator.leave(now, port, to) }
+                Endpoint { number, side: Side::Outside, port: translator.leave(now, port, to) }
             }
             None if lan != Lan::USUAL => return None,
-            _ => Spot { port, ..Spot::inside(number, lan) },
+            _ => Endpoint { port, ..Endpoint::inside(number, lan) },
         };
         let end = self.end(now, source, target, book)?;
-        Some(Road { source, end })
+        Some(Destination { source, end })
     }
 
     /// The end of the road to an address, for a datagram that shows this source.
     pub(crate) fn arrive(
         &mut self,
         now: Time,
-        source: Spot,
+        source: Endpoint,
         to: SocketAddr,
         book: &AddressBook,
     ) -> Option<End> {
-        self.end(now, source, Spot::read(to)?, book)
+        self.end(now, source, Endpoint::read(to)?, book)
     }
 
-    fn end(&mut self, now: Time, source: Spot, target: Spot, book: &AddressBook) -> Option<End> {
+    fn end(&mut self, now: Time, source: Endpoint, target: Endpoint, book: &AddressBook) -> Option<End> {
         if target.side == Side::Service {
             let nodes = self.services.get(&target.number)?;
             let nodes: Vec<Index> = nodes.iter().copied().filter(|node| self.is_usual(*node)).collect();
@@ -273,10 +274,10 @@ impl Roads {
             return Some(End::Process(node, book.of(node)?));
         }
         let owner = book.find(target.number)?;
-        if target.side == Side::Thief {
-            return Some(End::Thief(owner));
+        if target.side == Side::Spoofer {
+            return Some(End::Spoofer(owner));
         }
-        let usual = Ways::default();
+        let usual = HostNetworks::default();
         let port = match (target.side, self.hosts.get_mut(&owner)) {
             (Side::Outside, Some(ways)) => {
                 ways.translator.as_mut()?.enter(now, target.port, source.addr())?

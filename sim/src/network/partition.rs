@@ -1,8 +1,9 @@
-//! Cuts: sets of links that block datagrams.
+//! Network partitions: sets of links that block datagrams.
 //!
-//! A cut affects ordered pairs of processes. It may flap, that is come and go by a timetable of its own, and it may be gray:
-//! then it loses only some datagrams and delays the others. Datagrams that are in flight when a cut is made follow its
-//! [`InFlight`] setting; datagrams that are sent while it stands are dropped at once.
+//! A partition affects ordered pairs of processes. A flapping partition opens and closes on its own schedule.
+//! A gray partition drops only some datagrams and delays the rest. The [`InFlight`] setting determines what
+//! happens to datagrams that are in flight when a partition starts. Datagrams sent during a partition are
+//! dropped immediately.
 
 use core::fmt;
 use core::time::Duration;
@@ -158,7 +159,7 @@ pub struct Gray {
     pub delay: Duration,
 }
 
-/// The verdict of all cuts on one datagram.
+/// The combined effect of all partitions on one datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Passage {
     Blocked,
@@ -176,8 +177,9 @@ enum Shape {
 
 const ALONE: u32 = u32::MAX;
 
+/// A partition that has not been healed.
 #[derive(Clone, Debug)]
-struct Standing {
+struct ActivePartition {
     id: CutId,
     shape: Shape,
     since: Time,
@@ -186,10 +188,10 @@ struct Standing {
     gray: Option<Gray>,
 }
 
-/// All cuts that stand.
+/// All active partitions.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Cuts {
-    standing: Vec<Standing>,
+pub(super) struct Partitions {
+    standing: Vec<ActivePartition>,
     /// The number of datagrams that each cut of the run has affected, by its number less one.
     hits: Vec<u64>,
 }
@@ -255,7 +257,7 @@ impl Shape {
     }
 }
 
-impl Standing {
+impl ActivePartition {
     /// The time since which the cut blocks; `None` if a flapping cut is open now.
     fn stands(&self, now: Time) -> Option<Time> {
         let Some(flap) = self.flap else { return Some(self.since) };
@@ -270,7 +272,7 @@ impl Standing {
     }
 }
 
-impl Cuts {
+impl Partitions {
     pub(super) const fn any(&self) -> bool {
         !self.standing.is_empty()
     }
@@ -286,7 +288,7 @@ impl Cuts {
         self.hits.push(0);
         let id = CutId(u32::try_from(self.hits.len()).expect("fewer than 2^32 cuts"));
         let shape = Shape::new(cut, zone, len);
-        self.standing.push(Standing { id, shape, since: now, in_flight, flap: None, gray: None });
+        self.standing.push(ActivePartition { id, shape, since: now, in_flight, flap: None, gray: None });
         id
     }
 
@@ -376,7 +378,7 @@ mod tests {
 
     /// The ordered pairs of four processes that a cut blocks.
     fn blocked(cut: &Partition) -> String {
-        let mut cuts = Cuts::default();
+        let mut cuts = Partitions::default();
         cuts.make(Time::ZERO, cut, &nodes(&[3]), 4, InFlight::Drop);
         let pairs = (0..4).flat_map(|a| (0..4).map(move |b| (a, b)));
         let blocked = pairs.filter(|&(a, b)| !cuts.connected(Time::ZERO, Index(a), Index(b)));
@@ -398,7 +400,7 @@ mod tests {
 
     #[test]
     fn a_flapping_cut_follows_its_timetable() {
-        let mut cuts = Cuts::default();
+        let mut cuts = Partitions::default();
         let id = cuts.make(
             Time::from_secs(10),
             &Partition::Pair { a: Index(0), b: Index(1) },

@@ -1,5 +1,4 @@
-//! A translator (NAT) in front of a process: it lends what the process sends a port of its own, and lets in
-//! what answers.
+//! A NAT in front of a process. It maps outgoing datagrams to an external port and admits the responses.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -32,8 +31,9 @@ pub enum Translation {
     Published,
 }
 
+/// The port mappings of one NAT.
 #[derive(Clone, Debug)]
-pub(super) struct Translator {
+pub(super) struct Nat {
     pub(super) kind: Translation,
     /// The lent ports by port and receiver: when something last passed, and the port of the process behind
     /// it.
@@ -43,7 +43,7 @@ pub(super) struct Translator {
     guests: BTreeMap<SocketAddr, Time>,
 }
 
-impl Translator {
+impl Nat {
     pub(super) const fn new(kind: Translation) -> Self {
         Self { kind, open: BTreeMap::new(), guests: BTreeMap::new() }
     }
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn only_who_was_sent_something_may_answer_and_only_for_a_while() {
-        let mut cone = Translator::new(Translation::Cone);
+        let mut cone = Nat::new(Translation::Cone);
         let port = cone.leave(Time::ZERO, SOCKET_PORT, peer(1));
         assert_eq!(cone.enter(Time::ZERO, port, peer(2)), None);
         assert_eq!(cone.enter(Time::from_secs(29), port, peer(1)), Some(SOCKET_PORT));
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn a_symmetric_translator_shows_each_receiver_another_port() {
-        let mut symmetric = Translator::new(Translation::Symmetric);
+        let mut symmetric = Nat::new(Translation::Symmetric);
         let ports = [1, 2].map(|number| symmetric.leave(Time::ZERO, SOCKET_PORT, peer(number)));
         assert_ne!(ports[0], ports[1]);
         assert_eq!(symmetric.enter(Time::ZERO, ports[0], peer(2)), None);
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_published_port_is_always_open_and_answers_come_from_there() {
-        let mut published = Translator::new(Translation::Published);
+        let mut published = Nat::new(Translation::Published);
         assert_ne!(published.leave(Time::ZERO, SOCKET_PORT, peer(9)), PUBLISHED);
         assert_eq!(published.enter(Time::from_secs(100), PUBLISHED, peer(9)), Some(SOCKET_PORT));
         assert_eq!(published.leave(Time::from_secs(130), SOCKET_PORT, peer(9)), PUBLISHED);

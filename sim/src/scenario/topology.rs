@@ -1,4 +1,4 @@
-//! The built-in scenarios in which members do not all reach each other, or not at the address that they know.
+//! Built-in scenarios in which some members cannot reach each other, or not at the address that they know.
 
 use super::{SCENARIOS, Scenario, run};
 use crate::faults::trial::Verdict;
