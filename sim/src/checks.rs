@@ -41,18 +41,18 @@ use core::time::Duration;
 use bruit_core::{Config, Time};
 
 use crate::kernel::{Check, Happening, Violation};
-use broadcast::{Delivery, Holes, Integrity, Latency, Limits, Once, Queries, Quiet, Reports};
-use election::{Exclusion, Holders, Leaders, Line, LockProgress, LockTokens, TimeToStop, Tokens};
+use broadcast::{Delivery, Gaps, Integrity, Latency, Limits, Once, Queries, Quiet, Reports};
+use election::{Exclusion, Holders, Leaders, LockLiveness, LockProgress, LockTokens, TimeToStop, Tokens};
 use kv::{Durability, KvWatched, LastWrite, Shared, WriteProgress};
 use membership::{
-    Accuracy, Agreement, Budget, Completeness, Contact, Doubts, Farewell, Incarnations, Joining, Lattice,
-    NoResurrection, Order, Reflection, Refutation, Stability, Stopping, Theft, Twins,
+    Accuracy, Agreement, Budget, Completeness, Contact, DuplicateId, GracefulLeave, Incarnations, Joining,
+    Lattice, NoFalseSuspicion, NoHijack, NoResurrection, Order, Reflection, Refutation, Stability, Stopping,
 };
 use messages::Messages;
-use quorum::{Lives, Sides, Told, Votes};
-use seal::{Apart, OneRing, Repeats, Sealed, Secret};
-use simulator::{Bookkeeping, Causality, Codec, Conservation, Pace, Silence};
-use store::{Copies, Faithful, Watched};
+use quorum::{Lives, MajorityOnly, RosterNotices, Votes};
+use seal::{KeyMismatch, KeyringConvergence, ReplaySafety, Sealed, Secret};
+use simulator::{Bookkeeping, Causality, Codec, Conservation, SendRate, Silence};
+use store::{Copies, MapValidity, Watched};
 use world::World;
 
 pub use audit::Audit;
@@ -74,7 +74,7 @@ const TABLE: [Row; 58] = [
     ("CS5", "a stopped process does nothing", new::<Silence>),
     ("CS8", "every datagram decodes and fits", new::<Codec>),
     ("CS10", "internal invariants hold", new::<Bookkeeping>),
-    ("CS11", "every send rate is bounded", new::<Pace>),
+    ("CS11", "every send rate is bounded", new::<SendRate>),
     ("CM1", "every crash is detected in time", new::<Completeness>),
     ("CM2", "no healthy member is marked down", new::<Accuracy>),
     ("CM3", "recovery needs a new incarnation", new::<NoResurrection>),
@@ -82,20 +82,20 @@ const TABLE: [Row; 58] = [
     ("CM5", "update order does not matter", new::<Lattice>),
     ("CM6", "false suspicions are refuted in time", new::<Refutation>),
     ("CM7", "connected members agree", new::<Agreement>),
-    ("CM8", "a leave is not reported as a failure", new::<Farewell>),
+    ("CM8", "a leave is not reported as a failure", new::<GracefulLeave>),
     ("CM9", "traffic stays within its bounds", new::<Budget>),
     ("CM10", "every join completes in time", new::<Joining>),
     ("CM11", "member notices are in a valid order", new::<Order>),
     ("CM12", "member states do not flap", new::<Stability>),
-    ("CM13", "a duplicate id stops one process", new::<Twins>),
+    ("CM13", "a duplicate id stops one process", new::<DuplicateId>),
     ("CM14", "no member stops without cause", new::<Stopping>),
     ("CM15", "reachable members are probed", new::<Contact>),
-    ("CM16", "reachable members are not suspected", new::<Doubts>),
+    ("CM16", "reachable members are not suspected", new::<NoFalseSuspicion>),
     ("CM17", "no traffic amplification", new::<Reflection>),
-    ("CM18", "spoofing cannot redirect traffic", new::<Theft>),
+    ("CM18", "spoofing cannot redirect traffic", new::<NoHijack>),
     ("CB1", "only sent messages are delivered", new::<Integrity>),
     ("CB2", "no message is delivered twice", new::<Once>),
-    ("CB3", "gaps are reported and never filled", new::<Holes>),
+    ("CB3", "gaps are reported and never filled", new::<Gaps>),
     ("CB4", "broadcasts reach connected members", new::<Delivery>),
     ("CB6", "broadcasts arrive in time", new::<Latency>),
     ("CB7", "buffers stay within their limits", new::<Limits>),
@@ -103,7 +103,7 @@ const TABLE: [Row; 58] = [
     ("CB11", "delivery reports are accurate", new::<Reports>),
     ("CB12", "query responses arrive only once", new::<Queries>),
     ("CK1", "member map replicas converge", new::<Copies>),
-    ("CK2", "maps contain only written values", new::<Faithful>),
+    ("CK2", "maps contain only written values", new::<MapValidity>),
     ("CK3", "map watchers miss no change", new::<Watched>),
     ("CK4", "KV replicas converge", new::<Shared>),
     ("CK5", "the last KV write wins", new::<LastWrite>),
@@ -111,22 +111,22 @@ const TABLE: [Row; 58] = [
     ("CK7", "KV writes reach the disk in time", new::<Durability>),
     ("CK8", "KV writes replicate under load", new::<WriteProgress>),
     ("CQ1", "quorum state matches the votes", new::<Votes>),
-    ("CQ2", "only a majority has a quorum", new::<Sides>),
+    ("CQ2", "only a majority has a quorum", new::<MajorityOnly>),
     ("CQ3", "a stale disk affects no other member", new::<Lives>),
-    ("CQ4", "archived state is reported", new::<Told>),
+    ("CQ4", "archived state is reported", new::<RosterNotices>),
     ("CE1", "leader leases never overlap", new::<Exclusion>),
     ("CE2", "leader fencing tokens increase", new::<Tokens>),
     ("CE3", "a leader is eventually elected", new::<Leaders>),
     ("CE4", "locks are mutually exclusive", new::<Holders>),
     ("CE5", "lock fencing tokens increase", new::<LockTokens>),
-    ("CE6", "every waiter gets the lock", new::<Line>),
+    ("CE6", "every waiter gets the lock", new::<LockLiveness>),
     ("CE7", "a lock holder has time to stop", new::<TimeToStop>),
     ("CE8", "leases and locks work under load", new::<LockProgress>),
     ("CF1", "encrypted members send no plaintext", new::<Sealed>),
     ("CF2", "encryption keys never leak", new::<Secret>),
-    ("CF3", "a new key reaches all members", new::<OneRing>),
-    ("CF4", "key mismatches are reported", new::<Apart>),
-    ("CF5", "replayed datagrams have no effect", new::<Repeats>),
+    ("CF3", "a new key reaches all members", new::<KeyringConvergence>),
+    ("CF4", "key mismatches are reported", new::<KeyMismatch>),
+    ("CF5", "replayed datagrams have no effect", new::<ReplaySafety>),
 ];
 
 fn new<C: for<'a> Check<CheckContext<'a>> + Default + 'static>() -> BoxedCheck {

@@ -4,7 +4,7 @@
 //! two runs.
 
 mod delivery;
-mod holes;
+mod gaps;
 mod integrity;
 mod latency;
 mod limits;
@@ -16,7 +16,7 @@ mod reports;
 use bruit_core::wire::Kind;
 
 pub(super) use delivery::Delivery;
-pub(super) use holes::Holes;
+pub(super) use gaps::Gaps;
 pub(super) use integrity::Integrity;
 pub(super) use latency::Latency;
 pub(super) use limits::Limits;

@@ -9,7 +9,7 @@ mod tokens;
 
 pub(super) use exclusion::Exclusion;
 pub(super) use leaders::Leaders;
-pub(super) use locks::{Holders, Line, LockTokens};
+pub(super) use locks::{Holders, LockLiveness, LockTokens};
 pub(super) use progress::LockProgress;
 pub(super) use stop::TimeToStop;
 pub(super) use tokens::Tokens;

@@ -1,13 +1,13 @@
 //! The checks of the quorum: CQ1 to CQ4.
 
 mod lives;
-mod sides;
-mod told;
+mod majority_only;
+mod roster_notices;
 mod votes;
 
 pub(super) use lives::Lives;
-pub(super) use sides::Sides;
-pub(super) use told::Told;
+pub(super) use majority_only::MajorityOnly;
+pub(super) use roster_notices::RosterNotices;
 pub(super) use votes::Votes;
 
 use bruit_core::Life;

@@ -1,13 +1,13 @@
 //! The checks of encrypted clusters: CF1 to CF5.
 
-mod apart;
-mod repeats;
-mod ring;
+mod key_mismatch;
+mod keyring_convergence;
+mod replay_safety;
 mod sealed;
 mod secret;
 
-pub(super) use apart::Apart;
-pub(super) use repeats::Repeats;
-pub(super) use ring::OneRing;
+pub(super) use key_mismatch::KeyMismatch;
+pub(super) use keyring_convergence::KeyringConvergence;
+pub(super) use replay_safety::ReplaySafety;
 pub(super) use sealed::Sealed;
 pub(super) use secret::Secret;

@@ -4,12 +4,12 @@ mod bookkeeping;
 mod causality;
 mod codec;
 mod conservation;
-mod pace;
+mod send_rate;
 mod silence;
 
 pub(super) use bookkeeping::Bookkeeping;
 pub(super) use causality::Causality;
 pub(super) use codec::Codec;
 pub(super) use conservation::Conservation;
-pub(super) use pace::Pace;
+pub(super) use send_rate::SendRate;
 pub(super) use silence::Silence;

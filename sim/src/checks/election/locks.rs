@@ -97,14 +97,14 @@ impl Check<CheckContext<'_>> for LockTokens {
 
 /// CE6: judged at the end, and when a lock is lost.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Line {
+pub(crate) struct LockLiveness {
     /// Since when each process wants each name.
     since: BTreeMap<(Index, String), Time>,
     /// When somebody was told to lead or not to lead, or the roster was changed.
     changed: Time,
 }
 
-impl Line {
+impl LockLiveness {
     /// Whether a leader has led for so long that all former locks have ended.
     fn is_settled(&self, scene: &CheckContext<'_>) -> bool {
         let calm = scene.world.calm().map(|calm| calm.max(self.changed));
@@ -114,7 +114,7 @@ impl Line {
     }
 }
 
-impl Check<CheckContext<'_>> for Line {
+impl Check<CheckContext<'_>> for LockLiveness {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if !are_judged(scene) {
             return Ok(());

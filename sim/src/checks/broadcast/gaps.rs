@@ -1,7 +1,9 @@
-//! CB3: with the order of the origin, the numbers that are delivered rise, and numbers that are passed over were reported as
-//! `Lost` before. A message that is reported as `Lost` exists, was not delivered and never will be, and no member that could be
-//! asked holds it. At the end every message
-//! that a node knows of is delivered, `Lost`, or still being asked for (rules C1, C3, C4).
+//! CB3: every gap in delivery is reported (rules C1, C3, C4).
+//!
+//! With per-origin ordering, delivered sequence numbers increase, and each skipped number has already been
+//! reported as `Lost`. A message reported as `Lost` exists, is never delivered, and is not held by any member
+//! from which it could be requested. At the end of a run, every message that a node knows of is delivered,
+//! `Lost`, or still being requested.
 
 use bruit_core::{
     MemberState, MessageId, NodeId, Notice, Time,
@@ -13,11 +15,11 @@ use crate::base::Index;
 use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CB3: judges each delivery, each report of a loss, and the marks of each node at the end.
+/// CB3: checks each delivery, each loss report, and each node's final high-water marks.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Holes;
+pub(crate) struct Gaps;
 
-impl Holes {
+impl Gaps {
     fn delivered(node: Index, id: MessageId, scene: &CheckContext<'_>) -> Result<(), Violation> {
         scene.judges();
         let receiver = scene.messages.receiver(node);
@@ -149,7 +151,7 @@ fn earlier(node: Index, id: MessageId, scene: &CheckContext<'_>) -> bool {
     predates || scene.messages.receiver(node).remembers().is_some_and(|since| sent <= since)
 }
 
-impl Check<CheckContext<'_>> for Holes {
+impl Check<CheckContext<'_>> for Gaps {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Notice { node, notice: Notice::Delivered { id, .. } } => {

@@ -1,5 +1,5 @@
-//! CS11: no process sends without end. A loop between two nodes would keep a run from ever ending, and nobody would learn of
-//! its seed.
+//! CS11: every process has a bounded send rate. Without this check, a message loop between two nodes would
+//! keep a run from finishing, and its seed would never be reported.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +13,14 @@ use crate::kernel::{Check, Happening, Violation};
 /// takes 72 000.
 const DATAGRAMS_MAX: u32 = 100_000;
 
-/// CS11: counts the datagrams that each process has sent in the present second.
+/// CS11: counts the datagrams that each process has sent in the current second.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct SendRate {
     second: u64,
     sent: BTreeMap<Index, u32>,
 }
 
-impl Check<CheckContext<'_>> for Pace {
+impl Check<CheckContext<'_>> for SendRate {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Happening::Sent { from, bytes, .. } = *happening else { return Ok(()) };
         let second = scene.at.as_millis() / 1_000;

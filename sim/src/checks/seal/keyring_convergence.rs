@@ -1,4 +1,4 @@
-//! CF3: in the end all members have the last new key, and none that was replaced long ago (rule F4).
+//! CF3: all members eventually have the newest key, and no key that was replaced long ago (rule F4).
 
 use bruit_core::KeyId;
 use bruit_core::limits::ENDS_KEYS_AFTER;
@@ -13,11 +13,11 @@ const SPREADS_WITHIN: Duration = Duration::from_secs(60);
 /// A member looks every ten seconds whether a key ends.
 const ENDS_WITHIN: Duration = Duration::from_secs(ENDS_KEYS_AFTER.as_secs() + 30);
 
-/// CF3: judged at the end, of the members that nothing has disturbed for a minute.
+/// CF3: checked at the end of the run, for members that have been undisturbed for a minute.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct OneRing;
+pub(crate) struct KeyringConvergence;
 
-impl Check<CheckContext<'_>> for OneRing {
+impl Check<CheckContext<'_>> for KeyringConvergence {
     fn observe(&mut self, _: &Happening<'_>, _: &CheckContext<'_>) -> Result<(), Violation> {
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! CM13: of two processes with one id that can reach each other one stops, after a notice, and their incarnations do not
-//! raise each other forever (rules A2a to A2c).
+//! CM13: if two processes with the same id can reach each other, one of them issues a notice and stops, and
+//! they do not keep raising each other's incarnation (rules A2a to A2c).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,9 @@ use crate::kernel::{Check, Happening, Violation};
 /// conflicts must be decided. Refutations within an epoch are not counted, as they answer accusations (CM4).
 const EPOCHS_MAX: usize = 8;
 
-/// CM13: the conflicts between processes with one id.
+/// CM13: tracks conflicts between processes with the same id.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Twins {
+pub(crate) struct DuplicateId {
     conflicts: BTreeMap<NodeId, Conflict>,
 }
 
@@ -29,7 +29,7 @@ struct Conflict {
     epochs: usize,
 }
 
-impl Check<CheckContext<'_>> for Twins {
+impl Check<CheckContext<'_>> for DuplicateId {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Cloned { id, .. } => {

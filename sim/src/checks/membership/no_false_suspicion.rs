@@ -1,4 +1,4 @@
-//! CM16: a member that only others reach is not doubted without end.
+//! CM16: a member that is reachable only indirectly is not suspected repeatedly.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,11 @@ use crate::base::Index;
 use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM16: nobody begins to suspect a running member that a third one reaches, once nothing has changed for 20
-/// probes, if the members ask others for help at all. That one of the two came back, which the other members tell as up
-/// again, is a change as well. Who hears of an earlier suspicion does not begin one.
+/// CM16: if indirect probes are enabled and nothing has changed for 20 probes, no member starts to suspect a
+/// running member that a third member can reach. The return of either member, which the others report as up
+/// again, counts as a change. Receiving an earlier suspicion does not count as starting one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Doubts {
+pub(crate) struct NoFalseSuspicion {
     /// When somebody first suspected each member at each incarnation. A refutation raises it.
     began: BTreeMap<(NodeId, Incarnation), Time>,
     /// When somebody last told each member as up.
@@ -30,7 +30,7 @@ fn has_helper(observer: Index, subject: Index, scene: &CheckContext<'_>) -> bool
     })
 }
 
-impl Check<CheckContext<'_>> for Doubts {
+impl Check<CheckContext<'_>> for NoFalseSuspicion {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some((observer, change, member)) = change(happening) else { return Ok(()) };
         if change == MemberChange::Up {

@@ -1,4 +1,4 @@
-//! CF5: what was recorded can be sent again, and says nothing then (rule F5).
+//! CF5: replaying a recorded datagram has no effect (rule F5).
 
 use bruit_core::wire::describe;
 use bruit_core::{Event, Incarnation, MemberState, Node, NodeId, Notice, Time};
@@ -7,14 +7,14 @@ use crate::base::Index;
 use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CF5: judged at each datagram of an encrypted cluster that comes again.
+/// CF5: checked for each repeated datagram in an encrypted cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Repeats {
+pub(crate) struct ReplaySafety {
     /// The process that handles such a datagram, its node before that, and the sender.
     before: Option<(Index, Box<Node>, NodeId)>,
 }
 
-/// What a datagram could change.
+/// The state that a datagram could change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct View {
     incarnation: Incarnation,
@@ -35,13 +35,13 @@ impl View {
     }
 }
 
-impl Repeats {
+impl ReplaySafety {
     fn is_at(&self, node: Index) -> bool {
         self.before.as_ref().is_some_and(|(at, ..)| *at == node)
     }
 }
 
-impl Check<CheckContext<'_>> for Repeats {
+impl Check<CheckContext<'_>> for ReplaySafety {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Replayed { to, bytes } => {

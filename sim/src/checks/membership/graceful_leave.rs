@@ -1,4 +1,5 @@
-//! CM8: a node never holds itself Down or Suspect, and a member that could hear of a leave does not report it as a failure.
+//! CM8: a node never considers itself Down or Suspect, and a member that could have learned of a leave does
+//! not report it as a failure.
 
 use std::collections::HashMap;
 
@@ -11,12 +12,12 @@ use crate::kernel::{Check, Happening, Violation};
 /// CM8: checks a node's own state after each event, each Down notice about a member that has left, and the
 /// final state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Farewell {
+pub(crate) struct GracefulLeave {
     /// The members that were told of a leave, and since when.
     witnesses: HashMap<NodeId, Vec<(Index, Time)>>,
 }
 
-impl Farewell {
+impl GracefulLeave {
     /// Whether nothing kept the news of this leave from the observer: either nothing disturbed the two of them and all others
     /// since before the leave, or a member that has heard of it, and that nothing disturbed towards the observer since
     /// before the leave, had the time to pass it on.
@@ -33,7 +34,7 @@ impl Farewell {
     }
 }
 
-impl Check<CheckContext<'_>> for Farewell {
+impl Check<CheckContext<'_>> for GracefulLeave {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Handled { node: index } = *happening {
             let Some(node) = scene.node(index) else { return Ok(()) };

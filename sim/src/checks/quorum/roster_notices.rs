@@ -10,15 +10,16 @@ use crate::base::Index;
 use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CQ4: judged when a process takes a roster of another life, and at its ticks while its roster sleeps.
+/// CQ4: checked when a process adopts a roster of another generation, and on each tick while its roster is
+/// unverified.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct RosterNotices {
     processes: BTreeMap<Index, Known>,
     /// The process that is given a tick.
     ticked: Option<Index>,
 }
 
-/// What the application of one process knows.
+/// The state that has been reported to the application of one process.
 #[derive(Clone, Debug, Default)]
 struct Known {
     /// The roster that the process has had last, with its life.
@@ -30,7 +31,7 @@ struct Known {
     knows_sleep: bool,
 }
 
-impl Told {
+impl RosterNotices {
     fn judge(&mut self, index: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let was_ticked = self.ticked.take() == Some(index);
         let Some(node) = scene.node(index) else { return Ok(()) };
@@ -61,7 +62,7 @@ impl Told {
     }
 }
 
-impl Check<CheckContext<'_>> for Told {
+impl Check<CheckContext<'_>> for RosterNotices {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Notice { node, notice: Notice::LeftAside { life, .. } } => {

@@ -13,13 +13,13 @@ use crate::kernel::{Check, Happening, Violation};
 /// The time between two judgements.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// CQ2: judged once a second after the bound, and at the end.
+/// CQ2: checked once per second after the time bound, and at the end of the run.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sides {
+pub(crate) struct MajorityOnly {
     next: Time,
 }
 
-impl Sides {
+impl MajorityOnly {
     fn judge(scene: &CheckContext<'_>, is_end: bool) -> Result<(), Violation> {
         let Some(calm) = scene.world.calm() else { return Ok(()) };
         let bound =
@@ -82,7 +82,7 @@ impl Sides {
     }
 }
 
-impl Check<CheckContext<'_>> for Sides {
+impl Check<CheckContext<'_>> for MajorityOnly {
     fn observe(&mut self, _: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         if scene.at < self.next {
             return Ok(());

@@ -1,5 +1,5 @@
-//! CK2: a map shows only what its owner has written under that key, and a key that was deleted or overwritten does not come back
-//! (rules D1, D4 and D8).
+//! CK2: a member map contains only values that its owner wrote under that key, and a deleted or overwritten
+//! value never reappears (rules D1, D4 and D8).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +10,9 @@ use crate::base::{Index, of_bytes};
 use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CK2: judges each change that a node shows.
+/// CK2: checks each change that a node exposes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Faithful {
+pub(crate) struct MapValidity {
     /// The command that each process has not answered yet.
     asked: BTreeMap<Index, Vec<Write>>,
     /// The hashes of all values that were written, by writer and key.
@@ -20,7 +20,7 @@ pub(crate) struct Faithful {
     readers: BTreeMap<Index, Reader>,
 }
 
-/// The values that one process has shown since its start.
+/// The values that one process has exposed since it started.
 #[derive(Clone, Debug)]
 struct Reader {
     cursor: Cursor,
@@ -28,7 +28,7 @@ struct Reader {
     seen: BTreeMap<NodeId, BTreeMap<String, Version>>,
 }
 
-impl Faithful {
+impl MapValidity {
     fn on_changes(&mut self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(inside) = scene.node(node) else { return Ok(()) };
         let store = inside.store();
@@ -70,7 +70,7 @@ impl Faithful {
     }
 }
 
-impl Check<CheckContext<'_>> for Faithful {
+impl Check<CheckContext<'_>> for MapValidity {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Command { node, command: Command::Write(writes) } => {

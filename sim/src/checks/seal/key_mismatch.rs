@@ -1,4 +1,4 @@
-//! CF4: two members without a shared key cannot talk, so one of them is told (rule F3).
+//! CF4: if two members cannot communicate because they share no key, one of them reports it (rule F3).
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,9 +10,10 @@ use crate::base::Index;
 use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CF4: judged at the end, of members that were left alone with their present keys for long enough.
+/// CF4: checked at the end of the run, for members that have run undisturbed with their current keys for long
+/// enough.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Apart {
+pub(crate) struct KeyMismatch {
     /// Who was told of which member.
     told: BTreeSet<(Index, NodeId)>,
     /// Who was told that a seed is silent.
@@ -21,7 +22,7 @@ pub(crate) struct Apart {
     changed: BTreeMap<Index, Time>,
 }
 
-impl Apart {
+impl KeyMismatch {
     fn is_told(&self, scene: &CheckContext<'_>, observer: Index, other: Index) -> bool {
         self.alone.contains(&observer) || self.told.contains(&(observer, scene.world.id(other)))
     }
@@ -34,7 +35,7 @@ impl Apart {
     }
 }
 
-impl Check<CheckContext<'_>> for Apart {
+impl Check<CheckContext<'_>> for KeyMismatch {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Notice { node, notice } => match notice {

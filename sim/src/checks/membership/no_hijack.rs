@@ -1,4 +1,4 @@
-//! CM18: nobody takes over the traffic of a member by speaking in its name.
+//! CM18: a spoofer cannot hijack a member's traffic.
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,10 +11,10 @@ use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// CM18: no member pings the address of somebody who speaks in the name of another one that it has heard since
-/// the two reach each other.
+/// CM18: a member never pings a spoofer's address if it has received from the impersonated member since the
+/// two became reachable to each other.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Theft {
+pub(crate) struct NoHijack {
     thieves: BTreeMap<SocketAddr, Spoofer>,
     /// What they have said.
     forged: BTreeSet<Vec<u8>>,
@@ -24,7 +24,7 @@ pub(crate) struct Theft {
     moved: BTreeMap<Index, SocketAddr>,
 }
 
-/// Somebody who speaks in the name of a process.
+/// A host that impersonates a process.
 #[derive(Clone, Debug)]
 struct Spoofer {
     victim: Index,
@@ -34,7 +34,7 @@ struct Spoofer {
     strangers: BTreeSet<Index>,
 }
 
-impl Theft {
+impl NoHijack {
     fn meet(&self, victim: Index, scene: &CheckContext<'_>) -> Spoofer {
         let knows = |by: &Index| {
             let held = scene.node(*by).and_then(|node| node.member(scene.world.id(victim)));
@@ -60,7 +60,7 @@ impl Theft {
     }
 }
 
-impl Check<CheckContext<'_>> for Theft {
+impl Check<CheckContext<'_>> for NoHijack {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         match *happening {
             Happening::Forged { name, from, bytes, .. } => {
