@@ -40,6 +40,8 @@ mod submit;
 mod unattributed;
 
 #[cfg(test)]
+mod limit_tests;
+#[cfg(test)]
 mod store_tests;
 #[cfg(test)]
 mod tests;

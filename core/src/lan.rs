@@ -11,10 +11,13 @@ use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::boot::Boot;
 use crate::api::command::{Answer, Command};
 use crate::api::event::Event;
-use crate::base::id::{MemberState, NodeId, Slot};
+use crate::api::stats::Stats;
+use crate::base::id::{Incarnation, MemberState, NodeId, Slot};
 use crate::base::time::Time;
 use crate::config::Config;
+use crate::context::{Ctx, Signals};
 use crate::error::Rejected;
+use crate::link::{Link, Outbox};
 use crate::node::Node;
 use crate::wire::{Kind, describe};
 
@@ -190,4 +193,23 @@ impl Lan {
         roots.dedup();
         roots.len() == 1
     }
+}
+
+/// Calls a subsystem directly, as node 1 at `now`. Returns the result and the counters that the call raised.
+pub(crate) fn with_ctx<R>(now: Time, call: impl FnOnce(&mut Ctx<'_>) -> R) -> (R, Stats) {
+    let config = Config::lan("test");
+    let (mut out, mut stats, mut signals) = (Outbox::new(), Stats::default(), Signals::default());
+    let mut link = Link::new(0, NodeId(1), Incarnation::first(1), 0, config.mtu);
+    let result = call(&mut Ctx {
+        now,
+        config: &config,
+        roots: [0; crate::reconcile::TABLES],
+        kv: crate::wire::KvSummary::Silent,
+        out: &mut out,
+        stats: &mut stats,
+        link: &mut link,
+        signals: &mut signals,
+        forwarded: None,
+    });
+    (result, stats)
 }

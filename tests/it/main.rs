@@ -14,6 +14,7 @@ mod hostile;
 mod identity;
 mod kv;
 mod layering;
+mod limits;
 mod membership;
 mod multicast;
 mod own_app;

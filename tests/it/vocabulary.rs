@@ -22,61 +22,23 @@ const DENIED: &[(&[&str], &str)] = &[
     (&["wish", "wishes"], "lock request"),
 ];
 
-/// The text that must be free of denied phrases. Add a path once it has been rewritten.
-const CLEAN: &[Scope] = &[
-    Scope::Path("README.md"),
-    Scope::Path("core/Cargo.toml"),
-    Scope::Path("core/README.md"),
-    Scope::CrateDocs("core/src/lib.rs"),
-    Scope::Path("drivers/agent/Cargo.toml"),
-    Scope::Path("drivers/agent/README.md"),
-    Scope::Path("drivers/agent/src/cli.rs"),
-    Scope::Path("drivers/bruit"),
-    Scope::Path("drivers/common/Cargo.toml"),
-    Scope::Path("drivers/common/README.md"),
-    Scope::CrateDocs("drivers/common/src/lib.rs"),
-    Scope::Path("drivers/maelstrom/Cargo.toml"),
-    Scope::Path("drivers/maelstrom/README.md"),
-    Scope::CrateDocs("drivers/maelstrom/src/lib.rs"),
-    Scope::Path("drivers/tokio/Cargo.toml"),
-    Scope::Path("drivers/tokio/README.md"),
-    Scope::CrateDocs("drivers/tokio/src/lib.rs"),
-    Scope::Path("drivers/udp/Cargo.toml"),
-    Scope::Path("drivers/udp/README.md"),
-    Scope::CrateDocs("drivers/udp/src/lib.rs"),
-    Scope::Path("sim/Cargo.toml"),
-    Scope::Path("sim/README.md"),
-    Scope::CrateDocs("sim/src/lib.rs"),
-];
-
 /// Replaces text that is not prose. No phrase matches across it.
 const GAP: char = '\0';
 
-/// A part of the repository, by its path from the root.
-#[derive(Clone, Copy)]
-enum Scope {
-    /// A Markdown, Rust or TOML file, or all such files in a directory tree.
-    Path(&'static str),
-    /// Only the `//!` comments of a Rust file.
-    CrateDocs(&'static str),
-}
-
 #[test]
-fn clean_paths_contain_no_denied_phrase() {
+fn the_repository_contains_no_denied_phrase() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests are in the repository");
+    let files = files(root);
+    assert!(files.contains(&root.join("docs/internals/rules.md")), "the search misses files");
     let mut found = Vec::new();
-    for scope in CLEAN {
-        let (Scope::Path(path) | Scope::CrateDocs(path)) = scope;
-        let files = files(&root.join(path));
-        assert!(!files.is_empty(), "{path}: no file to check; update CLEAN");
-        for file in files {
-            let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
-            let text = fs::read_to_string(&file).unwrap_or_else(|error| panic!("{name}: {error}"));
-            found.extend(match scope {
-                Scope::Path(_) => check(&name, &text),
-                Scope::CrateDocs(_) => check(&name, &crate_docs(&text)),
-            });
-        }
+    // This file quotes the phrases, and the mutants quote source code.
+    for file in files
+        .iter()
+        .filter(|file| !file.ends_with("it/vocabulary.rs") && !file.ends_with("mutants/src/locks.rs"))
+    {
+        let name = file.strip_prefix(root).unwrap_or(file).display().to_string();
+        let text = fs::read_to_string(file).unwrap_or_else(|error| panic!("{name}: {error}"));
+        found.extend(check(&name, &text));
     }
     assert!(found.is_empty(), "denied phrases found:\n{}", found.join("\n"));
 }
@@ -139,12 +101,6 @@ fn code_and_parts_of_words_are_not_checked() {
     }
 }
 
-#[test]
-fn the_crate_docs_scope_skips_other_comments() {
-    let found = check("a.rs", &crate_docs("// wish\n//! anew\n/// wish\n"));
-    assert_eq!(found, [r#"a.rs:2: denied phrase "anew"; write: again"#]);
-}
-
 /// Returns the Markdown, Rust and TOML files at or below `path`.
 fn files(path: &Path) -> Vec<PathBuf> {
     if !path.is_dir() {
@@ -154,12 +110,11 @@ fn files(path: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(path).expect("the directory is readable");
     let mut paths: Vec<_> = entries.map(|entry| entry.expect("the entry is readable").path()).collect();
     paths.sort();
-    paths.iter().filter(|path| !path.ends_with("target")).flat_map(|path| files(path)).collect()
-}
-
-/// Empties every line that is not a `//!` comment.
-fn crate_docs(source: &str) -> String {
-    source.lines().map(|line| if line.starts_with("//!") { line } else { "" }).collect::<Vec<_>>().join("\n")
+    let is_skipped = |path: &PathBuf| {
+        path.ends_with("target")
+            || path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+    };
+    paths.iter().filter(|path| !is_skipped(path)).flat_map(|path| files(path)).collect()
 }
 
 /// Returns one message for each denied phrase in `text`. The extension of `name` selects the syntax.

@@ -78,3 +78,18 @@ impl<T> Changes<T> {
         Ok(self.kept.range(skipped..))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_watcher_that_lags_by_more_than_the_limit_must_resync() {
+        let mut changes = Changes::new(1);
+        let start = changes.end();
+        (0..CHANGES_MAX).for_each(|change| changes.push(change));
+        assert_eq!(changes.since(start).map(Iterator::count), Ok(CHANGES_MAX));
+        changes.push(CHANGES_MAX);
+        assert_eq!(changes.since(start).map(Iterator::count), Err(Resync));
+    }
+}

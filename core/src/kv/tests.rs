@@ -559,3 +559,20 @@ fn of_two_copies_of_one_write_the_one_that_ends_earlier_stays() {
     assert_eq!(table.take(&key("k"), copy(7)), MergeResult::Same);
     assert_eq!(table.get("k").map(|own| own.state.clone()), Some(State::Ended), "what has ended stays so");
 }
+
+#[test]
+fn returned_values_above_the_limit_are_not_reported() {
+    let max = crate::base::limits::KV_RETURNS_TOLD_MAX;
+    let keys = || (0..=max).map(|number| number.to_string());
+    let mut lan = lan(2);
+    lan.kv(1, keys().map(|key| Write::put(key, "a")).collect::<Vec<_>>());
+    lan.run(5_000);
+    lan.nodes.remove(&2);
+    lan.kv(1, keys().map(Write::delete).collect::<Vec<_>>());
+    lan.run(70_000);
+    lan.start_anew(2, true, &config());
+    lan.run(12_000);
+    assert!(keys().all(|key| lan.all_have(&key, Some("a"))));
+    let reported = lan.notices.iter().filter(|notice| matches!(notice, (1, Notice::KvReturned { .. })));
+    assert_eq!(reported.count(), max);
+}

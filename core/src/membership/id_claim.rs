@@ -595,3 +595,17 @@ impl Membership {
         redraw.leave
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_request_above_the_limit_is_not_relayed_until_others_expire() {
+        let (mut relays, asker, until) = (NameRelays::default(), crate::lan::addr(2), Time::from_secs(1));
+        let request = |nonce| NameRelay { id: NodeId(3), nonce, asker, until };
+        assert!((0..NAME_RELAYS_MAX as u64).all(|nonce| relays.open(request(nonce), Time::ZERO)));
+        assert!(!relays.open(request(1_000), Time::from_millis(999)));
+        assert!(relays.open(request(1_000), until));
+    }
+}

@@ -5,6 +5,7 @@ mod group;
 mod hints;
 mod hostile;
 mod leaves;
+mod limits;
 mod name;
 mod namesakes;
 mod net;

@@ -310,3 +310,24 @@ fn a_question_survives_the_wire_and_grows() {
     assert_eq!(question.tags.get("role"), Some("db"));
     assert!((0..bytes.len() - 1).all(|len| wire::QueryPayload::read(&bytes[..len]).is_err()));
 }
+
+#[test]
+fn queries_of_others_above_the_limits_are_ignored_and_counted() {
+    let lan = lan(2);
+    let peers = lan.nodes[&1].machines().membership.peers();
+    let mut queries = super::Queries::new(&boot(1, 1));
+    let question = queries.question(&Query::new("load", "")).expect("a valid query");
+    let mut ignored = |origin: usize, count: usize| {
+        let ((), stats) = crate::lan::with_ctx(lan.now, |cx| {
+            for seq in 1..=count as u64 {
+                let id = MessageId { origin: NodeId(10 + origin as u64), epoch: 1, seq };
+                queries.on_question(id, Duration::ZERO, &question, peers, cx);
+            }
+        });
+        stats.queries_refused
+    };
+    let origins = crate::base::limits::QUESTIONS_MAX / QUERIES_MAX;
+    assert_eq!(ignored(0, QUERIES_MAX + 1), 1, "the limit for one member");
+    assert!((1..origins).all(|origin| ignored(origin, QUERIES_MAX) == 0));
+    assert_eq!(ignored(origins, 1), 1, "the limit for all members");
+}

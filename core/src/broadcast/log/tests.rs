@@ -310,3 +310,20 @@ fn a_fingerprint_changes_with_the_highest_number_and_ends_with_the_membership() 
     assert!(harness.log.on_present(OTHER, |_| true) && harness.log.fingerprint(OTHER).is_some());
     assert!(!harness.take(1, 2), "what was seen is remembered");
 }
+
+#[test]
+fn an_absent_origin_above_the_limit_evicts_the_first() {
+    let mut harness = Harness::new(Order::Arrival);
+    let message = |origin| MessageId { origin: NodeId(origin), epoch: 1, seq: 1 }.into();
+    let item = encode_item("t", b"x");
+    for origin in 10..=10 + ABSENT_MAX as u64 {
+        assert_eq!(harness.log.has(message(10)), origin > 10);
+        let fresh = Fresh { id: message(origin), item: &item, age: Duration::ZERO, hops: 1, hidden: false };
+        harness.with(|log, cx| {
+            log.take(&fresh, cx);
+            log.on_absent(NodeId(origin), cx);
+        });
+    }
+    assert!(!harness.log.has(message(10)), "the message may be delivered again");
+    assert!(harness.log.has(message(11)));
+}

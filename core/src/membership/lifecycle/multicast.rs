@@ -258,4 +258,13 @@ mod tests {
         let victims: Vec<_> = lan.wires.values().map(|(_, to, _)| *to).collect();
         assert_eq!(victims.len(), FOUND_MAX);
     }
+
+    #[test]
+    fn a_node_that_waits_for_its_id_ignores_answers_above_the_limit() {
+        let mut lan = Lan::new(0);
+        start(&mut lan, 1, &Config::lan("test"));
+        assert_eq!(lan.nodes[&1].phase(), Phase::Waiting);
+        let mut contacts = lan.nodes[&1].machines().membership.contacts.clone();
+        assert_eq!((10..100).filter(|id| contacts.take_found(addr(*id))).count(), FOUND_WAITING_MAX);
+    }
 }

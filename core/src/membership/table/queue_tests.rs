@@ -106,3 +106,12 @@ fn a_backlog_of_records_is_given_up_when_four_have_shown_the_same_table() {
     assert_eq!(queued_after(65, 3).len(), 65, "an update resets the count");
     assert_eq!(queued_after(64, 9).len(), 64, "no backlog");
 }
+
+#[test]
+fn no_update_is_sent_more_often_than_the_retransmit_limit() {
+    let mut updates = table();
+    updates.enqueue(NodeId(1), Update::Record);
+    let sent: usize = (0..200).map(|_| packed(&mut updates, 9, 200).len()).sum();
+    assert_eq!(sent, usize::from(crate::base::limits::RETRANSMIT_MAX));
+    assert!(!updates.has_updates());
+}

@@ -327,3 +327,29 @@ fn a_key_of_which_no_line_says_that_it_replaces_another_is_never_passed_on() {
     assert_eq!(files.lan.kinds.get(&Kind::NewKey), None);
     assert_eq!(files.all_have(), None);
 }
+
+#[test]
+fn a_key_file_with_more_lines_than_the_limit_is_refused() {
+    let max = crate::limits::KEYRING_LINES_MAX;
+    let lines: Vec<String> = (1..).take(max + 1).map(|byte| key(byte).reveal()).collect();
+    let parse = |lines: &[String]| lines.join("\n").parse::<Keyring>().map(|keyring| keyring.ids().count());
+    assert_eq!(parse(&lines[..max]), Ok(max));
+    assert_eq!(parse(&lines), Err(crate::KeyringError::TooMany { line: max + 1 }));
+}
+
+// Rule F4.
+#[test]
+fn a_member_that_has_just_started_retires_no_replaced_key() {
+    // Rare probes make ten minutes cheap to simulate.
+    let mut config = Config::lan("test");
+    config.membership.probe_interval = Duration::from_secs(5);
+    let mut files = Files { lan: Lan::new(0), texts: BTreeMap::new() };
+    (1..=2).for_each(|id| files.start(id, &config, key(1).reveal()));
+    files.run(20);
+    // The rotation is older than `forget_after`, so only the uptime keeps the replaced key.
+    files.rotate(1, 2, 2 * config.membership.forget_after.as_secs());
+    files.run(crate::limits::ENDS_KEYS_AFTER.as_secs() - files.lan.now.since(Time::ZERO).as_secs() - 5);
+    assert_eq!(files.all_have(), Some(vec![1, 2]));
+    files.run(60);
+    assert_eq!(files.all_have(), Some(vec![2]));
+}
