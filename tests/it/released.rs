@@ -82,7 +82,7 @@ mod wire {
 
 #[expect(dead_code, reason = "compiling the calls proves that the methods exist")]
 mod renamed {
-    use std::time::Duration;
+    use core::time::Duration;
 
     use bruit_core::Node;
     use bruit_core::quorum::Standing;

@@ -454,7 +454,7 @@ pub enum Op {
         until: Duration,
         /// The operations. They must not start processes.
         #[serde(rename = "do")]
-        ops: Vec<Op>,
+        ops: Vec<Self>,
     },
     /// Releases a lock if the member holds it, and otherwise requests it. A waiting member keeps waiting.
     ToggleLock {

@@ -1,5 +1,7 @@
 //! Waiting for a lock, until the client has accepted the grant.
 
+#![expect(clippy::result_large_err, reason = "the error is the response, which is built once per request")]
+
 use std::time::Duration;
 
 use bruit_udp::core::{Node, Rejected};
@@ -114,6 +116,7 @@ impl<'a> Task<'a> {
     }
 
     /// Describes a rejection that can pass. The error is the response to one that cannot.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few rejections need their own text")]
     fn temporary(&self, rejected: &Rejected) -> Result<Obstacle, Response> {
         let voters = &self.locks.voters;
         let (is_temporary, text) = self.locks.bruit.read(|node| match rejected {
