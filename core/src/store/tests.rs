@@ -344,16 +344,12 @@ fn nothing_is_visible_before_all_of_it_has_come() {
     assert_eq!(reader.take(7, &segment, now, now), ApplyResult::Known, "a replayed segment changes nothing");
 }
 
-#[test]
-fn an_invented_version_does_not_hide_a_map_for_long() {
-    let mut lan = lan(3);
-    lan.put(2, "k", "a");
-    lan.run(3_000);
-    // Somebody says that a first part of a later version exists, and that much follows it.
+/// Lets member 3 send member 1 a second write to the map of member 2, which claims to end at version `until`.
+fn forge_second_write(lan: &mut Lan, stamp: u64, until: u64) {
     let mut writer = SegmentWriter::new(1);
-    writer.push(&Part { version: 2, stamp: 9, key: "x", value: Some(b"y"), life: None });
+    writer.push(&Part { version: 2, stamp, key: "x", value: Some(b"y"), life: None });
     let epoch = lan.nodes[&2].incarnation().epoch;
-    let item = encode_item("", &writer.finish(0, 2, 1 << 40));
+    let item = encode_item("", &writer.finish(0, 2, until));
     let id = StoreWrite::new(NodeId(2), epoch, 7).into();
     let content = Content::Whole(Item::read(&item).expect("just written"));
     let forged = Publish { id, hops: 1, errand: ForwardTask::Keep { age: 0 }, content };
@@ -364,6 +360,15 @@ fn an_invented_version_does_not_hide_a_map_for_long() {
     Message::from(forged).encode(&mut body);
     let bytes = compose(&header, &body);
     lan.event(1, Event::Datagram { from: addr(3), bytes: &bytes });
+}
+
+#[test]
+fn an_invented_version_does_not_hide_a_map_for_long() {
+    let mut lan = lan(3);
+    lan.put(2, "k", "a");
+    lan.run(3_000);
+    // Somebody says that a first part of a later version exists, and that much follows it.
+    forge_second_write(&mut lan, 9, 1 << 40);
     lan.run(90_000);
     lan.put(2, "k", "b");
     lan.run(15_000);
@@ -516,7 +521,9 @@ fn an_invented_timestamp_does_not_make_correct_writes_invalid() {
 // Rule D6.
 #[test]
 fn a_timestamp_beyond_the_range_is_misbehaviour() {
-    let lan = lan_with_stamp(1 << 62);
-    assert_eq!(lan.text(2, 1, "k"), None);
-    assert!(lan.nodes[&2].stats().misbehavior_stamp > 0);
+    let mut lan = lan(3);
+    lan.put(2, "k", "a");
+    lan.run(3_000);
+    forge_second_write(&mut lan, 1 << 62, 2);
+    assert_eq!((lan.text(1, 2, "x"), lan.nodes[&1].stats().misbehavior_stamp), (None, 1));
 }

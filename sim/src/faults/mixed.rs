@@ -171,9 +171,23 @@ impl Builder {
         }
         let lease = self.lease();
         let (at, lasts) = (start + self.duration(lease * 6, lease * 7), self.duration(lease, lease * 6));
-        let isolated = self.random.chance(500_000).then(|| lasts + self.duration(Duration::ZERO, lease * 3));
+        let isolated = self.random.chance(500_000).then(|| lasts + self.duration(lease, lease * 6));
+        if self.plan.kinds.contains(&Kind::Locks) {
+            self.lock_ring(at - lease);
+        }
         self.act(at, Op::PauseLeader { lasts, release, isolated });
         self.plan.safety = at + isolated.unwrap_or(lasts) + lease;
+    }
+
+    /// Lets each possible voter take a lock for which its neighbour then waits, so that a fault of any of them
+    /// hits the holder of a contended lock.
+    fn lock_ring(&mut self, at: Duration) {
+        let count = self.plan.nodes.min(7);
+        for number in 0..count {
+            let request = |node| Op::ToggleLock { node: Index(node), name: format!("ring-{number}") };
+            self.act(at, request(number));
+            self.act(at + self.lease() / 2, request((number + 1) % count));
+        }
     }
 
     /// Breaks the link between two members until the end of the load. With leases, one end is usually the

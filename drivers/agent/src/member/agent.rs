@@ -520,7 +520,7 @@ mod tests {
         assert!(failure(&["--interface", "eth0"], &no_network).starts_with("--interface eth0: "));
 
         let journal = failure(&[], &StateError::HoldsJournal("logs".into()).into());
-        assert!(journal.starts_with("--state: logs holds a journal"), "{journal}");
+        assert!(journal.starts_with("--state: logs contains a journal"), "{journal}");
 
         let long = ConfigError::Length { field: "boot.name", len: 70, min: 0, max: 64 };
         assert_eq!(failure(&[], &long.into()), "--name has 70 bytes, but must have 0 to 64");

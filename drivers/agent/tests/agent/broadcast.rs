@@ -163,8 +163,8 @@ fn a_broadcast_that_cannot_be_sent_is_refused_with_a_reason() {
 
     let a = Agent::start(dir.path(), "a", &[]);
     refused(&a.ask(&["broadcast", "--topic", "bruit.x", "hello"]), 1, "reserved");
-    refused(&a.ask(&["broadcast", "--topic", &"t".repeat(65), "hello"]), 1, "at most 64");
-    refused(&ask_with_input(&a, &["broadcast", "-"], &[1; 65_537]), 1, "at most 65536");
+    refused(&a.ask(&["broadcast", "--topic", &"t".repeat(65), "hello"]), 1, "the limit is 64");
+    refused(&ask_with_input(&a, &["broadcast", "-"], &[1; 65_537]), 1, "the limit is 65536");
     refused(&ask_with_input(&a, &["broadcast", "-"], &[1; 1 << 20]), 1, "the maximum for any configuration");
     assert_eq!(ask_with_input(&a, &["broadcast", "-"], &[1; 65_536]).status.code(), Some(0));
     refused(&a.ask(&["broadcast"]), 3, "TEXT");
@@ -184,7 +184,7 @@ fn a_flood_is_refused_as_busy_and_the_levels_are_shown() {
             break;
         }
     }
-    refused(&busy.expect("it is told"), 1, "try again later");
+    refused(&busy.expect("it is told"), 1, "retry later");
     let pending = a.ask_ok(&["pending"]);
     assert!(pending.contains("pending_bytes") && pending.contains("65536"), "{pending}");
     let json: Value = serde_json::from_str(&a.ask_ok(&["pending", "--json"])).expect("JSON");

@@ -235,7 +235,7 @@ mod tests {
         let journal = Some(JournalSettings::new(dir.path().join(".")));
         let shared = Settings { state_dir: Some(dir.path().to_owned()), journal, ..settings() };
         let error = shared.start().expect_err("refused").to_string();
-        assert!(error.contains("the state") && !error.contains("process"), "{error}");
+        assert!(error.contains("state directory") && !error.contains("process"), "{error}");
     }
 
     #[test]

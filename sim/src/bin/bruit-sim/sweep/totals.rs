@@ -202,7 +202,7 @@ mod tests {
         let text = String::from_utf8(text).expect("it is text");
         assert_eq!(
             text,
-            "healed in 2.0s (median), 3.0s (99 %), 3.0s (longest)\njudged: CM1 6, CM2 0\njudged nothing: CM2\n"
+            "converged in 2.0s (median), 3.0s (99 %), 3.0s (maximum)\ncases checked: CM1 6, CM2 0\nnever applied: CM2\n"
         );
     }
 }
