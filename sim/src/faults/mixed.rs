@@ -105,7 +105,7 @@ impl Builder {
         if self.random.chance(150_000) {
             self.small_quota();
         }
-        if has_faults && self.random.chance(500_000) {
+        if has_faults && self.random.chance(if self.has_leases() { 800_000 } else { 500_000 }) {
             self.long_pause();
         }
         // A new leader grants locks after four leases, and the progress checks wait for eight.
@@ -170,8 +170,12 @@ impl Builder {
             return;
         }
         let lease = self.lease();
-        let (at, lasts) = (start + self.duration(lease * 6, lease * 7), self.duration(lease, lease * 6));
-        let isolated = self.random.chance(500_000).then(|| lasts + self.duration(lease, lease * 6));
+        let at = start + self.duration(lease * 6, lease * 7);
+        // The pause outlasts the lease, and in half of the plans also the leader's locks.
+        let longest = if self.random.chance(500_000) { lease * 3 } else { lease * 6 };
+        let lasts = self.duration(longest / 2, longest);
+        // An isolation lasts until the next leader has granted the locks again.
+        let isolated = self.random.chance(600_000).then(|| self.duration(lease * 6, lease * 7));
         if self.plan.kinds.contains(&Kind::Locks) {
             self.lock_ring(at - lease);
         }
