@@ -1,5 +1,7 @@
 //! The first datagram from another process of the cluster since this node started (rules A2b and C4).
 
+use core::time::Duration;
+
 use crate::api::boot::Phase;
 use crate::base::id::Incarnation;
 use crate::context::{Ctx, Signal};
@@ -22,10 +24,6 @@ impl Membership {
         if (header.sender, header.boot) == (own.id, own.boot()) {
             return;
         }
-        // A replayed datagram names no incarnation, and must change nothing (rule F5).
-        if cx.link.seal.is_some() && header.incarnation == Incarnation::NONE {
-            return;
-        }
         self.contacts.has_contact = true;
         cx.signals.push(Signal::FirstContact);
         self.fix_rank(datagram, cx);
@@ -34,6 +32,13 @@ impl Membership {
     /// Fixes the rank of a process that has been alone. The incarnation stays: so far the record has travelled only
     /// in Joins without a cookie, of which no receiver keeps anything (rule B10).
     fn fix_rank(&mut self, datagram: &Datagram<'_>, cx: &mut Ctx<'_>) {
+        // A replayed datagram names no incarnation, and must not change the member table (rule F5). The rank is
+        // fixed as it is, because the response may publish it.
+        let may_be_replay = cx.link.seal.is_some() && datagram.header.incarnation == Incarnation::NONE;
+        if may_be_replay && self.members.phase == Phase::Running {
+            self.members.own.identity.meet(Duration::ZERO, None);
+            return;
+        }
         let holder = self.seniority_of_holder(datagram);
         let has_changed = self.members.own.identity.meet(cx.now.since(self.name.created), holder);
         if has_changed && self.members.phase == Phase::Running {

@@ -146,6 +146,14 @@ impl Check<CheckContext<'_>> for LockLiveness {
         {
             return Ok(());
         }
+        // A leader whose table is full rejects new requests, and counts them.
+        let is_full = |index| {
+            super::token(index, scene).is_some()
+                && scene.node(index).is_some_and(|node| node.stats().locks_refused > 0)
+        };
+        if running(scene).any(is_full) {
+            return Ok(());
+        }
         let wait = scene.config.election.grant() * 8;
         for ((node, name), since) in &self.since {
             let state = scene.node(*node).and_then(|node| node.locks().state(name));
