@@ -39,10 +39,9 @@ pub(crate) const LOCK_REFUSED: u8 = 125;
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) does: CliCommand,
-    /// The path of the agent's control socket.
-    ///
-    /// By default the agent chooses a path, and the other commands find it if this user runs only one agent.
-    /// Set it for a service: the default directory is often removed when its user logs out.
+    /// The path of the agent's control socket. By default the agent chooses a path, and the other commands
+    /// find it if this user runs only one agent. Set it for a service: the default directory is often removed
+    /// when its user logs out.
     #[arg(long, global = true, value_name = "SOCKET")]
     pub(crate) control: Option<PathBuf>,
     /// Print JSON, one value per line.
