@@ -236,9 +236,15 @@ impl Plan {
         self.checked_config().0
     }
 
-    fn checked_config(&self) -> (Config, Result<(), String>) {
+    /// Returns the configuration without [`Op::Set`]. The playground uses it, to stay free of the serde code.
+    pub(crate) fn base_config(&self) -> Config {
         let mut config = Config { broadcast: self.broadcast.clone(), ..self.preset.config("sim") };
         self.settings.iter().for_each(|setting| setting.apply(&mut config));
+        config
+    }
+
+    fn checked_config(&self) -> (Config, Result<(), String>) {
+        let mut config = self.base_config();
         let result = overrides::apply(&self.acts, &mut config);
         (config, result)
     }

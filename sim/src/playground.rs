@@ -51,7 +51,7 @@ const QUIET: &str = "no check objects";
 
 /// Starts the members of a run.
 fn begin(plan: &Plan) -> Sim<Member> {
-    let config = plan.config();
+    let config = plan.base_config();
     let mut sim = Sim::new(plan.seed, move |boot| Member::new(boot, &config));
     trial::begin(&mut sim, plan).expect(QUIET);
     sim
