@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use bruit_core::ElectionMode;
+use bruit_core::quorum::RosterChange;
+use bruit_core::{Command, ElectionMode};
 
 use super::token;
 use crate::base::Index;
@@ -14,14 +15,18 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct Exclusion {
     /// The processes that led when they last handled something.
     leaders: BTreeSet<Index>,
+    /// Whether an operator has forced a roster.
+    has_forced: bool,
 }
 
-/// Whether two processes follow rosters of two lives, which have a leader each until one gives way to the other (rule E17). Nobody votes for
-/// leaders of both, unless the two rosters have one version.
-fn are_apart(one: Index, other: Index, scene: &CheckContext<'_>) -> bool {
+/// Returns whether two processes follow rosters of different generations, which each have a leader until one
+/// replaces the other (rule E17). No voter supports both, unless the two rosters have the same version. A member
+/// of version 0.1.0 names no generation, so only the version shows that it has missed a forced roster.
+fn are_apart(one: Index, other: Index, has_forced: bool, scene: &CheckContext<'_>) -> bool {
     let version = |index| scene.node(index).map(|node| node.quorum().version());
     let (life, others) = (super::life(one, scene), super::life(other, scene));
-    life != others && !life.is_unknown() && !others.is_unknown() && version(one) != version(other)
+    let differs = if life.is_unknown() || others.is_unknown() { has_forced } else { life != others };
+    differs && version(one) != version(other)
 }
 
 impl Check<CheckContext<'_>> for Exclusion {
@@ -30,6 +35,10 @@ impl Check<CheckContext<'_>> for Exclusion {
         if scene.config.election.mode != ElectionMode::Lease || scene.world.has_twins() {
             return Ok(());
         }
+        self.has_forced |= matches!(
+            happening,
+            Happening::Command { command: Command::ChangeRoster(RosterChange::Force(_)), .. }
+        );
         let Happening::Handled { node } = *happening else { return Ok(()) };
         let Some(own) = token(node, scene) else {
             self.leaders.remove(&node);
@@ -37,8 +46,10 @@ impl Check<CheckContext<'_>> for Exclusion {
         };
         scene.judges();
         self.leaders.insert(node);
-        let mut others =
-            self.leaders.iter().filter(|other| **other != node && !are_apart(node, **other, scene));
+        let mut others = self
+            .leaders
+            .iter()
+            .filter(|other| **other != node && !are_apart(node, **other, self.has_forced, scene));
         match others.find_map(|other| Some((other, token(*other, scene)?))) {
             Some((other, token)) => {
                 let text = format!(
