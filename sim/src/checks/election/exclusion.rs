@@ -21,12 +21,14 @@ pub(crate) struct Exclusion {
 
 /// Returns whether two processes follow rosters of different generations, which each have a leader until one
 /// replaces the other (rule E17). No voter supports both, unless the two rosters have the same version. A member
-/// of version 0.1.0 names no generation, so only the version shows that it has missed a forced roster.
+/// of version 0.1.0 names no generation, so after a forced roster it may be in either one.
 fn are_apart(one: Index, other: Index, has_forced: bool, scene: &CheckContext<'_>) -> bool {
     let version = |index| scene.node(index).map(|node| node.quorum().version());
     let (life, others) = (super::life(one, scene), super::life(other, scene));
-    let differs = if life.is_unknown() || others.is_unknown() { has_forced } else { life != others };
-    differs && version(one) != version(other)
+    if life.is_unknown() || others.is_unknown() {
+        return has_forced;
+    }
+    life != others && version(one) != version(other)
 }
 
 impl Check<CheckContext<'_>> for Exclusion {
