@@ -1,7 +1,7 @@
 //! Which roster counts here.
 //!
 //! ```text
-//! a command (`change`) ───────────┐           ┌─► the own record names it, and others ask for it (`fetch`)
+//! a command (`change`) ───────────┐           ┌─► the local record names it, and others request it (`fetch`)
 //! another member (`fetch`) ──────┼─► `local` ──┼─► the disk, beside the life of the cluster (`disk`)
 //! the disk, if it wakes (`verify`) ┘           └─► who votes, who is shown, and who must be silent
 //! ```

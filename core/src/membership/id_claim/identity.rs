@@ -78,7 +78,7 @@ pub(in crate::membership) enum Reaction {
     Nothing,
     /// The process refutes: it publishes its record with the next incarnation.
     Refute,
-    /// The process moves to a later epoch than that of the given incarnation.
+    /// The process moves to an epoch after the given incarnation's epoch.
     Jump(Incarnation),
     /// Another process runs, and will give way. If its incarnation is named, this process moves above it.
     Outrank { duplicate: u64, above: Option<Incarnation> },
