@@ -11,8 +11,9 @@
 //!                                                 └─► no member has it ─► Lost
 //! ```
 //!
-//! A message is identified by its origin, the origin's epoch and a sequence number. Sequence numbers have no
-//! gaps, so a receiver detects a missing message as soon as it learns of a later one.
+//! A message is identified by its origin (the member that sent it), the origin's [epoch](crate::Incarnation)
+//! and a sequence number. Sequence numbers have no gaps, so a receiver detects a missing message as soon as
+//! it learns of a later message.
 //!
 //! # Source layout
 //!

@@ -12,7 +12,7 @@ use crate::node::Node;
 use crate::quorum::{NodeStatus, Reason};
 
 impl Node {
-    /// Explains a rejected command to its user.
+    /// Returns a message for the user that explains why a command was rejected.
     ///
     /// Unlike the error's `Display`, the message uses member names instead of ids, and names the leader if
     /// only the leader accepts the command.

@@ -43,11 +43,11 @@ pub enum Readiness {
 }
 
 impl Node {
-    /// Returns for how long this member has been unable to replicate its writes to the KV store or to its
-    /// member map, although it has live peers. Returns `None` if it can, and for the first ten seconds.
+    /// Returns how long this member has been unable to replicate its KV store or member map writes, although
+    /// it has live peers. Returns `None` if replication works or has been stalled for less than ten seconds.
     ///
-    /// Such writes are lost if this member fails, so report the condition to an operator. It does not affect
-    /// [`readiness`](Self::readiness).
+    /// Unreplicated writes are lost if this member fails, so report a stall to an operator. A stall does not
+    /// affect [`readiness`](Self::readiness).
     #[must_use]
     pub fn replication_stall(&self, now: Time) -> Option<Duration> {
         let stall = self.machines.siblings.get().broadcast.replication_stall(now)?;

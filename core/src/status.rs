@@ -17,7 +17,7 @@ use crate::base::id::NodeId;
 ///                          ▲──regained─────┘
 /// ```
 ///
-/// The state is advisory. Do not use it for mutual exclusion: the minority side of a partition loses its
+/// The state is advisory. Do not use it for mutual exclusion. The minority side of a partition loses its
 /// quorum only after it has detected the other members as failed, so both sides may be `Up` for a few
 /// seconds.
 #[doc(alias("quorum state", "partition", "split brain"))]
@@ -143,7 +143,7 @@ impl QuorumState {
     }
 }
 
-/// The status of a roster node in the local view.
+/// The status, in the local view, of a node that the [roster](crate::quorum::Roster) lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeStatus {
@@ -154,7 +154,8 @@ pub enum NodeStatus {
     Up,
     /// The node has failed or left.
     Down,
-    /// The node's whole domain is unreachable. The domain may be partitioned, and the node still alive.
+    /// The node's whole domain is unreachable. The domain may be partitioned, and the node may still be
+    /// alive.
     SuspectDown,
 }
 
@@ -204,7 +205,7 @@ pub enum Leadership {
 pub enum LockState {
     /// This node is queued for the lock.
     Waiting {
-        /// The current holder, or `None` if the leader does not know it or has not responded yet.
+        /// The current holder, or `None` if the leader does not know the holder or has not responded yet.
         holder: Option<NodeId>,
     },
     /// This node holds the lock.
@@ -213,8 +214,9 @@ pub enum LockState {
         #[doc(alias = "fencing token")]
         token: u64,
     },
-    /// The lock is lost, because no leader has renewed it for three leases or because this node is leaving or
-    /// has stopped. Stop the work: another member may hold the lock one lease later.
+    /// The lock is lost, because no leader has renewed it for three lease durations, or because this node is
+    /// leaving or has stopped. Stop the work that the lock protects: another member may acquire the lock one
+    /// lease duration later.
     Lost {
         /// The fencing token of the lost lock.
         token: u64,

@@ -13,8 +13,9 @@
 //! ```
 //!
 //! Each write increments the map's version. A segment contains all changes between two versions, so a replica
-//! that applies it on top of its current version misses nothing. Only the owner discards tombstones, by
-//! raising a floor that replicates with the map, so a deleted key never reappears.
+//! that applies a segment on top of its current version misses nothing. Only the owner discards tombstones.
+//! It does so by raising the map's *floor*, the version up to which tombstones are purged. The floor
+//! replicates with the map, so a deleted key never reappears.
 //!
 //! # Source layout
 //!

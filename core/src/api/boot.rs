@@ -40,18 +40,20 @@ pub struct Boot {
     /// Tags that are visible to all members, such as `role=db`. See [`Tags`](crate::Tags) for the limits.
     /// Change them later with [`Command::SetTags`](crate::Command::SetTags).
     pub tags: BTreeMap<String, String>,
-    /// A lower bound for the epoch of this boot, below 2⁶³ − 2³². Drivers pass the wall clock in nanoseconds.
+    /// A lower bound for the epoch, a number that increases with each start of a member. The value must be
+    /// below 2⁶³ − 2³². Drivers pass the wall clock in nanoseconds.
     ///
-    /// The node starts a random distance above both this value and the stored epoch, and above every epoch
-    /// that its seeds know for this id (rules A1 and A2a).
+    /// The node picks an epoch that exceeds both this value and the stored epoch by a random amount. The
+    /// epoch also exceeds every epoch that the node's seeds know for this id (rules A1 and A2a).
     ///
     /// The value is also the node's only source of wall-clock time. If it is a constant, concurrent KV writes
-    /// are not ordered by time, and without a disk fencing tokens can repeat after a restart.
+    /// are not ordered by time. Fencing tokens can then also repeat after a restart, unless the node has a
+    /// disk.
     pub epoch: u64,
     /// The seed for the node's random number generator. It must come from the operating system and must never
     /// be reused (rule F1). Simulations derive it from their own seed.
     pub seed: [u8; 32],
-    /// The last stored contents of each slot, if the driver has a disk. Fill it with
+    /// The last stored contents of each slot, if the driver has a disk. Fill this field with
     /// [`restore`](Self::restore).
     pub restored: Vec<(Slot, Vec<u8>)>,
 }

@@ -17,12 +17,13 @@ use crate::wire::{CRC_BYTES, HEADER_BYTES, LEASE_ASK_BYTES, PROBE_BYTES};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Estimate {
-    /// The mean time from a crash to the first suspicion: e/(e−1) periods (SWIM §4.3). `ring_probes` leaves
-    /// the mean about the same and shortens the tail.
+    /// The mean time from a crash to the first suspicion: e/(e−1) probe intervals (SWIM §4.3). `ring_probes`
+    /// leaves the mean about the same and shortens the tail.
     pub first_suspicion: Duration,
-    /// The longest time between two probes of a given member by one observer: 2n − 1 periods, times `ring_probes` + 1.
+    /// The longest time between two probes of a given member by one observer: (2n − 1) · (`ring_probes` + 1)
+    /// probe intervals, for n members.
     pub probed_within: Duration,
-    /// Lifeguard's minimum suspicion timeout: α · max(1, log₁₀ n) periods.
+    /// Lifeguard's minimum suspicion timeout: α · max(1, log₁₀ n) probe intervals.
     pub suspicion_min: Duration,
     /// Lifeguard's maximum suspicion timeout: β times the minimum.
     pub suspicion_max: Duration,
@@ -34,8 +35,8 @@ pub struct Estimate {
     /// The maximum time from a partition until a fully isolated member suspects that it has lost the quorum,
     /// if there is a roster of voters (rule B6).
     ///
-    /// A minority of several members suspects it once it has detected the others as failed. The quorum is
-    /// lost `quorum.timeout` later.
+    /// A minority of several members suspects the loss once it has detected the majority as failed. The
+    /// quorum is lost `quorum.timeout` later.
     pub quorum_doubted: Duration,
     /// The mean failover time after the leader crashes, with leases. The old lease must expire and the
     /// failure must be detected. If the leader resigns or leaves, failover takes three round trips.

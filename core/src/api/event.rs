@@ -18,7 +18,7 @@ pub enum Event<'a> {
         /// The whole payload of the datagram.
         bytes: &'a [u8],
     },
-    /// Time has passed. A tick fires all timers that are due, and no other event does. Late and spurious
+    /// Time has passed. A tick fires all timers that are due. No other event fires timers. Late and spurious
     /// ticks are allowed.
     Tick,
     /// A command from the application. The same call produces exactly one
@@ -61,7 +61,7 @@ pub enum Event<'a> {
     /// Fresh randomness from the operating system, in response to [`Action::Reseed`](crate::Action::Reseed).
     ///
     /// A driver that resumes a serialised node **must** send this before any other event, because another
-    /// process may have been resumed from the same snapshot. The node picks a new boot number and moves to a
-    /// new epoch (rule A2c).
+    /// process may have been resumed from the same snapshot. The node then picks a new random boot number and
+    /// a new [epoch](crate::Incarnation), which distinguish it from such a process (rule A2c).
     Seed([u8; 32]),
 }

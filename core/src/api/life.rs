@@ -21,10 +21,13 @@ const TURN_BITS: u32 = 16;
 /// The bit that tells a life that was drawn from one that was made from a roster.
 const DRAWN: u64 = 1 << 63;
 
-/// A cluster generation, which distinguishes current persisted state from stale or foreign state.
+/// A cluster generation, which distinguishes current persisted state from state that is stale or belongs to
+/// another cluster.
 ///
-/// It consists of an *origin*, a random number chosen with the first roster, and a *turn*, which increases
-/// each time an operator forces a roster. If two generations have the same origin, the greater is the newer.
+/// A generation has two parts. The *origin* is a random number that is chosen when the cluster's first
+/// [roster](crate::quorum::Roster) is created. The *turn* increases each time an operator
+/// [forces](crate::quorum::RosterChange::Force) a roster. Of two generations with the same origin, the
+/// greater one is newer.
 #[doc(alias = "generation")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Life(pub u64);
@@ -33,7 +36,7 @@ impl Life {
     /// The value for a member that does not know its generation.
     pub const UNKNOWN: Self = Self(0);
 
-    /// Returns the origin, which all rosters of one cluster share.
+    /// Returns the origin: the random number that all rosters of one cluster share.
     #[must_use]
     pub const fn origin(self) -> u64 {
         self.0 >> TURN_BITS
@@ -79,8 +82,8 @@ impl fmt::Display for Life {
     }
 }
 
-/// The contents of the [`Life`](crate::Slot::Life) slot: the cluster, member and generations that wrote the
-/// other slots.
+/// The contents of the [`Life`](crate::Slot::Life) slot. It records which cluster and member the other slots
+/// belong to, and in which generations they were written.
 #[doc(alias = "generations")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lives {

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-/// A member's reply to a query. It can be converted from the response bytes, or from an `Option` of them.
+/// A member's reply to a query. The response bytes, or an `Option` of them, convert into a `Reply`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     /// The response, at most `limits::QUERY_BYTES_MAX` (1,024) bytes.

@@ -13,8 +13,8 @@ use crate::base::limits::{NAME_BYTES_MAX, ROSTER_BYTES_MAX, ZONE_BYTES_MAX};
 use crate::error::{DecodeError, Field, Rejected};
 use crate::wire::{Put as _, Reader};
 
-/// The configured nodes of a cluster, which of them vote, and how they form a quorum. It is replicated to all
-/// members.
+/// The list of a cluster's configured nodes. The roster also specifies which nodes vote and how they form a
+/// quorum. It is replicated to all members.
 ///
 /// ```
 /// use bruit_core::quorum::{Roster, Seat};
@@ -35,7 +35,8 @@ pub struct Roster {
     pub leased: bool,
     /// The nodes, by id.
     pub nodes: BTreeMap<NodeId, Seat>,
-    /// The inactive domains. All other domains are active. Used only with [`Rule::ActiveDomains`].
+    /// The inactive domains. A domain is a group of nodes, such as a data centre. All other domains are
+    /// active. Used only with [`Rule::ActiveDomains`].
     pub inactive: BTreeSet<String>,
 }
 
@@ -105,10 +106,11 @@ impl Seat {
 pub enum RosterChange {
     /// Replaces the roster. The new voters determine the quorum size.
     ///
-    /// With [`ElectionMode::Lease`](crate::ElectionMode::Lease), submit the first roster to one node in that
-    /// mode. After that, only the leader can change the roster. Each change may add or remove at most one
-    /// voter. The next change of voters must wait until a majority has adopted this one and one lease has
-    /// passed ([`Rejected::RosterUnsettled`](crate::Rejected::RosterUnsettled)).
+    /// With [`ElectionMode::Lease`](crate::ElectionMode::Lease), submit the first roster to one node that
+    /// runs in `Lease` mode. After that, only the leader can change the roster. Each change may add or remove
+    /// at most one voter. The next change of voters must wait until a majority has adopted the previous
+    /// change and one lease duration has passed
+    /// ([`Rejected::RosterUnsettled`](crate::Rejected::RosterUnsettled)).
     Replace(Roster),
     /// Replaces the roster without safety checks, to recover from the permanent loss of a majority of the
     /// voters.

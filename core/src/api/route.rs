@@ -13,6 +13,6 @@ pub enum Route {
     At(SocketAddr),
     /// Unknown, because the member has not responded to a probe yet. Datagrams go to its advertised address.
     Untried,
-    /// Only through other members. The member is alive but responds to none of this node's direct probes.
+    /// Only through other members. The member is alive but does not respond to this node's direct probes.
     ThroughOthers,
 }

@@ -41,18 +41,21 @@ pub(crate) fn hash64(bytes: &[u8]) -> u64 {
 /// The [`hash64`] of no bytes.
 pub(crate) const HASH_OF_NOTHING: u64 = 0x1e92_4b9d_7377_00d7;
 
-/// The version of a member's record, ordered by epoch and then by counter.
+/// The version of a member's record, ordered by epoch and then by counter. The record contains the member's
+/// address, name, zone, metadata and tags.
 ///
-/// At each boot, the driver picks an `epoch` above all earlier ones. Only the member itself increases
-/// `counter`, to refute a suspicion or to announce a changed record (SWIM §4.2, rules A1 and A3).
+/// Each time the member starts, the driver picks an `epoch` above all of the member's earlier epochs. Only
+/// the member itself increases `counter`, to refute a suspicion or to announce a changed record (SWIM §4.2,
+/// rules A1 and A3).
 ///
-/// The counter's upper bits number the record, and its lower 16 bits count refutations since that record was
-/// published. A refutation therefore does not require resending the record (rule B2).
+/// The counter's upper bits hold the record number, and its lower 16 bits count the refutations since that
+/// record was published. A refutation therefore does not require resending the record (rule B2).
 ///
-/// It is displayed as `epoch.record+refutations`, such as `7.2+1`, or `7.2` without refutations.
+/// An incarnation is displayed as `epoch.record+refutations`, such as `7.2+1`, or `7.2` without refutations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Incarnation {
-    /// The epoch of the boot, below 2⁶³. A driver without a disk uses the wall clock in nanoseconds.
+    /// The epoch, which increases with each start of the member. It is below 2⁶³. A driver without a disk
+    /// uses the wall clock in nanoseconds.
     pub epoch: u64,
     /// The counter within the epoch, below 2³¹: the record number in the upper bits, and refutations in the
     /// lower 16.
@@ -132,16 +135,17 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// The precedence of a process among those that use the same id.
+/// The precedence of a process among all processes that use the same member id.
 ///
-/// If two are running, the one with the *smaller* rank survives (rule A2). Ranks compare field by field. Once
-/// a process has reached a member, its rank changes only with its boot number.
+/// If two such processes are running, the process with the *smaller* rank survives (rule A2). Ranks compare
+/// field by field. Once a process has reached a member, its rank changes only with its boot number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Rank {
     /// A smaller value means that this process or its predecessors have had the id for longer.
     ///
-    /// It is the predecessor's seniority minus one, or the process's first epoch if the id was unused. A
-    /// process that claimed the id without reaching a member adds the time until its first contact.
+    /// The value is the seniority of the previous process with this id, minus one. If the id was unused, the
+    /// value is this process's first epoch. A process that claimed the id without reaching a member adds the
+    /// time that passed until it first reached a member.
     pub seniority: u64,
     /// How many times the process has picked a new boot number after detecting a clone of itself.
     pub draws: u16,
@@ -190,8 +194,8 @@ impl MemberState {
 pub struct MessageId {
     /// The member that sent the broadcast.
     pub origin: NodeId,
-    /// The origin's epoch when it sent the broadcast. Each restart uses a new epoch, so ids are not reused
-    /// (rule A1).
+    /// The sender's [epoch](Incarnation) when it sent the broadcast. Each restart uses a new epoch, so ids
+    /// are not reused (rule A1).
     pub epoch: u64,
     /// The sequence number within the epoch. It starts at 1 and has no gaps.
     pub seq: u64,
@@ -205,11 +209,11 @@ impl fmt::Display for MessageId {
 
 /// A version of a member map or of a KV value. The greater version is the newer.
 ///
-/// The fields are described for member maps. For the KV store, see
+/// The field descriptions apply to member maps. For the KV store, see
 /// [`Entry::version`](crate::kv::Entry::version).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
-    /// The owner's epoch at the time of the write.
+    /// The map owner's [epoch](Incarnation) at the time of the write.
     pub epoch: u64,
     /// The sequence number of the write within that epoch.
     pub number: u64,
@@ -230,8 +234,8 @@ impl fmt::Display for Version {
 pub enum Slot {
     /// The highest epoch that this member has used: 8 bytes, little-endian.
     Epoch,
-    /// The set of broadcasts that this member has delivered. It is written as `broadcast.persist_seen`
-    /// specifies.
+    /// The set of broadcasts that this member has delivered. The setting `broadcast.persist_seen` determines
+    /// when the slot is written.
     SeenSet,
     /// This member's map. It is written `store.persist_after` after a change.
     Map,
@@ -240,7 +244,8 @@ pub enum Slot {
     /// An upper bound on the ballots that this voter has promised: 8 bytes, little-endian. It is written only
     /// with `election.durable` (rule E5).
     Ballot,
-    /// The cluster, member and generations that wrote the other slots. See [`Lives`](crate::Lives).
+    /// The cluster and member that the other slots belong to, and the generations in which they were written.
+    /// See [`Lives`](crate::Lives).
     Life,
     /// A full snapshot of the KV store.
     Kv,
@@ -248,7 +253,8 @@ pub enum Slot {
     KvRecent,
     /// The KV keys that have changed since [`Slot::KvRecent`] was written, up to 64 KiB.
     KvLatest,
-    /// The ids and addresses of some members, which the next start tries in addition to its seeds (rule B25).
+    /// The ids and addresses of some members, which the node contacts after a restart in addition to its
+    /// seeds (rule B25).
     Members,
 }
 

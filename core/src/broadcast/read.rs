@@ -11,7 +11,8 @@ use crate::base::limits::REASSEMBLIES_MAX;
 use crate::base::time::Time;
 use crate::config::Config;
 
-/// This node's broadcasts whose first phase has not completed.
+/// This node's broadcasts whose [first phase](crate::broadcast::FirstPhase) (the initial send) has not
+/// completed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pending {
     /// The number of messages.
@@ -25,21 +26,22 @@ pub struct Pending {
 pub struct Report {
     /// The id of the broadcast.
     pub id: MessageId,
-    /// The number of members alive when it was submitted, this node included.
+    /// The number of members alive when the broadcast was submitted, this node included.
     pub of: usize,
-    /// How many of those members have received it.
+    /// How many of the members counted in `of` have received the broadcast.
     pub have: usize,
-    /// The members that have not acknowledged it yet, ordered by id.
+    /// The members that have not acknowledged the broadcast yet, ordered by id.
     pub missing: Vec<NodeId>,
 }
 
-/// The high-water mark for one epoch of an origin: which of its broadcasts this node has received.
+/// A high-water mark, which records the broadcasts that this node has received from one origin (sending
+/// member) in one [epoch](crate::Incarnation).
 #[doc(alias = "high-water mark")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// The member that sent the broadcasts.
     pub origin: NodeId,
-    /// The epoch in which it sent them.
+    /// The origin's epoch when it sent the broadcasts.
     pub epoch: u64,
     /// The sequence number up to which every message was received or declared lost. Messages skipped because
     /// they predate this node's join count as lost (rule C4).
@@ -63,7 +65,7 @@ pub struct Usage {
     pub wanted: usize,
     /// The number of gaps across all origins.
     pub gaps: usize,
-    /// The number of forward tasks, pushes and batches that are in progress or still tracked.
+    /// The number of tasks to relay, push or batch messages that are in progress or still tracked.
     pub errands: usize,
     /// The number of queued transmissions.
     pub queued: usize,

@@ -12,11 +12,11 @@ use crate::error::ConfigError;
 
 /// Settings for broadcasts.
 ///
-/// A broadcast spreads in two configurable phases. The **first phase** sends it to all members quickly.
-/// **Repair** (anti-entropy) then finds the members that missed it. Each preset combines one of each:
-/// [`relay`](Self::relay) (the default), [`collected`](Self::collected), [`bimodal`](Self::bimodal),
-/// [`push_ack`](Self::push_ack) and [`pull`](Self::pull). Part C of `docs/internals/rules.md` describes the
-/// protocols.
+/// A broadcast spreads in two configurable phases. The **first phase** sends the message to all members
+/// quickly. **Repair** (anti-entropy) then finds the members that missed it. Each preset combines a first
+/// phase with a repair protocol: [`relay`](Self::relay) (the default), [`collected`](Self::collected),
+/// [`bimodal`](Self::bimodal), [`push_ack`](Self::push_ack) and [`pull`](Self::pull). Part C of
+/// `docs/internals/rules.md` describes the protocols.
 ///
 /// ```
 /// use std::time::Duration;
@@ -38,9 +38,11 @@ use crate::error::ConfigError;
 /// ```
 ///
 /// Members may use different values, except for the setting marked **Shared**. Each message is forwarded in
-/// the mode that its origin chose, and every member serves repair requests whatever its own settings are.
+/// the mode that its origin (the member that sent it) chose. Every member serves repair requests, regardless
+/// of its own settings.
 ///
-/// Durations other than `batch` must be between 1 ms and one day. A single default applies to all presets.
+/// Durations other than `batch` must be between 1 ms and one day. Where a field names only one default, that
+/// default applies to all presets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BroadcastConfig {
@@ -55,17 +57,18 @@ pub struct BroadcastConfig {
     /// | `push_ack` | `Push { fanout: 3 }` | gogossip |
     /// | `pull` | `None` | |
     pub first: FirstPhase,
-    /// The anti-entropy rounds through which members find missed messages. They supplement the comparison of
-    /// high-water marks that every ping carries (rule C3).
+    /// The anti-entropy rounds through which members find missed messages. The rounds supplement a check that
+    /// runs with every ping: members compare their [high-water marks](crate::broadcast::Mark), which
+    /// summarise the messages received (rule C3).
     ///
     /// `relay` and `collected` use `None`, because the relay rarely misses a member and the high-water marks
-    /// reveal the gaps. `bimodal` uses pbcast's push rounds (`Tell`), `push_ack` uses fewer of them, and
+    /// reveal the gaps. `bimodal` uses pbcast's push rounds (`Tell`), `push_ack` uses fewer push rounds, and
     /// `pull` uses `Ask`.
     pub repair: Repair,
     /// The order in which this node delivers messages.
     ///
-    /// Default `Arrival`. `Origin` delivers each origin's messages in FIFO order, so a missing message delays
-    /// later ones until it arrives or is `Lost`. There is no order across origins.
+    /// Default `Arrival`. `Origin` delivers each sender's messages in FIFO order, so a missing message delays
+    /// later messages until it arrives or is `Lost`. There is no order across senders.
     pub order: Order,
     /// Whether this node delivers messages that were sent before it joined. Only messages that other members
     /// still cache can be recovered (rule C4).
@@ -73,8 +76,8 @@ pub struct BroadcastConfig {
     /// Default `SinceJoin`. Choose `Cached` if a new or restarted member must catch up, or if two clusters
     /// that merge must end up with the same history.
     pub history: History,
-    /// Whether the set of delivered messages is persisted, to prevent duplicates after a restart. Without it,
-    /// deduplication covers only the current process (rule C2).
+    /// Whether the set of delivered messages is persisted, to prevent duplicates after a restart. Without
+    /// persistence, deduplication covers only the current process (rule C2).
     ///
     /// Default `Never`. With `History::Cached`, a restarted member may then deliver cached messages again.
     /// The other values need a driver with a state directory.
@@ -82,7 +85,8 @@ pub struct BroadcastConfig {
     /// Whether to send each message across a zone boundary only once, where possible. See
     /// [`Boot::zone`](crate::Boot::zone).
     ///
-    /// Default `false`. Enable it if links between zones are slow or metered. It may add one hop.
+    /// Default `false`. Enable it if links between zones are slow or metered. A message may then take one
+    /// more hop.
     pub prefer_zone: bool,
     /// How long the first phase batches messages for one receiver before sending them. At most one second.
     ///
@@ -91,8 +95,9 @@ pub struct BroadcastConfig {
     pub batch: Duration,
     /// How long `Push` and `Collect` wait for confirmation before sending a message again.
     ///
-    /// `Push` then offers the message to more members. With `Collect`, the origin waits this long, in
-    /// addition to the batch interval, for its message to come back from the hub.
+    /// `Push` then offers the message to more members. With `Collect`, the sender waits this long, in
+    /// addition to the batch interval, for its message to come back from the hub (the member that batches
+    /// messages).
     ///
     /// Default 300 ms (gogossip's `AckTimeout`). Set it above two round trips plus `batch`. If it is too low,
     /// offers or messages are sent needlessly. If it is too high, recovery from an incomplete push or a
@@ -113,15 +118,15 @@ pub struct BroadcastConfig {
     /// slowest round trip. If it is too low, messages are served twice. If it is too high, a lost response
     /// delays recovery.
     pub request_timeout: Duration,
-    /// How long an origin must be idle before anti-entropy compares its high-water mark. This comparison
-    /// detects the loss of an origin's last message (rule C3).
+    /// How long a member must have sent no broadcasts before anti-entropy compares the high-water marks for
+    /// its messages. This comparison detects the loss of that member's last message (rule C3).
     ///
     /// Default 2 s (untuned). If it is too low, messages in flight cause spurious differences. If it is too
     /// high, a member that missed the last message finds out late.
     pub quiet_after: Duration,
-    /// How long a message must be missing before it can be declared lost. It is reported as
-    /// [`Notice::Lost`](crate::Notice::Lost) once `lost_peers` members have then responded that they do not
-    /// have it (rule C1).
+    /// How long a message must be missing before it can be declared lost. After this time, the node emits
+    /// [`Notice::Lost`](crate::Notice::Lost) once `lost_peers` members have responded that they do not have
+    /// the message (rule C1).
     ///
     /// Default 30 s (untuned). Set it above the longest partition that messages should survive. If it is too
     /// low, a message can be declared lost while the member that has it is unreachable. If it is too high,
@@ -136,7 +141,7 @@ pub struct BroadcastConfig {
     pub lost_peers: u8,
     /// The size in bytes of the payload cache that serves repair requests. 256 KiB to 1 GiB.
     ///
-    /// When the cache is full, it evicts the oldest payload of the origin that uses the most space (rule C5).
+    /// When the cache is full, it evicts the oldest payload of the sender that uses the most space (rule C5).
     /// Store updates in transit have a separate budget of the same size.
     ///
     /// Default 4 MiB (untuned). The cache limits how much can be recovered after a partition, so set it to
@@ -145,8 +150,8 @@ pub struct BroadcastConfig {
     /// The maximum bytes of this node's broadcasts that may be queued or in flight. 1 to half of
     /// `cache_bytes_max`.
     ///
-    /// A broadcast that would exceed it fails with [`Rejected::Busy`](crate::Rejected::Busy), unless it is
-    /// the only one pending.
+    /// A broadcast that would exceed the limit fails with [`Rejected::Busy`](crate::Rejected::Busy), unless
+    /// no other broadcast is pending.
     ///
     /// Default 1 MiB (untuned). Low values reject bursts. High values increase the latency at the end of a
     /// burst.
@@ -154,12 +159,12 @@ pub struct BroadcastConfig {
     /// The maximum bytes per second that this node sends in broadcast-only datagrams, including relayed
     /// messages. At least 64 KiB.
     ///
-    /// A burst may use an eighth of the limit, and one member's repair requests a quarter. Messages above the
-    /// limit wait, unless they fit into a datagram that is being sent anyway.
+    /// A burst may use an eighth of the limit, and responses to one member's repair requests may use a
+    /// quarter. Messages above the limit wait, unless they fit into a datagram that is being sent anyway.
     ///
-    /// Default [`u32::MAX`], which adapts the rate to the receivers. It starts at 16 MiB (untuned), and
-    /// delivered bytes do not count against it while no member lags. Set a limit if the network has less
-    /// capacity.
+    /// Default [`u32::MAX`], which adapts the rate to the receivers. The adaptive rate starts at 16 MiB per
+    /// second (untuned). While no member lags, bytes that have been delivered do not count against that rate.
+    /// Set a limit if the network has less capacity.
     pub rate_bytes_max: u32,
     /// **Shared.** The maximum size of a broadcast payload in bytes. 1 to 73,600, which is what the fragments
     /// of one message can carry in addition to a topic.
@@ -175,10 +180,10 @@ pub struct BroadcastConfig {
 pub enum FirstPhase {
     /// Send nothing. Only repair spreads the message.
     None,
-    /// Relay the message along a tree. Each receiver is responsible for an arc of the member ring, and
-    /// delegates parts of it to other members (rule C9).
+    /// Relay the message along a tree. The members form a ring. Each receiver is responsible for an arc (a
+    /// range of that ring), and delegates parts of the arc to other members (rule C9).
     ///
-    /// Every member receives one copy, and the origin learns how many members have the message.
+    /// Every member receives one copy, and the sender learns how many members have the message.
     Relay {
         /// The maximum number of parts per arc, 2 to 32. Higher values need fewer hops, but each relay sends
         /// more copies.
@@ -187,30 +192,31 @@ pub enum FirstPhase {
     /// Send the message to one member, the hub, which batches messages and sends each batch to every member
     /// in one datagram.
     ///
-    /// This suits many origins with little traffic each. Large messages are relayed instead.
+    /// This suits clusters in which many members each send little traffic. Large messages are relayed
+    /// instead.
     Collect {
         /// The batch interval of the hub, 1 ms to one day.
         every: Duration,
     },
     /// Send the message directly to every member, without forwarding (pbcast's first phase).
     ///
-    /// This has the lowest latency. Without a multicast group, the origin sends one datagram per member.
+    /// This has the lowest latency. Without a multicast group, the sender transmits one datagram per member.
     Multicast {
         /// The multicast group that all drivers have joined. `None` sends a datagram to each member.
         group: Option<SocketAddr>,
     },
     /// Have each member push a new message to `fanout` random members, as gogossip does.
     ///
-    /// Receivers acknowledge a message that is new to them. If no majority does so within `ack_timeout`, the
-    /// message is offered to twice as many other members.
+    /// Receivers acknowledge a message that is new to them. If a majority of the receivers has not
+    /// acknowledged it within `ack_timeout`, the message is offered to twice as many other members.
     Push {
         /// The number of receivers, 1 to 32.
         fanout: u8,
     },
 }
 
-/// The anti-entropy protocol that finds missed broadcasts, in addition to the comparison of high-water marks
-/// (rule C3).
+/// The anti-entropy protocol that finds missed broadcasts, in addition to the comparison of
+/// [high-water marks](crate::broadcast::Mark) (rule C3).
 #[doc(alias = "anti-entropy")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -218,7 +224,7 @@ pub enum Repair {
     /// Only compare high-water marks.
     None,
     /// Push digests, as in pbcast. While there are recent messages, each round announces them to random
-    /// members, which request those that they are missing.
+    /// members. Those members then request the messages that they are missing.
     Tell(Rounds),
     /// Pull. Each round asks random members for messages that this node is missing.
     Ask(Rounds),
@@ -247,8 +253,8 @@ pub struct Rounds {
     /// members), 200 ms in `pull` (gogossip). Lower values repair sooner. Below the round-trip time, members
     /// request messages that are already in flight.
     pub period: Duration,
-    /// The number of rounds in which an origin is announced after its last message, 1 to 255. Announcements
-    /// stop earlier if the origin has been idle for `quiet_after`.
+    /// The number of rounds that announce a sender's messages after its last message, 1 to 255. Announcements
+    /// stop earlier if the sender has been idle for `quiet_after`.
     ///
     /// Default 10 (pbcast §4), or 2 in `push_ack` (untuned; the high-water marks reveal any remaining gaps).
     pub rounds: u8,
@@ -269,10 +275,10 @@ pub struct Ratio {
 pub enum Order {
     /// Messages are delivered as they arrive.
     Arrival,
-    /// Each origin's messages are delivered in the order in which it sent them.
+    /// Messages from the same origin (sending member) are delivered in the order in which they were sent.
     ///
     /// Messages after a gap are buffered until the missing message arrives or is `Lost`. Once buffered
-    /// messages fill a quarter of the cache, further ones are dropped and requested again later.
+    /// messages fill a quarter of the cache, further messages are dropped and requested again later.
     #[doc(alias = "FIFO")]
     Origin,
 }
@@ -281,8 +287,9 @@ pub enum Order {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum History {
-    /// Deliver only messages sent since this node joined. To allow for clock drift, a message may predate the
-    /// join by up to an eighth of the time since the join.
+    /// Deliver only messages sent since this node joined. To allow for clock drift, the node may also deliver
+    /// a message that was sent shortly before the join. The margin is an eighth of the time that has passed
+    /// since the join.
     SinceJoin,
     /// Also deliver earlier messages that other members still cache.
     Cached,
@@ -298,7 +305,7 @@ pub enum PersistSeen {
     /// delivered again after a restart.
     Every(Duration),
     /// Before each delivery. This guarantees at-most-once delivery across restarts, at the cost of a disk
-    /// write. After a crash between the write and the delivery, this member never delivers the message.
+    /// write. If the member crashes between the write and the delivery, it never delivers the message.
     #[doc(alias = "at-most-once")]
     BeforeDelivery,
 }
@@ -310,10 +317,11 @@ impl BroadcastConfig {
         Self { first: FirstPhase::Relay { fanout: 12 }, ..Self::common() }
     }
 
-    /// Returns a preset in which one member collects small messages from many origins and sends them in
+    /// Returns a preset in which one member collects small messages from many senders and sends them in
     /// batches.
     ///
-    /// Use it in clusters of up to a few hundred members, if fewer datagrams are worth 100 ms of latency.
+    /// Use it in clusters of up to a few hundred members, if you can accept 100 ms of added latency in
+    /// exchange for fewer datagrams.
     #[must_use]
     pub const fn collected() -> Self {
         Self { first: FirstPhase::Collect { every: ms(100) }, ..Self::common() }

@@ -19,7 +19,8 @@ pub struct QuorumConfig {
     /// can tolerate, so that shorter partitions have no effect.
     pub timeout: Duration,
     /// The domain timeout: how long nodes in an unreachable domain stay suspected before they count as down.
-    /// The timeout restarts while this node has no quorum. Above zero, at most one day.
+    /// A domain is a group of roster nodes, such as a data centre. The timeout restarts while this node has
+    /// no quorum. Above zero, at most one day.
     ///
     /// Default 1 minute, as in libopenstorage/gossip.
     pub probation: Duration,

@@ -18,17 +18,17 @@ pub struct StoreConfig {
     /// The size limit in bytes for each member map, and separately for the KV store. 1 KiB to 1 GiB.
     /// **Shared.**
     ///
-    /// Keys, values and 32 bytes per key count towards it. Tombstones count in a member map, but not in the
-    /// KV store. A write that would exceed the limit is rejected.
+    /// Keys, values and 32 bytes per key count towards the limit. Tombstones count in a member map, but not
+    /// in the KV store. A write that would exceed the limit is rejected.
     ///
-    /// Default 16 MiB (untuned). Every member replicates all member maps, so they can use this much memory
-    /// times the number of members.
+    /// Default 16 MiB (untuned). Every member replicates all member maps, so the maps can use up to this
+    /// limit times the number of members in memory.
     pub quota_bytes: u32,
     /// The minimum time for which a member map keeps tombstones of deleted keys. One second to 40 days.
     /// **Shared.**
     ///
     /// Default 1 hour (untuned). A member that was away for longer receives the whole map instead of a delta.
-    /// Deleted keys never reappear, however short this is.
+    /// Deleted keys never reappear, however short this time is.
     pub grace: Duration,
     /// The delay between a change to the local member map or the KV store and its write to disk. Zero
     /// disables persistence. The data goes to [`Slot::Map`](crate::Slot) and [`Slot::Kv`](crate::Slot).
@@ -36,15 +36,16 @@ pub struct StoreConfig {
     /// Default 1 second (untuned). Each write contains the whole member map. Changes since the last write to
     /// disk are lost if the process fails before they have replicated.
     pub persist_after: Duration,
-    /// How long the KV store keeps tombstones of deleted and expired keys. One second to 400 days. The value
-    /// on the member that deletes the key applies, and time counts only while members are running.
+    /// How long the KV store keeps tombstones of deleted and expired keys. One second to 400 days. The
+    /// setting of the member that deletes the key applies. Time counts only while members are running.
     ///
-    /// Default 30 days (untuned). A member that was stopped or partitioned for longer and still has the value
-    /// resurrects it on all members. [`Notice::KvReturned`](crate::Notice::KvReturned) reports this.
+    /// Default 30 days (untuned). If a member is stopped or partitioned for longer and still has a deleted
+    /// value, that value is resurrected on all members. [`Notice::KvReturned`](crate::Notice::KvReturned)
+    /// reports this.
     #[serde(default = "kv_grace")]
     pub kv_grace: Duration,
     /// Whether the map of a member that has left stays readable until the member is forgotten. The map of a
-    /// failed member always does.
+    /// failed member always stays readable until then.
     ///
     /// Default `false`, so a member's map is removed when the member leaves.
     pub keep_left: bool,

@@ -30,8 +30,8 @@ pub struct Entry<'a> {
     pub key: Cow<'a, str>,
     /// The value.
     pub bytes: Cow<'a, [u8]>,
-    /// The version of the value: its write timestamp in nanoseconds since 1970, and a hash. A member that has
-    /// seen a value always writes a greater version.
+    /// The version of the value: its write timestamp in nanoseconds since 1970, and a hash. If a member has
+    /// seen a value, its next write to that key always has a greater version.
     pub version: Version,
     /// The remaining TTL, or `None` if the value does not expire.
     #[doc(alias = "TTL")]
@@ -174,8 +174,8 @@ impl<'a> Keys<'a> {
         self.kv.is_kept
     }
 
-    /// Returns the anti-entropy hash of all keys, or 0 if there are none. Members with equal contents have
-    /// equal hashes a few seconds after the last write.
+    /// Returns the anti-entropy hash of all keys, or 0 if there are none. A few seconds after the last write,
+    /// members with equal contents have equal hashes.
     #[must_use]
     pub const fn fingerprint(self) -> u64 {
         self.kv.comparison.root()

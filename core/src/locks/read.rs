@@ -42,8 +42,8 @@ impl<'a> View<'a> {
         self.locks.own.get(name).filter(|own| !own.is_stopping())?.state
     }
 
-    /// Returns whether the current leader has responded to the request for a lock. A leader whose release has
-    /// no locks never responds.
+    /// Returns whether the current leader has responded to the request for a lock. A leader that runs a
+    /// release without lock support never responds.
     #[must_use]
     pub fn is_answered(self, name: &str) -> bool {
         self.locks.own.get(name).is_some_and(|own| own.answered != Time::ZERO)

@@ -14,10 +14,11 @@ use crate::base::id::NodeId;
 pub enum FirstRoster {
     /// A roster already exists, and takes precedence over the list.
     Exists,
-    /// No majority of the listed voters is running yet, and these voters are missing. A minority must not
-    /// create a roster, because the others may already have one.
+    /// No majority of the listed voters is running yet. The value names the missing voters. A minority must
+    /// not create a roster, because the missing voters may already have a roster.
     Waits(Vec<String>),
-    /// This member should submit this change, because it is the first running voter in the list.
+    /// This member should submit the given change, because this member is the first running voter in the
+    /// list.
     Own(RosterChange),
     /// The given member will create the roster, because it precedes this node in the list.
     Other(NodeId),

@@ -37,7 +37,7 @@ pub struct Value<'a> {
     pub key: Cow<'a, str>,
     /// The value.
     pub bytes: Cow<'a, [u8]>,
-    /// The version of the owner's map at which it was written.
+    /// The version of the owner's map at which the value was written.
     pub version: Version,
     /// The Lamport timestamp of the write, which is greater than that of every value that the writer had seen
     /// (rule D6).
@@ -156,7 +156,8 @@ impl<'a> Maps<'a> {
 
     /// Returns every member's value for a key, ordered by member id.
     ///
-    /// A member with an empty map appears without a value. A member that has only other keys is omitted.
+    /// A member with an empty map appears without a value. A member whose map contains other keys but not
+    /// this key is omitted.
     pub fn get_all(self, key: &str) -> impl Iterator<Item = Holding<'a>> {
         let ids = self.membership.members.members().map(|member| (member.id, member.state));
         ids.filter_map(move |(owner, state)| {
@@ -173,8 +174,8 @@ impl<'a> Maps<'a> {
     /// Returns the most recently written value for a key across all members.
     ///
     /// The greatest Lamport timestamp wins, and the greatest member id breaks ties (rule D6). This order
-    /// follows causality, not the wall clock: a member that has seen a value writes a later one. A restarted
-    /// member learns the other members' timestamps when it has fetched their maps.
+    /// follows causality, not the wall clock: if a member has seen a value, its next write has a greater
+    /// timestamp. A restarted member learns the other members' timestamps when it has fetched their maps.
     #[must_use]
     pub fn latest(self, key: &str) -> Option<Value<'a>> {
         let values = self.visible().filter_map(|(owner, _, _)| self.get(owner, key));

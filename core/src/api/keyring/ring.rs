@@ -82,7 +82,7 @@ impl Keyring {
     }
 
     /// Sets when the keys were read, in seconds since 1970, so that a node can compute the age of a key
-    /// rotation. Otherwise the node counts from when it received the keyring.
+    /// rotation. If this time is not set, the node measures the age from when it received the keyring.
     #[must_use]
     pub const fn read_at(mut self, seconds: u64) -> Self {
         self.read_at = seconds;

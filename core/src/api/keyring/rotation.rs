@@ -8,7 +8,7 @@ use super::utc::UtcTime;
 use crate::base::key_id::KeyId;
 use crate::wire::KeyIds;
 
-/// A key rotation: the older keys that a new key replaces, and since when.
+/// A key rotation: the older keys that a new key replaces, and when the new key was generated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rotation {
     /// The replaced keys.
@@ -43,7 +43,8 @@ impl fmt::Display for Rotation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeyChange {
-    /// Add a key received from another member at the top of the file, with the keys that it replaces.
+    /// Add a key that was received from another member. Put the key at the top of the file, and list the keys
+    /// that it replaces.
     Add {
         /// The key.
         key: Key,

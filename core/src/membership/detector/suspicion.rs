@@ -51,13 +51,14 @@ const HEARERS_ASKING: usize = 32;
 pub struct Obituary {
     /// The incarnation that was declared Down.
     pub incarnation: Incarnation,
-    /// The member that declared it Down. If a received report names no author, this is the report's sender.
+    /// The member that made the Down declaration. If a received report names no author, this is the report's
+    /// sender.
     pub author: NodeId,
     /// This node's estimate of when the member was declared Down.
     pub declared: Time,
     /// When this node began to suspect the member, if it did.
     pub suspected: Option<Time>,
-    /// The members that suspected it, in the order in which their suspicions arrived.
+    /// The members that suspected the failed member, in the order in which their suspicions arrived.
     pub suspected_by: Vec<NodeId>,
     /// When this node last received a datagram from the member, if ever.
     pub last_heard: Option<Time>,
