@@ -39,9 +39,9 @@ pub(crate) const LOCK_REFUSED: u8 = 125;
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) does: CliCommand,
-    /// The path of the agent's control socket. By default the agent chooses a path, and the other commands
-    /// find it if this user runs only one agent. Set it for a service: the default directory is often removed
-    /// when its user logs out.
+    /// The path of the agent's control socket. By default, the agent chooses a path. The other commands find
+    /// that path if the current user runs only one agent. Set this option when the agent runs as a service,
+    /// because the default directory is often removed when the user logs out.
     #[arg(long, global = true, value_name = "SOCKET")]
     pub(crate) control: Option<PathBuf>,
     /// Print JSON, one value per line.
@@ -55,8 +55,8 @@ pub(crate) enum CliCommand {
     ///
     /// Ctrl-C or SIGTERM makes the agent leave the cluster gracefully. A second signal stops it immediately.
     ///
-    /// SIGHUP reloads the configuration, like `bruit reload`, if the agent runs with --config and without a
-    /// terminal, as a service does. Otherwise SIGHUP makes the agent leave the cluster.
+    /// If the agent runs with --config and without a terminal (for example as a service), SIGHUP reloads the
+    /// configuration, like `bruit reload`. Otherwise SIGHUP makes the agent leave the cluster.
     #[command(
         after_help = "Each option can also be set in the --config file or in an environment variable, \
                       such as BRUIT_BIND for --bind. The command line overrides the environment, which \
@@ -69,8 +69,9 @@ pub(crate) enum CliCommand {
     Estimate(EstimateArgs),
     /// Replay a journal and verify the recorded actions.
     ///
-    /// Only the release that wrote a journal can replay it. For a journal from a different release, --events
-    /// still lists the events.
+    /// A journal is a recording of an agent's events, made with `bruit agent --journal`. Only the release
+    /// that wrote a journal can replay it. For a journal from a different release, --events still lists the
+    /// events.
     Replay(ReplayArgs),
     /// Generate an encryption key.
     ///
@@ -88,7 +89,7 @@ pub(crate) enum CliCommand {
         /// Use the passphrase exactly as typed. By default it is normalised to Unicode NFC.
         #[arg(long, requires = "passphrase")]
         as_typed: bool,
-        /// The cluster name, for --passphrase.
+        /// The cluster name that --passphrase uses to derive the key.
         #[arg(long, value_name = "NAME", requires = "passphrase")]
         cluster: Option<String>,
     },
@@ -115,21 +116,25 @@ pub(crate) enum CliCommand {
     /// List archived state from other clusters or earlier generations.
     ///
     /// An agent archives saved state that belongs to a different cluster, or to an earlier generation of its
-    /// cluster. This command prints each archived roster in the format of `bruit roster set`, and lists the
-    /// archived keys.
+    /// cluster. A generation is one lifetime of a cluster, and starts when the cluster's first roster (list
+    /// of voters) is created.
     ///
-    /// To restore the state of a different cluster, start an agent with this state directory and that
-    /// cluster's name in --cluster.
+    /// This command prints each archived roster in the format that `bruit roster set` accepts. It also lists
+    /// the archived keys of the member map and the KV store.
+    ///
+    /// To restore the state of a different cluster, start an agent with the same state directory, and pass
+    /// that cluster's name to `bruit agent --cluster`.
     #[command(name = "archived", alias = "aside")]
     Aside {
         /// The state directory. It may be in use by a running agent.
         #[arg(long, value_name = "DIR")]
         state: PathBuf,
-        /// Only the state of this cluster. For an earlier generation, pass the tag shown after `#`, such as
-        /// life-0123456789abcdef.
+        /// Show only the state of this cluster. To select an earlier generation, pass the tag that the
+        /// listing shows after `#`, such as life-0123456789abcdef.
         #[arg(long, value_name = "NAME")]
         cluster: Option<String>,
-        /// Print the value of this key instead. You can pipe it to `bruit put KEY -`.
+        /// Print the archived value of this key instead of the listing. You can pipe the value to
+        /// `bruit put KEY -`.
         #[arg(long)]
         key: Option<String>,
     },

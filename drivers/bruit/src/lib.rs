@@ -21,7 +21,8 @@
 //! | Shut down gracefully | [`Bruit::leave`], [`Bruit::leave_permanently`] |
 //!
 //! **`bruit.put` and `bruit.kv().put` write to different stores.** `bruit.put` writes to this member's map,
-//! which is removed with the member. `bruit.kv().put` writes to the KV store, which all members share.
+//! which is removed when the member is removed. `bruit.kv().put` writes to the KV store, which all members
+//! share.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "udp")]

@@ -48,7 +48,8 @@ pub struct SendAnew {
     pub to: SocketAddr,
     /// The datagram.
     pub bytes: Vec<u8>,
-    /// Whether to reuse the port that was most recently opened for such a datagram.
+    /// Whether to reuse the port that was most recently opened for a `SendAnew`, instead of opening a new
+    /// port.
     pub again: bool,
 }
 
@@ -123,8 +124,9 @@ impl Driver {
         }
     }
 
-    /// Starts the thread that writes durable slots to `state`. After each write it calls `done`, which must
-    /// step the node with [`Event::Stored`], or report [`Trouble::Store`].
+    /// Starts the thread that writes the node's persistent state, one [`Slot`] at a time, to `state`. The
+    /// thread calls `done` after each write. `done` must pass [`Event::Stored`] to the node if the write
+    /// succeeded, and report [`Trouble::Store`] if it failed.
     ///
     /// # Errors
     /// The thread could not be started.
@@ -139,7 +141,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Returns the slots whose latest write to the state directory has failed.
+    /// Returns the slots (units of persistent state, one file each) whose latest write to the state directory
+    /// has failed.
     #[must_use]
     pub fn unwritten_slots(&self) -> BTreeSet<Slot> {
         self.unwritten.slots()
@@ -163,8 +166,8 @@ impl Driver {
         self.surroundings.0.as_ref()
     }
 
-    /// Passes one event to the node and performs the resulting actions, except that datagrams are appended to
-    /// `out`. Returns the result if the event was a command.
+    /// Passes one event to the node and performs the resulting actions. Datagrams are not sent, but appended
+    /// to `out`. If the event is a command, returns the command's result.
     ///
     /// While peers are [being resolved](Self::look_for_peers), a join and the commands after it are deferred.
     /// After [`stop`](Self::stop), events are ignored and commands are rejected.
@@ -294,8 +297,8 @@ impl Driver {
         self.notices_missed += self.readers.push(notice);
     }
 
-    /// Takes the pending `tracing` events. Emit them after unlocking the driver, because a subscriber may
-    /// call into it.
+    /// Takes the pending `tracing` events. Emit them after unlocking the driver, because a `tracing`
+    /// subscriber may call the driver.
     pub fn take_log(&mut self) -> LogEvents {
         self.log.take()
     }
@@ -338,8 +341,8 @@ impl Driver {
         (seen != Some(self.view_version)).then(|| self.view())
     }
 
-    /// Returns the number of notices emitted so far. It increases whenever a waiting caller may be able to
-    /// proceed.
+    /// Returns the number of notices emitted so far. A caller that waits for a condition on the node should
+    /// check it again whenever this number increases.
     #[must_use]
     pub const fn notices_sent(&self) -> u64 {
         self.notices_sent
@@ -373,7 +376,7 @@ impl Driver {
         self.next_wake().is_some_and(|wake| wake < self.asleep_until)
     }
 
-    /// Returns the result of the last leave once it has completed: whether enough members acknowledged it.
+    /// Returns whether enough members acknowledged the last leave, or `None` if no leave has completed.
     #[must_use]
     pub const fn departed(&self) -> Option<bool> {
         self.departed
@@ -384,8 +387,8 @@ impl Driver {
         self.pings.insert(ping, None);
     }
 
-    /// Returns `None` while the ping is in flight, `Some(None)` if it got no response, and otherwise the
-    /// round-trip time.
+    /// Returns the round-trip time of a ping. Returns `None` while the ping is in flight, and `Some(None)` if
+    /// it got no response.
     #[must_use]
     pub fn ping_end(&self, ping: PingId) -> Option<PingEnd> {
         self.pings.get(&ping).copied().flatten()
@@ -405,8 +408,8 @@ impl Driver {
 
     /// Stops the node and ends all notice subscriptions.
     ///
-    /// **Release the driver's mutex before you drop the returned value.** Dropping it waits for the last disk
-    /// writes, and confirming them needs the mutex.
+    /// **Release the driver's mutex before you drop the returned value.** Dropping the value waits for the
+    /// last disk writes, and the writer thread needs the mutex to confirm them.
     pub fn stop(&mut self) -> LastWrites {
         self.readers.end();
         self.recorder = Recorder::Off;

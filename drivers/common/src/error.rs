@@ -66,9 +66,10 @@ impl From<Rejected> for ValueError {
 /// An error while rotating encryption keys.
 #[non_exhaustive]
 pub enum RotateError {
-    /// The node has no key file: it is unencrypted, or the application supplied its keys.
+    /// The node has no key file, because it does not use encryption or the application supplied the keys
+    /// directly.
     NoKeyFile,
-    /// The key file cannot be read or written, or already has four lines.
+    /// The key file cannot be read or written, or is full (four entries).
     File(KeyFileError),
     /// A new key could not be generated.
     Key(StartError),
@@ -100,8 +101,8 @@ pub enum StartError {
         /// The underlying I/O error.
         source: io::Error,
     },
-    /// The multicast group is unusable: the interface does not exist, the address family differs, or the
-    /// operating system refused.
+    /// The multicast group is unusable: the interface does not exist, the group's address family differs from
+    /// the node's, or the operating system returned an error.
     Multicast {
         /// The group.
         group: SocketAddr,
@@ -136,8 +137,8 @@ pub enum StartError {
         /// The underlying I/O error.
         source: io::Error,
     },
-    /// No greater epoch exists, because the wall clock or the stored epoch is at its maximum. Contains the
-    /// wall-clock time in nanoseconds since 1970.
+    /// The epoch, a number that must increase with each restart, cannot increase because the wall clock or
+    /// the stored epoch is at its maximum. Contains the wall-clock time in nanoseconds since 1970.
     EpochEnd(u64),
 }
 

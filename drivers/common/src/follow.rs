@@ -8,8 +8,8 @@ use bruit_core::{Node, kv};
 /// An update from a watch on the member maps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreUpdate {
-    /// A snapshot of all current values, ordered by member and key, that replaces all earlier updates. It is
-    /// the first update, and is sent again if the reader falls too far behind.
+    /// A snapshot of all current values, ordered by member and key. It replaces all earlier updates. The
+    /// first update is always a snapshot, and a new snapshot is sent if the reader falls too far behind.
     All(Vec<Value<'static>>),
     /// A key has changed.
     Changed(Change<'static>),
@@ -18,8 +18,8 @@ pub enum StoreUpdate {
 /// An update from a watch on the KV store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KvUpdate {
-    /// A snapshot of all current values, ordered by key, that replaces all earlier updates. It is the first
-    /// update, and is sent again if the reader falls too far behind.
+    /// A snapshot of all current values, ordered by key. It replaces all earlier updates. The first update is
+    /// always a snapshot, and a new snapshot is sent if the reader falls too far behind.
     All(Vec<kv::Entry<'static>>),
     /// A key has changed.
     Changed(kv::Change<'static>),

@@ -11,8 +11,8 @@
 //! frames  = head, node, record …                    record = (now, event) by postcard, running hash u64
 //! ```
 //!
-//! Only the version that wrote a segment can replay it, because other versions may behave differently. They
-//! can still list its events.
+//! Only the version that wrote a segment can replay it, because other versions may behave differently. Other
+//! versions can still list the segment's events.
 //!
 //! **Treat a journal as confidential**: it contains the random seed, the metadata and every datagram. Its
 //! files are readable only by their owner. A replay opens no sockets (rule F1).

@@ -6,7 +6,7 @@
 //! | Component | Purpose |
 //! |---|---|
 //! | [`Clock`] | measures elapsed time, including time while the host is suspended (rule E8) |
-//! | [`StateDir`] | persists the epoch and the durable slots, one file each, under an exclusive lock |
+//! | [`StateDir`] | persists the node's state across restarts, in a directory that it locks exclusively |
 //! | [`Notices`] | queues notices for the application; a slow reader never blocks the node |
 //! | [`log`] | logs notices through `tracing` |
 //! | [`Readers`] | fans notices out to several readers |

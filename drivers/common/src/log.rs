@@ -17,8 +17,8 @@
 //! `ERROR` means that the node has stopped or is impaired, and `WARN` needs an operator's attention. Cluster
 //! changes are `INFO`, and routine events are `DEBUG`.
 //!
-//! Events are emitted with no lock held, so a subscriber may call into the node. Without a subscriber, a
-//! frequent event costs one comparison.
+//! Events are emitted with no lock held, so a subscriber may call into the node. If there is no subscriber,
+//! the overhead of a frequent event is one comparison.
 
 use std::net::SocketAddr;
 
@@ -121,7 +121,8 @@ macro_rules! tell {
 pub struct LogEvents(Vec<LogEvent>);
 
 impl LogEvents {
-    /// Emits the events. No lock may be held during this call.
+    /// Emits the events. The caller must not hold the driver's mutex, because a subscriber may call the
+    /// driver.
     pub fn tell(&self) {
         for event in &self.0 {
             match event.kind.area {

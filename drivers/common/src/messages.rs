@@ -17,7 +17,8 @@ pub struct Message {
     pub id: MessageId,
     /// The payload.
     pub payload: Vec<u8>,
-    /// The number of messages directly before this one that were dropped because the reader fell behind.
+    /// The number of messages that were dropped immediately before this message because the reader fell
+    /// behind.
     pub missed: u64,
 }
 
@@ -34,7 +35,7 @@ pub struct Messages {
 }
 
 impl Messages {
-    /// Creates a reader of the deliveries in `notices`.
+    /// Creates a reader that yields the delivered broadcasts in `notices`.
     #[must_use]
     pub const fn new(notices: Notices) -> Self {
         Self { notices, missed: 0 }

@@ -35,7 +35,8 @@ pub enum DriverNotice {
 }
 
 impl DriverNotice {
-    /// Returns the node's notice, if this is one: `if let Some(Notice::Joined { .. }) = notice.node()`.
+    /// Returns the inner notice if it came from the node. Example:
+    /// `if let Some(Notice::Joined { .. }) = notice.node()`.
     #[must_use]
     pub const fn node(&self) -> Option<&Notice<'static>> {
         match self {
@@ -101,8 +102,8 @@ impl Shared {
     }
 }
 
-/// The sending half of a notice queue. After it is dropped, the reader drains the queue and then reaches the
-/// end.
+/// The sending half of a notice queue. After the sender is dropped, the reader receives the remaining notices
+/// and then the subscription ends.
 #[derive(Debug)]
 pub struct NoticeSender {
     shared: Arc<Shared>,

@@ -2,7 +2,8 @@
 //!
 //! A duration is a string such as `"500ms"`. An enum variant is given by name or, if it has settings, as a
 //! table `{ name = { settings } }`. Omitted settings keep their values. If the override selects a different
-//! variant, omitted settings come from the broadcast preset that uses that variant.
+//! enum variant, that variant's omitted settings take their values from the broadcast preset that uses the
+//! variant.
 
 use bruit_core::{BroadcastConfig, Config};
 use toml::{Table, Value};

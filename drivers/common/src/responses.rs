@@ -18,7 +18,7 @@ pub struct Response {
 }
 
 impl Response {
-    /// Returns the payload, or `None` if the member has no response to this query or reported a failure.
+    /// Returns the payload, or `None` if the member replied without a payload or reported a failure.
     #[must_use]
     pub fn payload(&self) -> Option<&[u8]> {
         self.reply.payload()
@@ -62,8 +62,8 @@ impl Responses {
         self.query
     }
 
-    /// Returns the members that did not respond. Returns `None` until the query has completed and all
-    /// responses are read, or if the node has stopped.
+    /// Returns the members that did not respond. Returns `None` until the query has completed and you have
+    /// read all responses. Also returns `None` if the node has stopped.
     #[must_use]
     pub const fn end(&self) -> Option<&QueryEnd> {
         self.end.as_ref()

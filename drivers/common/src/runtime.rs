@@ -23,14 +23,14 @@ pub trait Runtime: fmt::Debug + Send + Sync + 'static {
     /// Returns a function that reads a monotonic clock, as the time since any fixed instant.
     fn clock(&self) -> fn() -> Duration;
 
-    /// Returns the wall-clock time, from which a member derives its boot epoch.
+    /// Returns the wall-clock time, from which a member derives its epoch, the number that orders its runs.
     ///
     /// The epoch must increase with each restart, so the wall clock must keep running while a member is down.
     #[doc(alias = "wall clock")]
     fn calendar(&self) -> SystemTime;
 
-    /// Returns fresh random bytes. They must differ on each call, because members with equal bytes act in
-    /// lockstep.
+    /// Returns fresh random bytes. They must differ on each call, because members that receive the same bytes
+    /// make the same random choices.
     ///
     /// # Errors
     ///

@@ -124,7 +124,8 @@ impl Sources {
         self.shared.changed.notify_one();
     }
 
-    /// Sends the set of peers again. Call it when the set of usable addresses may have changed.
+    /// Makes the thread send [`Feed::Peers`] again. Call it when the set of usable addresses may have
+    /// changed.
     pub fn tell_again(&self) {
         self.shared.lock().again = true;
         self.shared.changed.notify_one();
@@ -138,7 +139,7 @@ impl Sources {
     }
 
     /// Returns whether every DNS name and the peers file have produced a definite result, even an empty one.
-    /// [`Feed::Peers`] is sent again when this changes.
+    /// [`Feed::Peers`] is sent again when the return value changes.
     #[must_use]
     pub fn have_answered(&self) -> bool {
         self.shared.lock().answered

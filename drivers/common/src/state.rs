@@ -1,9 +1,10 @@
-//! The state directory persists a member's state across restarts, in one file per [`Slot`].
+//! The state directory persists a member's state across restarts, in one file per [`Slot`]. A slot is one
+//! unit of persistent state, such as the roster or the member map.
 //!
 //! A slot is replaced atomically: the content is written to a temporary file, fsynced and renamed, and then
 //! the directory is fsynced. A crash therefore leaves either the old or the new content. Each file records
-//! its owner and a checksum. A damaged file is never overwritten: [`StateDir::restore`] returns an error, and
-//! a starting member renames the file.
+//! its owner and a checksum. A damaged file is never overwritten. [`StateDir::restore`] returns an error for
+//! it, and a member that finds it at startup renames it.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -42,7 +43,7 @@ pub(crate) const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);
 pub enum StateError {
     /// Another process is using the directory.
     Locked(PathBuf),
-    /// A file is damaged. It was left untouched; move it away to start without it.
+    /// A file is damaged. It was not modified. To start without the file, move it out of the directory.
     Corrupt {
         /// The file.
         path: PathBuf,
@@ -58,7 +59,7 @@ pub enum StateError {
         /// The member that tried to use it.
         asked: NodeId,
     },
-    /// This version has no file for the slot.
+    /// This version of bruit does not define a file for the slot.
     UnknownSlot(Slot),
     /// The content is longer than [`SLOT_BYTES_MAX`].
     Oversized {
@@ -274,10 +275,11 @@ impl StateDir {
     }
 }
 
-/// Chooses the epoch of a boot: greater than the stored epoch, and at least the wall-clock time.
+/// Chooses the epoch for a new run of the member. The epoch is greater than the stored epoch, and at least
+/// the wall-clock time.
 ///
-/// The time is in nanoseconds, because a member can boot twice within a second. Returns `None` if no epoch is
-/// left.
+/// The time is in nanoseconds, because a member can start twice within a second. Returns `None` if no greater
+/// epoch exists.
 #[must_use]
 pub fn next_epoch(restored: &[(Slot, Vec<u8>)], calendar: u64) -> Option<u64> {
     let epoch = calendar.max(stored_epoch(restored).map_or(0, |stored| stored.saturating_add(1)));

@@ -34,8 +34,8 @@ pub enum Trouble {
         /// The address.
         bound: SocketAddr,
     },
-    /// Another process was started with this node's id. That process waits, and stops if this node keeps
-    /// running. Reported once per address.
+    /// Another process was started with this node's id. The other process waits for the id to become free,
+    /// and stops if this node keeps running. Reported once per address.
     IdWanted {
         /// The address of that process.
         by: SocketAddr,
@@ -57,7 +57,7 @@ pub enum Trouble {
         /// The number of peers in use.
         kept: usize,
     },
-    /// The node rejected the peers.
+    /// The node rejected the peer addresses from DNS or the peers file.
     PeersRefused(Rejected),
     /// The key file changed and is now unusable. The previous keys stay in use.
     KeyFile {
@@ -74,10 +74,10 @@ pub enum Trouble {
         /// `true` if a new key could not be added; `false` if an expired key could not be removed.
         is_new: bool,
     },
-    /// A slot could not be written to the state directory.
+    /// A file in the state directory could not be written.
     ///
-    /// The driver retries, for the member map with a backoff of up to a minute. Deliveries that depend on the
-    /// write are delayed.
+    /// The driver retries the write. For the member map, retries use a backoff of up to a minute. Broadcast
+    /// deliveries that depend on the write are delayed.
     Store {
         /// The error, with the path of the file.
         error: String,
@@ -91,8 +91,8 @@ pub enum Trouble {
         /// A description of the damage.
         reason: &'static str,
     },
-    /// The node detected a running copy of itself and needs new random bytes, but the operating system
-    /// supplied none. The node has stopped sending and must be restarted.
+    /// The node needs a new random seed because it detected a running copy of itself, but the operating
+    /// system supplied no random bytes. The node has stopped sending and must be restarted.
     Seed {
         /// The operating system's error.
         error: String,
@@ -102,14 +102,15 @@ pub enum Trouble {
         /// The error, with the path of the file.
         error: String,
     },
-    /// The journal is being written again. The events since it stopped are missing.
+    /// The journal is being written again. The events that occurred during the interruption are missing.
     JournalAgain {
         /// The new segment file.
         path: PathBuf,
     },
     /// The state directory belongs to another cluster, so its roster and member map were archived.
     ///
-    /// They are restored when the member starts in that cluster again. See [`Aside`](crate::state::Aside).
+    /// The archived state is restored when the member starts in the other cluster again. See
+    /// [`Aside`](crate::state::Aside).
     #[doc(alias = "archived")]
     LeftAside {
         /// The cluster that the archived state belongs to.

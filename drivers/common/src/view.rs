@@ -5,8 +5,8 @@ use bruit_core::{Member, Node, NodeId};
 /// An immutable snapshot of the local membership view.
 ///
 /// It contains what [`Notice::Member`](bruit_core::Notice::Member) has reported: each member's state,
-/// address, name, zone, metadata, tags and boot. A member's incarnation is the one from its last reported
-/// change.
+/// address, name, zone, metadata, tags and boot. Each member's incarnation number is the value at its last
+/// reported change, and may be out of date.
 #[derive(Debug)]
 pub struct View {
     version: u64,
@@ -37,7 +37,8 @@ impl View {
         self.members.iter().filter(|member| member.state.is_live())
     }
 
-    /// Returns this member's record, or `None` until it has claimed its name.
+    /// Returns this member's own entry in the view. Returns `None` during startup, until the node has checked
+    /// that no other process uses its name.
     #[must_use]
     pub fn me(&self) -> Option<&Member<'static>> {
         self.member(self.me)
@@ -50,7 +51,8 @@ impl View {
         place.ok().map(|place| &self.members[place])
     }
 
-    /// Returns the member with this name, in any state. If several have the name, a live one is preferred.
+    /// Returns the member with this name, in any state. If several members have the name, a live member is
+    /// preferred.
     #[must_use]
     pub fn member_by_name(&self, name: &str) -> Option<&Member<'static>> {
         let of_name = self.members.iter().filter(|member| member.name == name);

@@ -70,9 +70,9 @@ impl Builder {
 
     /// Runs the node in a custom [`Runtime`], such as a simulation, instead of on the operating system.
     ///
-    /// [`use_runtime`](crate::use_runtime) does the same for all nodes of a thread. The state directory,
-    /// journal, key file and peers file still use the real file system and separate threads, so runs that use
-    /// them are not deterministic.
+    /// [`use_runtime`](crate::use_runtime) sets the runtime for all nodes that a thread starts. The state
+    /// directory, journal, key file and peers file still use the real file system and separate threads, so
+    /// runs that use them are not deterministic.
     pub fn runtime(mut self, runtime: Arc<dyn Runtime>) -> Self {
         self.runtime = Some(runtime);
         self

@@ -25,7 +25,8 @@
 //! # }
 //! ```
 //!
-//! The first member of a cluster has no seeds to join, and calls [`Bruit::start`] instead.
+//! A member joins through *seeds*, which are addresses of other members. The first member of a cluster has no
+//! seeds, and calls [`Bruit::start`] instead of [`Bruit::join`].
 //!
 //! Members on the same network can discover each other through a multicast group, without seed addresses:
 //!
@@ -46,11 +47,12 @@
 //! or through [`Bruit::messages`].
 //!
 //! Commands run synchronously: the calling thread locks the node, applies the command and sends the resulting
-//! datagrams. [`Bruit::read`] gives read access to the rest of the node's state. [`Bruit::watch`] signals
-//! when to read it again. Only methods that have to wait, such as [`Bruit::joined`], are async.
+//! datagrams. [`Bruit::read`] gives read access to node state that has no method on the handle.
+//! [`Bruit::watch`] notifies you when the node's status changes. Only methods that have to wait, such as
+//! [`Bruit::joined`], are async.
 //!
-//! [`Bruit::leave`] leaves the cluster gracefully. If the last handle is dropped without it, the other
-//! members detect a crash.
+//! [`Bruit::leave`] leaves the cluster gracefully. If you drop the last handle without leaving, the other
+//! members treat the node as crashed.
 //!
 //! The driver contains no protocol logic. It adds DNS resolution and a peers file (both refreshed while the
 //! node runs), a state directory, a journal and counters of operating system errors.
@@ -59,8 +61,8 @@
 //!
 //! The driver works on current-thread and multi-thread runtimes, with I/O and time enabled. Runtime workers
 //! never block on DNS or fsync: one dedicated thread resolves host names, and another writes the state
-//! directory. Only the optional journal is appended to inline, without fsync. The node uses the operating
-//! system's clock, so pausing Tokio's test clock does not affect it.
+//! directory. The exception is the optional journal: the node appends to it on the current thread, without
+//! fsync. The node uses the operating system's clock, so pausing Tokio's test clock does not affect it.
 //!
 //! A [`Runtime`] replaces the socket, the clock, the resolver and the source of randomness, so that a
 //! simulator such as turmoil can run an application unchanged. See [`use_runtime`].

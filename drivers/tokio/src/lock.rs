@@ -15,8 +15,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A distributed lock that this member holds or is waiting for, returned by
 /// [`Bruit::lock`](crate::Bruit::lock).
 ///
-/// At most one member holds a lock at a time. Dropping this value releases the lock or cancels the request.
-/// It does not keep the node running.
+/// At most one member holds a lock at a time. Dropping this value releases the lock or cancels the request. A
+/// `Lock` does not keep the node running.
 ///
 /// A lock does not synchronise the KV store: a new holder may not yet see the previous holder's writes.
 #[doc(alias = "distributed lock", alias = "mutex")]
@@ -45,8 +45,8 @@ impl Lock {
         self.inner.token()
     }
 
-    /// Returns the state that the leader last reported. Returns `None` if the lock is lost, or if another
-    /// handle on this member is ahead in the queue.
+    /// Returns the state of this lock request, as last reported by the leader. Returns `None` if the lock is
+    /// lost, or if another `Lock` for the same name on this member is ahead in the queue.
     #[must_use]
     pub fn state(&self) -> Option<LockState> {
         self.inner.state()
@@ -55,18 +55,19 @@ impl Lock {
     /// Waits up to `within` to acquire the lock, and returns its fencing token. Returns `None` on timeout, or
     /// if the node has stopped.
     ///
-    /// If the lock was lost, this requests it again, which **declares that the previous work has stopped**.
+    /// If the lock was lost, this method requests it again. **Stop the work that the lost lock protected
+    /// before you call this method**, because the new request lets others acquire the lock.
     #[doc(alias = "acquire")]
     pub async fn wait(&self, within: Duration) -> Option<u64> {
         let held = self.until(|| self.inner.request_again().then(|| self.inner.token()).flatten());
         tokio::time::timeout(within, held).await.ok().flatten()
     }
 
-    /// Waits until the lock is no longer held. You must then stop the work within one lease
-    /// (`election.lease`).
+    /// Waits until the lock is no longer held. You must then stop the work that the lock protects within one
+    /// lease duration (`election.lease`).
     ///
-    /// Other members and other local handles acquire the lock only after that time, or once you drop this
-    /// handle or call [`wait`](Self::wait) again. This also applies when this member leaves.
+    /// During that time, no other member and no other local `Lock` can acquire the lock, even if this member
+    /// leaves the cluster. Dropping this `Lock` or calling [`wait`](Self::wait) again ends that time early.
     pub async fn lost(&self) {
         self.until(|| self.inner.token().is_none().then_some(())).await;
     }

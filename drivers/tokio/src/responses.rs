@@ -32,8 +32,8 @@ impl Responses {
         self.inner.query()
     }
 
-    /// Returns the members that did not respond. Returns `None` until the query has completed and all
-    /// responses are read, or if the node has stopped.
+    /// Returns the members that did not respond. Returns `None` until the query has completed and you have
+    /// read all responses. Also returns `None` if the node has stopped.
     #[must_use]
     pub const fn end(&self) -> Option<&QueryEnd> {
         self.inner.end()

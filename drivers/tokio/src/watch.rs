@@ -6,8 +6,8 @@ use tokio::sync::watch::Receiver;
 /// A subscription to a node's latest [`Status`]. A slow reader skips intermediate states and never blocks the
 /// node.
 ///
-/// It wraps a [`tokio::sync::watch`] channel and returns copies, because a borrow of the channel would block
-/// the node.
+/// It wraps a [`tokio::sync::watch`] channel and returns copies, because holding a reference into the channel
+/// would block the node.
 #[derive(Clone, Debug)]
 pub struct Watch {
     receiver: Receiver<Status>,

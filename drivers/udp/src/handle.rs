@@ -18,7 +18,7 @@ use crate::wake::{ThreadWakeUp, wait};
 /// A handle to a running node.
 ///
 /// Clones refer to the same node. Dropping the last handle stops the node without leaving the cluster, so the
-/// other members detect a crash.
+/// other members treat the node as crashed.
 ///
 /// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
 /// [`stop`](Self::stop) and [`ping`](Self::ping) wait for the network or the disk. All other methods only
@@ -74,12 +74,13 @@ impl Bruit {
     /// Leaves the cluster gracefully and stops the node.
     ///
     /// Notifies the other members and waits up to `within` for acknowledgements. Returns whether enough
-    /// members acknowledged the leave.
+    /// members (`membership.leave_acks`) acknowledged the leave.
     ///
-    /// Drop all locks before you leave. Otherwise each held [`Lock`](crate::Lock) is first marked as lost,
-    /// and is released when it is dropped or after one lease. If three quarters of `within` pass before that,
-    /// the member leaves anyway, and the leader reserves the lock for one more lease (a leader that runs
-    /// 0.1.1 releases it immediately).
+    /// Drop all locks before you leave. If a [`Lock`](crate::Lock) is still held, this method marks it as
+    /// lost and waits for its release. The lock is released when you drop it, or after one lease duration
+    /// (`election.lease`). If the lock is still not released after three quarters of `within`, the member
+    /// leaves anyway. The leader then reserves the lock for one more lease duration. A leader that runs
+    /// version 0.1.1 releases the lock immediately instead.
     ///
     /// # Errors
     ///
@@ -95,18 +96,18 @@ impl Bruit {
 
     /// Gives up this member's vote and leaves the cluster permanently.
     ///
-    /// Waits up to `within` for the vote to be removed, then [leaves](Self::leave) whether or not it was.
-    /// With leases, the leader removes the vote. This takes several seconds, because voter changes are
-    /// applied one at a time, so allow a minute.
+    /// Waits up to `within` for this member to be removed from the voters, then [leaves](Self::leave) even if
+    /// it is still a voter. With lease elections, the leader performs the removal. The removal takes several
+    /// seconds, because voter changes are applied one at a time. Allow a minute for `within`.
     ///
-    /// After a plain `leave`, a voter still counts towards the quorum, so that a full restart does not change
-    /// the roster.
+    /// After a plain `leave`, a voter still counts towards the quorum size. Restarting all members therefore
+    /// does not change the [roster](crate::Roster), which lists the voters.
     ///
     /// # Errors
     ///
-    /// Fails, without any effect, if this is the only voter or no majority of the other voters is running.
-    /// Also fails if this node has not joined, does not have the latest roster, is already leaving, or has
-    /// stopped. A plain `leave` may still succeed.
+    /// Fails, without any effect, if this member is the only voter, or if no majority of the other voters is
+    /// running. Also fails if this node has not joined, does not have the latest roster, is already leaving,
+    /// or has stopped. A plain `leave` may still succeed.
     pub fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
         self.command(Command::GiveUpVote)?;
         drop(wait(&self.shared, within, has_given_up_vote));

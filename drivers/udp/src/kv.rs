@@ -46,8 +46,8 @@ impl Kv {
         Self { shared }
     }
 
-    /// Waits up to `within` for the initial sync, which takes a few seconds after startup. Returns `false` on
-    /// timeout.
+    /// Waits up to `within` for the initial sync, in which this member fetches the existing keys from other
+    /// members. The sync takes a few seconds after startup. Returns `false` on timeout.
     ///
     /// Until the sync completes, existing keys may appear to be missing, and conditional writes are rejected.
     #[doc(alias = "initial sync")]

@@ -20,7 +20,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The first member of a cluster has no seeds to join, and calls [`Bruit::start`] instead.
+//! A member joins through *seeds*, which are addresses of other members. The first member of a cluster has no
+//! seeds, and calls [`Bruit::start`] instead of [`Bruit::join`].
 //!
 //! Members on the same network can discover each other through a multicast group, without seed addresses:
 //!
@@ -38,10 +39,10 @@
 //! or through [`Bruit::messages`].
 //!
 //! Commands run synchronously: the calling thread locks the node, applies the command and sends the resulting
-//! datagrams. [`Bruit::read`] gives read access to the rest of the node's state.
+//! datagrams. [`Bruit::read`] gives read access to node state that has no method on the handle.
 //!
-//! [`Bruit::leave`] leaves the cluster gracefully. If the last handle is dropped without it, the other
-//! members detect a crash.
+//! [`Bruit::leave`] leaves the cluster gracefully. If you drop the last handle without leaving, the other
+//! members treat the node as crashed.
 //!
 //! The driver contains no protocol logic. It adds DNS resolution and a peers file (both refreshed while the
 //! node runs), a state directory, a journal and counters of operating system errors.

@@ -25,43 +25,45 @@ pub(crate) struct AgentArgs {
     /// The numeric member id. By default it is derived from the name.
     #[arg(long, value_parser = id, allow_negative_numbers = true)]
     pub(crate) id: Option<u64>,
-    /// The seeds to join through, as host:port, separated by commas or spaces. If the list is empty, the
-    /// agent starts a new cluster.
+    /// The seeds: addresses of members to contact in order to join the cluster. Give them as host:port,
+    /// separated by commas or spaces. If the list is empty, the agent starts a new cluster.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) join: Vec<String>,
     /// The directory for state that must survive a restart.
     #[arg(long, value_name = "DIR")]
     pub(crate) state: Option<PathBuf>,
-    /// The address to advertise to other members. The default is the bound address. If that is a wildcard
-    /// address, this member learns its address from its peers.
+    /// The address to advertise to other members. The default is the bound address. If the bound address is a
+    /// wildcard, this member learns its address from the other members.
     #[arg(long, value_name = "ADDR", value_parser = own_addr)]
     pub(crate) advertise: Option<SocketAddr>,
-    /// A multicast group in which members on the same network discover each other without --join. It also
-    /// carries broadcasts if the broadcast settings select multicast.
+    /// A multicast group in which members on the same network discover each other without --join. If the
+    /// `broadcast.first` setting selects multicast, the group also carries broadcasts.
     #[arg(long, value_name = "GROUP:PORT", value_parser = addr)]
     pub(crate) multicast: Option<SocketAddr>,
     /// The network interface for multicast, by name or address. The default is the interface of the bound
-    /// address, or else the operating system's choice.
+    /// address. If there is no such interface, the operating system chooses one.
     #[arg(long, value_name = "INTERFACE")]
     pub(crate) interface: Option<String>,
     /// Enable leader election. All agents must use the same mode.
     ///
-    /// With `bully`, the highest-ranked live member is the leader, so each side of a partition elects its own
-    /// (split brain). With `lease`, a majority of the voters in the roster grants a lease to one member at a
-    /// time.
+    /// With `bully`, the live member with the highest priority is the leader, so each side of a partition
+    /// elects its own leader (split brain). With `lease`, a majority of the voters grants a lease to one
+    /// member at a time. Set the voters with --voters or `bruit roster set`.
     #[arg(long, value_enum, value_name = "MODE")]
     pub(crate) elect: Option<Elect>,
-    /// The comma-separated member names of the voters, which elect the leader and enable locks. Implies
-    /// --elect lease.
+    /// The member names of the voters, separated by commas. Voters elect the leader, and locks require them.
+    /// Implies --elect lease.
     ///
-    /// Pass the same names in the same order to all agents. The voters then create the roster without `bruit
-    /// roster set`. An existing roster takes precedence.
+    /// Pass the same names in the same order to all agents. The voters then create the roster (the cluster's
+    /// replicated list of voters), so you do not need `bruit roster set`. If a roster already exists, it
+    /// takes precedence over this option.
     #[arg(long, value_name = "NAMES")]
     pub(crate) voters: Vec<String>,
     /// This member's election priority. The highest priority wins.
     #[arg(long, value_name = "N", value_parser = priority, allow_negative_numbers = true)]
     pub(crate) priority: Option<u32>,
-    /// The failure zone, such as a rack or a data centre.
+    /// This member's failure zone: a label for members that can fail together, such as a rack or a data
+    /// centre.
     #[arg(long, default_value = "", hide_default_value = true, value_parser = trimmed)]
     pub(crate) zone: String,
     /// Free-form metadata about this member, visible to all members.
@@ -70,14 +72,15 @@ pub(crate) struct AgentArgs {
     /// A tag that is visible to all members, such as role=db. May be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = tag, alias = "tags")]
     pub(crate) tag: Vec<(String, String)>,
-    /// A file of seeds, one host:port per line. It is reloaded when it changes.
+    /// A file of seed addresses to join through, one host:port per line. The file is reloaded when it
+    /// changes.
     #[arg(long, value_name = "FILE")]
     pub(crate) peers_file: Option<PathBuf>,
-    /// Encrypt traffic with the keys in this file. Create it with `bruit keygen --add FILE`. All agents need
-    /// the same key. The file is reloaded when it changes.
+    /// Encrypt traffic with the keys in this file. Create the file with `bruit keygen --add FILE`. All agents
+    /// need the same key. The file is reloaded when it changes.
     ///
-    /// Alternatively, set BRUIT_KEYRING to the path, or BRUIT_KEYRING_TEXT to the comma-separated keys
-    /// themselves.
+    /// Alternatively, set BRUIT_KEYRING to the path of the file, or set BRUIT_KEYRING_TEXT to the keys
+    /// themselves, separated by commas.
     #[arg(long, value_name = "FILE")]
     pub(crate) keyring: Option<PathBuf>,
     /// Record every event in a journal in this directory, for `bruit replay`.
@@ -94,7 +97,7 @@ pub(crate) struct AgentArgs {
     /// --trace.
     #[arg(long, value_enum, value_name = "LEVEL", default_value_t = LogLevel::Info)]
     pub(crate) log_level: LogLevel,
-    /// Print each datagram that contains a message of one of these kinds, or of any kind with `all`.
+    /// Print each datagram that contains a message of one of these kinds. Use `all` to select every kind.
     #[arg(long, value_name = "KIND", value_delimiter = ',', value_parser = kinds)]
     pub(crate) trace: Vec<Kinds>,
 }
@@ -108,8 +111,8 @@ pub(crate) struct ConfigArgs {
     /// The preset that provides the default settings.
     #[arg(long, value_enum, default_value_t = Preset::Lan)]
     pub(crate) preset: Preset,
-    /// A TOML file with any of these options at the top level, and settings that override the preset. `bruit
-    /// config --example` prints a template.
+    /// A TOML configuration file. It can contain command-line options as top-level keys, and settings that
+    /// override the preset. `bruit config --example` prints a template.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 }
@@ -131,7 +134,7 @@ pub(crate) enum Preset {
 /// How a leader is elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Elect {
-    /// The highest-ranked live member is the leader.
+    /// The live member with the highest priority is the leader.
     Bully,
     /// A majority of the voters grants a lease.
     Lease,

@@ -18,7 +18,8 @@ pub(crate) enum ClientCommand {
     Members(MembersArgs),
     /// Remove a permanently failed member.
     ///
-    /// All members mark it as left. If it is still running, it stops as soon as it learns of its removal.
+    /// All members mark the removed member as left. If that member is still running, it stops as soon as it
+    /// learns of its removal.
     ForceLeave {
         /// The member's name, or its id such as n42.
         member: String,
@@ -33,7 +34,7 @@ pub(crate) enum ClientCommand {
     },
     /// Join the cluster through additional seeds.
     ///
-    /// Reports which seeds have responded so far.
+    /// A seed is the address of a member to contact. The command reports which seeds have responded so far.
     Join {
         /// The seeds, as host:port, separated by commas or spaces. They are retried indefinitely.
         #[arg(required = true, value_name = "HOST:PORT")]
@@ -57,9 +58,9 @@ pub(crate) enum ClientCommand {
     },
     /// List or rotate encryption keys.
     ///
-    /// Lists each key and the members that are missing it. A second table lists addresses that recently sent
-    /// datagrams unencrypted or with an unknown key. The agent ignores those datagrams, and reports each
-    /// address at most every ten minutes.
+    /// Lists each key and the members that are missing it. A second table lists the addresses that recently
+    /// sent unencrypted datagrams, or datagrams encrypted with an unknown key. The agent ignores those
+    /// datagrams, and reports each address at most once every ten minutes.
     Keyring {
         #[command(subcommand)]
         does: Option<Keys>,
@@ -72,14 +73,15 @@ pub(crate) enum ClientCommand {
     },
     /// Make the agent leave the cluster and exit.
     ///
-    /// A voter that has left still counts towards the quorum size, so that a cluster keeps its voters across
-    /// a full restart. Use --permanent if the member will not return.
+    /// A voter remains a voter after it leaves, and still counts towards the quorum size. The cluster
+    /// therefore keeps its voters when all members restart. Use --permanent if the member will not return.
     Leave {
         /// Also remove this member from the voters. The exit code is 1 if it is still a voter afterwards.
         #[arg(long = "permanent", alias = "for-good")]
         for_good: bool,
-        /// How long to wait for acknowledgements, such as 5s or 500ms. With --permanent, how long to wait for
-        /// the vote to be removed [default: 5s, or 1m with --permanent].
+        /// How long to wait for other members to acknowledge the leave, such as 5s or 500ms. With
+        /// --permanent, this is how long to wait for this member's removal from the voters [default: 5s, or
+        /// 1m with --permanent].
         #[arg(long, value_parser = crate::base::duration::duration, allow_hyphen_values = true)]
         within: Option<Duration>,
     },
@@ -96,8 +98,9 @@ pub(crate) enum ClientCommand {
         /// The topic, at most 64 bytes. It must not begin with "bruit.".
         #[arg(long, default_value = "", hide_default_value = true)]
         topic: String,
-        /// Wait up to this long, such as 10s, and report when a majority and when all members have the
-        /// message. The exit code is 1 if not all members acknowledge it in time.
+        /// Wait up to this long for acknowledgements, such as 10s. The command reports when a majority has
+        /// the message, and again when all members have it. The exit code is 1 if not all members acknowledge
+        /// it in time.
         #[arg(long, value_name = "DURATION", value_parser = crate::base::duration::positive, allow_hyphen_values = true)]
         report: Option<Duration>,
         /// The message, or - to read raw bytes from standard input.
@@ -106,8 +109,8 @@ pub(crate) enum ClientCommand {
     },
     /// Show a live view of members and recent events.
     ///
-    /// For each member, the table shows the time since the last contact, the round-trip time, and the number
-    /// of changes in the last ten minutes. Members with problems are listed first.
+    /// For each member, the table shows the time since the last contact, the round-trip time, and how often
+    /// the member has changed in the last ten minutes. Members with problems are listed first.
     Top,
     /// Send a query to members and print their responses.
     ///
@@ -118,8 +121,8 @@ pub(crate) enum ClientCommand {
     Answer(AnswerArgs),
     /// Print incoming broadcasts until Ctrl-C.
     ///
-    /// Also reports lost broadcasts, and the number of notices dropped because the output was read too
-    /// slowly.
+    /// The command also reports lost broadcasts. If its output is read too slowly, the agent drops
+    /// notifications, and the command reports how many.
     Listen {
         /// Only broadcasts on this topic.
         #[arg(long)]
@@ -135,9 +138,12 @@ pub(crate) enum ClientCommand {
         max: usize,
     },
     /// Show the quorum state and the status of each roster node.
+    ///
+    /// The quorum state shows whether this member sees a majority of the voters. The roster lists the
+    /// cluster's nodes and which of them vote; see `bruit roster`.
     Status {
-        /// Fail with exit code 1 if this member does not see a majority of the voters. Before the first roster exists,
-        /// the voters are those of --voters.
+        /// Fail with exit code 1 if this member does not see a majority of the voters. Until the first roster
+        /// (list of voters) exists, the check uses the names passed to `bruit agent --voters`.
         #[arg(long)]
         check: bool,
     },
@@ -169,41 +175,49 @@ pub(crate) enum ClientCommand {
     /// the changes that need a restart. An invalid file changes nothing. Key files and peers files are
     /// reloaded automatically.
     ///
-    /// SIGHUP also reloads if the agent runs with --config and without a terminal, as a service does.
-    /// Otherwise SIGHUP makes the agent leave the cluster.
+    /// If the agent runs with --config and without a terminal (for example as a service), SIGHUP also reloads
+    /// the file. Otherwise SIGHUP makes the agent leave the cluster.
     Reload,
     /// Check this member's health, for scripts and readiness probes.
     ///
-    /// A member is healthy if it has joined, receives traffic from another member, has a quorum (if there is
-    /// a roster), and has completed the initial KV sync. A first member without seeds becomes healthy a few
-    /// seconds after it starts.
+    /// A member is healthy if it has joined, receives traffic from another member, and has completed the
+    /// initial sync of the KV store. If the cluster has a roster (list of voters), the member must also have
+    /// a quorum. The first member of a cluster, started without seeds, becomes healthy a few seconds after it
+    /// starts.
     ///
     /// Exit codes: 0 healthy, 1 not healthy, 2 no agent reachable.
     Health,
     /// Show or replace the roster of voters and their domains.
     ///
-    /// The roster is replicated to all members.
+    /// The roster lists the cluster's nodes and which of them vote. It can also assign nodes to domains, such
+    /// as data centres. The roster is replicated to all members.
     Roster {
         #[command(subcommand)]
         does: RosterCommand,
     },
     /// List, activate or deactivate roster domains.
     ///
-    /// The nodes of an inactive domain leave the cluster, and rejoin when the domain is activated.
+    /// A domain is a group of nodes in the roster, such as a data centre. The nodes of an inactive domain
+    /// leave the cluster, and rejoin when the domain is activated.
     Domains {
         #[command(subcommand)]
         does: Option<Domains>,
     },
     /// Run a command while holding a cluster-wide lock.
     ///
-    /// Commands that use the same lock name run one at a time across the cluster. The command gets
-    /// BRUIT_LOCK, and a fencing token in BRUIT_TOKEN that is greater than any earlier holder's: storage
-    /// should reject smaller tokens. Signals are forwarded to the command. If the lock is lost, the command
-    /// and its descendants get SIGTERM, and SIGKILL before another member can take the lock. The agents must
-    /// run with --voters, or with --elect lease and a roster.
+    /// Commands that use the same lock name run one at a time across the cluster. The agents must run with
+    /// --voters, or with --elect lease and a roster (see `bruit roster`).
     ///
-    /// Exit codes: the command's own; 124 the lock was not free in time; 125 rejected, no agent, or unknown
-    /// state with --try; 126 and 127 the command cannot be run; 143 the lock was lost.
+    /// The command receives the lock name in BRUIT_LOCK and a fencing token in BRUIT_TOKEN. The token is
+    /// greater than the token of any earlier holder. Storage that the command writes to should reject tokens
+    /// lower than the highest that it has seen.
+    ///
+    /// Signals are forwarded to the command. If the lock is lost, the command and its descendants receive
+    /// SIGTERM. If they keep running, they receive SIGKILL before another member can take the lock.
+    ///
+    /// The exit code is normally the command's own. It is 124 if the lock was not free in time, 126 or 127 if
+    /// the command cannot be run, and 143 if the lock was lost. It is 125 if the request was rejected, no
+    /// agent is reachable, or --try cannot determine the lock's state.
     Lock(LockArgs),
     /// List lock holders and waiters.
     Locks {
@@ -215,7 +229,7 @@ pub(crate) enum ClientCommand {
     ///
     /// Agents elect a leader if they run with --elect or --voters.
     Leader {
-        /// Print only the fencing token, and fail unless this member is the leader.
+        /// Print only the fencing token. The command fails if this member is not the leader.
         #[arg(long)]
         token: bool,
     },
@@ -237,15 +251,15 @@ pub(crate) enum ClientCommand {
     /// configuration and shared lists.
     ///
     /// `bruit kv put` writes to the KV store, which outlives the writer. `bruit put` writes to this member's
-    /// map, which is removed when the member leaves.
+    /// own key-value map, which is removed when the member leaves.
     Kv {
         #[command(subcommand)]
         does: KvCommand,
     },
     /// Write a key to this member's map and print its new version.
     ///
-    /// All members can read the map. It is removed when this member leaves. For values that outlive the
-    /// writer, use `bruit kv put`.
+    /// Each member has a key-value map that only it can write and that all members can read. The map is
+    /// removed when this member leaves. For values that outlive the writer, use `bruit kv put`.
     Put(PutArgs),
     /// Print the newest value of a key across all member maps.
     Get {
@@ -280,7 +294,7 @@ pub(crate) enum ClientCommand {
         /// Only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Print the current values first. No later change is missed.
+        /// Print the current values first, then every later change without a gap.
         #[arg(long)]
         initial: bool,
     },
@@ -297,10 +311,11 @@ pub(crate) struct MembersArgs {
     /// Only members in this failure zone.
     #[arg(long)]
     pub(crate) zone: Option<String>,
-    /// Only members that have all of these tags. A key without a value matches any value.
+    /// Only members that have all of these tags. If you give a tag key without a value, any value matches.
     #[arg(long, value_name = "KEY[=VALUE]", value_parser = tag_filter)]
     pub(crate) tag: Vec<(String, Option<String>)>,
-    /// Also show metadata, ids, incarnations and boot ids.
+    /// Also show each member's metadata, id, incarnation (the version of its membership record) and boot id
+    /// (which identifies one run of its process).
     #[arg(long)]
     pub(crate) long: bool,
 }
@@ -366,12 +381,12 @@ pub(crate) enum Keys {
     /// Do not use this command after a key has leaked: an attacker with an old key could read the new one.
     /// Instead, add a new key to every key file with `bruit keygen --add`.
     Rotate {
-        /// Retire the old keys as soon as all live members have the new key. Offline members then need a copy
-        /// of another member's key file.
+        /// Stop accepting the old keys as soon as all live members have the new key. Offline members then
+        /// need a copy of another member's key file.
         #[arg(long)]
         now: bool,
-        /// How long to wait for all members to receive the key. After a timeout the exit code is 1, but
-        /// distribution continues.
+        /// How long to wait for all members to receive the key. After a timeout the exit code is 1, but the
+        /// members continue to distribute the key.
         #[arg(long, default_value = "30s", value_parser = crate::base::duration::duration)]
         within: Duration,
     },
@@ -383,15 +398,15 @@ pub(crate) enum RosterCommand {
     Show,
     /// Replace the roster.
     ///
-    /// With lease elections, this first waits for the previous voter change to be committed, which takes a
-    /// few seconds.
+    /// With --elect lease, the command first waits until the previous change of voters is committed. This
+    /// takes a few seconds.
     ///
     /// The file is either a list of voter names, one per line, or TOML with one line per node: `nodes."db-1"
     /// = { voter = true }`. A node may also have a `domain` and an `addr`.
     ///
-    /// These TOML options may precede the nodes: `rule` ("majority" by default, "active-domains" or
-    /// "always"), `closed = true` to hide members that are not in the roster, and `inactive = ["east"]` to
-    /// deactivate domains.
+    /// Three TOML options may precede the nodes. `rule` selects the quorum rule: "majority" (the default),
+    /// "active-domains" or "always". `closed = true` hides members that are not in the roster.
+    /// `inactive = ["east"]` deactivates the listed domains.
     Set {
         /// The file, or - for standard input.
         file: PathBuf,
@@ -405,7 +420,7 @@ pub(crate) enum RosterCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Domains {
-    /// Activate a domain: its nodes rejoin the cluster and its voters count.
+    /// Activate a domain: its nodes rejoin the cluster, and its voters count towards the quorum.
     Activate {
         /// The name of the domain.
         domain: String,
@@ -425,7 +440,7 @@ pub(crate) enum Peers {
         #[arg(value_parser = addr)]
         addr: SocketAddr,
     },
-    /// List the seeds, each with its source: an argument or the peers file.
+    /// List the seeds, each with its source: a command-line argument or the peers file.
     List,
 }
 

@@ -13,14 +13,16 @@ pub(crate) struct HookArgs {
     /// Answer queries named NAME with the output of a shell command. May be repeated.
     ///
     /// The command receives the query payload on standard input, the query name in BRUIT_QUERY and the
-    /// sender's name in BRUIT_FROM. It must finish within the query's timeout, and within one minute.
+    /// sender's name in BRUIT_FROM. The command must finish within the query's timeout or one minute,
+    /// whichever is shorter.
     #[arg(long, value_name = "NAME=COMMAND", value_parser = on_query)]
     pub(crate) on_query: Vec<(String, String)>,
     /// Run a shell command for each membership change, leader change and broadcast. May be repeated.
     ///
-    /// Events are handled one at a time, membership and leader changes before broadcasts, with a timeout of
-    /// 30 seconds each. BRUIT_EVENT is one of up, updated, restarted, suspected, refuted, down, left,
-    /// forgotten, leader and delivered. BRUIT_TIME is the Unix time of the event in milliseconds.
+    /// The agent handles one event at a time, with a timeout of 30 seconds per event. Membership and leader
+    /// changes take priority over broadcasts. BRUIT_EVENT is one of up, updated, restarted, suspected,
+    /// refuted, down, left, forgotten, leader and delivered. BRUIT_TIME is the Unix time of the event in
+    /// milliseconds.
     ///
     /// A membership change sets BRUIT_MEMBER, BRUIT_ADDR and BRUIT_ZONE, and passes the member as JSON on
     /// standard input. A leader change sets BRUIT_LEADER and BRUIT_TOKEN, which are empty if there is no

@@ -21,7 +21,7 @@ pub(crate) struct PutArgs {
     /// Expire the value after this time, such as 30s.
     #[arg(long, value_name = "DURATION", value_parser = crate::base::duration::positive, allow_hyphen_values = true)]
     pub(crate) ttl: Option<Duration>,
-    /// Write only if the key has this version, as printed by its last write.
+    /// Write only if the key currently has this version. Each write prints the new version.
     #[arg(long, value_name = "VERSION", value_parser = version, conflicts_with = "if_absent")]
     pub(crate) if_version: Option<Version>,
     /// Write only if the key has no value.
@@ -55,7 +55,8 @@ pub(crate) enum KvCommand {
         /// Delete only if the key has this version.
         #[arg(long, value_name = "VERSION", value_parser = version)]
         if_version: Option<Version>,
-        /// Delete all keys that start with KEY. Keys that have not reached this member yet remain.
+        /// Delete all keys that start with KEY. Keys that have not yet replicated to this member are not
+        /// deleted.
         #[arg(long, alias = "recurse", conflicts_with = "if_version")]
         prefix: bool,
     },
@@ -70,7 +71,7 @@ pub(crate) enum KvCommand {
         /// Only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Print the current values first. No later change is missed.
+        /// Print the current values first, then every later change without a gap.
         #[arg(long)]
         initial: bool,
     },

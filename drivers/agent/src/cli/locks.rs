@@ -18,12 +18,12 @@ pub(crate) struct LockArgs {
     /// Do not wait. Exit with 124 if the lock is held, and with 125 if its state is unknown.
     #[arg(long = "try")]
     pub(crate) attempt: bool,
-    /// Keep the lock for at least this long after the grant, even if the command exits earlier. With --try,
-    /// this makes a cron job run only once despite clock skew between hosts.
+    /// Keep the lock for at least this long after acquiring it, even if the command exits earlier. Combine it
+    /// with --try so that a cron job on several hosts runs only once, even if their clocks differ.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) min_hold: Option<Duration>,
-    /// The command to run under the lock, with its arguments. Without a command, print the fencing token and hold
-    /// the lock until Ctrl-C.
+    /// The command to run under the lock, with its arguments. Without a command, `bruit lock` prints the
+    /// fencing token and holds the lock until Ctrl-C.
     #[arg(last = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }

@@ -21,8 +21,8 @@ pub(crate) struct QueryArgs {
     /// Query only members in this failure zone.
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) zone: String,
-    /// How long to wait for responses. In a large cluster, responses are spread over up to half of this time
-    /// to avoid a burst.
+    /// How long to wait for responses. In a large cluster, members delay their responses by up to half of
+    /// this time, to avoid a burst of traffic.
     #[arg(
         long,
         visible_alias = "timeout",
@@ -42,8 +42,8 @@ pub(crate) struct AnswerArgs {
     /// The response. At most 1024 bytes.
     #[arg(allow_negative_numbers = true, required_unless_present = "exec", conflicts_with = "exec")]
     pub(crate) text: Option<OsString>,
-    /// Run this shell command for each query and respond with its output. It receives the query as described
-    /// for `bruit agent --on-query`.
+    /// Run this shell command for each query and respond with its output. The command receives the query as
+    /// described for `bruit agent --on-query`.
     #[arg(long, value_name = "COMMAND")]
     pub(crate) exec: Option<String>,
     /// Exit after one response.

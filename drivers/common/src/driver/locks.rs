@@ -21,7 +21,8 @@ pub(super) struct LockUsers {
 }
 
 impl Driver {
-    /// Queues a new user for a lock, and returns the user's number.
+    /// Queues a new local user of a lock, such as a thread or a task. Returns a number that identifies the
+    /// user.
     ///
     /// # Errors
     /// The node rejects the request, or has stopped.
@@ -117,8 +118,8 @@ impl Driver {
         answer.expect("a command is answered").map(drop)
     }
 
-    /// Returns the fencing token if this user holds the lock now. The result follows the clock, even if the
-    /// node has handled no event lately.
+    /// Returns the fencing token if this user holds the lock now. Expiry is checked against the current time,
+    /// even if the node has not handled an event recently.
     #[must_use]
     pub fn lock_token(&self, name: &str, user: u64) -> Option<u64> {
         self.is_first_user(name, user).then(|| self.node().locks().token(name, self.clock().now()))?

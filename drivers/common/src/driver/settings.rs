@@ -36,7 +36,7 @@ pub struct Settings {
     pub config: Config,
     /// The directory that persists state across restarts. Without one, nothing is persisted.
     pub state_dir: Option<PathBuf>,
-    /// The journal of every event. Without it, no event is recorded.
+    /// The settings of the journal, which records every event. If `None`, no event is recorded.
     pub journal: Option<JournalSettings>,
     /// The capacity of a notice queue.
     pub notices_max: usize,
@@ -61,7 +61,8 @@ impl Settings {
         }
     }
 
-    /// Opens the state directory, chooses and persists the epoch of this boot, and creates the node.
+    /// Opens the state directory, persists a new epoch (a number that increases with each restart), and
+    /// creates the node.
     ///
     /// A member that has run before can start even if the disk is full. Failed writes are reported as
     /// notices.

@@ -75,8 +75,8 @@ impl Driver {
         }
     }
 
-    /// Sets whether all peer sources have produced a result. Until they have, the node cannot know whether it
-    /// is the first member.
+    /// Sets whether all DNS names and the peers file have produced a result. Until they have, the node cannot
+    /// know whether it is the first member of the cluster.
     pub fn set_answered(&mut self, have_answered: bool, out: &mut Outbox) {
         if !self.start.looking_up && !self.is_stopped() {
             self.expect_members(if have_answered { NOBODY_AFTER } else { Duration::MAX }, out);

@@ -69,8 +69,8 @@ pub enum JournalError {
     StateDir(PathBuf),
     /// The file ends in the middle of a record. Later events are missing.
     Torn(PathBuf),
-    /// The first segment of the boot is missing. Only that segment records the interfaces of the member's
-    /// link-local IPv6 addresses.
+    /// The first segment of this run of the member is missing. Only that segment records the interfaces of
+    /// the member's link-local IPv6 addresses.
     Scopes(PathBuf),
     /// The member used an encryption key that was not supplied. A journal records only key ids.
     Key {

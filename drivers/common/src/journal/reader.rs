@@ -37,7 +37,7 @@ pub struct Step<'a> {
 pub struct Report {
     /// The number of segments replayed.
     pub segments: usize,
-    /// The number of boots that they belong to.
+    /// The number of boots (runs of the member's process) that the segments cover.
     pub boots: usize,
     /// The number of events replayed.
     pub events: u64,
@@ -53,12 +53,12 @@ pub struct Report {
 pub enum Item<'a> {
     /// The event was replayed.
     Replayed(&'a Step<'a>),
-    /// Another version wrote the event, so it was only read.
+    /// Another version wrote the event, so it was read but not replayed.
     Listed(&'a Entry<'a>),
 }
 
 /// Replays all segments of a directory in order, and calls `each` after every event. A segment without events
-/// counts as torn.
+/// counts as [torn](Report::torn).
 ///
 /// # Errors
 ///

@@ -21,9 +21,11 @@ const ASK_BYTES: u64 = 16 * 1024;
 pub struct JournalSettings {
     /// The directory, which is created if it is missing.
     pub dir: PathBuf,
-    /// The number of bytes of events after which a new segment begins; at least 64 KiB. Default 16 MiB.
+    /// The size limit of a segment (one file of the journal), in bytes of events. A new segment begins when
+    /// the limit is reached. The minimum is 64 KiB, and the default is 16 MiB.
     pub segment_bytes: u64,
-    /// The number of segments kept, including the one being written; at least 2. Default 8.
+    /// The number of segments to keep, including the segment being written. The minimum is 2, and the default
+    /// is 8.
     pub segments_max: usize,
 }
 

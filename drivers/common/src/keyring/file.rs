@@ -52,12 +52,12 @@ pub enum KeyFileError {
     },
     /// The file is world-readable or world-writable.
     Public(PathBuf),
-    /// The file was replaced, but this process still sees the old one, because the file rather than its
-    /// directory is mounted into the container.
+    /// The file was replaced, but this process still sees the old file. This happens when a container mounts
+    /// the file itself instead of its directory.
     Detached(PathBuf),
     /// The file is larger than 64 KiB or is not UTF-8.
     NotText(PathBuf),
-    /// The file already has four lines.
+    /// The file is full: it already has four entries.
     Full(PathBuf),
     /// A line is not a valid key, or the file has no keys or too many.
     Keys {
@@ -154,7 +154,7 @@ impl KeyFile {
     ///
     /// # Errors
     ///
-    /// Fails if the file is unusable, cannot be written, or already has four lines.
+    /// Fails if the file is unusable, cannot be written, or is full (four entries).
     pub fn add(&self, key: &Key) -> Result<(), KeyFileError> {
         let _alone = self.alone();
         let former = match self.text() {
@@ -207,12 +207,13 @@ impl KeyFile {
 
     /// Writes a new key that replaces all other keys in the file, and returns the ids of the replaced keys.
     ///
-    /// This member distributes the new key to the members that have a replaced key. `age` backdates the new
-    /// key: the old keys expire `membership.forget_after` after its creation time.
+    /// This member distributes the new key to the members that have a replaced key. The old keys expire once
+    /// the new key is older than `membership.forget_after`. `age` backdates the new key's creation time, so
+    /// that the old keys expire sooner.
     ///
     /// # Errors
     ///
-    /// Fails if the file is missing, unusable or not writable, has no keys, or already has four lines.
+    /// Fails if the file is missing, unusable or not writable, has no keys, or is full (four entries).
     pub fn rotate(&self, key: &Key, age: Duration) -> Result<KeyIds, KeyFileError> {
         let mut replaces = KeyIds::new([]);
         self.change_with(|held| {

@@ -12,13 +12,15 @@ use bruit_core::{Boot, Config, Node, NodeId, Slot, Time};
 use super::archive_names::{OF_ONE_CLUSTER, aside_file, mark_of_cluster, read_lives};
 use super::{StateError, failed, file, number_of};
 
-/// An archived roster, member map and KV store. They are unused until the member returns to the cluster and
-/// generation that they belong to.
+/// An archived roster, member map and KV store. The member does not use them until it returns to the cluster
+/// and generation that they belong to. A generation is one lifetime of a cluster, and starts when the
+/// cluster's first roster is created.
 #[doc(alias = "Archived", alias = "Archive")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Aside {
-    /// The tag in the file names: `of-` and a cluster's tag, or `life-` and a generation.
+    /// The tag in the archive's file names: `of-` followed by a cluster's tag, or `life-` followed by a
+    /// generation's id.
     pub mark: String,
     /// The name of the cluster, if it is known.
     pub cluster: Option<String>,
@@ -26,7 +28,7 @@ pub struct Aside {
     pub roster: Option<Roster>,
     /// The unexpired keys of the member map.
     pub keys: Vec<String>,
-    /// The values of these keys, in the same order.
+    /// The values of the member map, in the same order as `keys`.
     pub values: Vec<Vec<u8>>,
     /// The unexpired keys of the KV store, with their values.
     pub kv: Vec<(String, Vec<u8>)>,

@@ -25,10 +25,10 @@ pub const PING_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeftForGood {
-    /// Whether enough members acknowledged the leave.
+    /// Whether enough members (`membership.leave_acks`) acknowledged the leave.
     pub acknowledged: bool,
-    /// Whether the node is still a voter, because its vote was not removed in time or it was the last voter.
-    /// In the first case the leader removes the vote later, provided that `acknowledged` is true.
+    /// Whether the node is still a voter. This happens if it was the last voter, or if its removal timed out.
+    /// If the removal timed out and `acknowledged` is true, the leader removes the vote later.
     pub votes: bool,
 }
 
@@ -99,8 +99,8 @@ macro_rules! handle_methods {
             self.join([""; 0])
         }
 
-        /// Starts the node and joins the cluster through the given seeds: socket addresses or DNS names
-        /// (`host:port`).
+        /// Starts the node and joins the cluster through the given seeds. A seed is the socket address or DNS
+        /// name (`host:port`) of a member.
         ///
         /// This method returns immediately. Use [`joined`](Self::joined) to wait for the first contact.
         ///
@@ -109,9 +109,10 @@ macro_rules! handle_methods {
         /// is also a valid seed, for members that [listen on it](crate::Builder::multicast). The first member
         /// of a cluster can call [`start`](Self::start) instead.
         ///
-        /// The node starts once all names are resolved and the peers file is read, or after
-        /// `membership.join_wait`, so that it can check whether its name is already in use. Until then it
-        /// accepts seeds, addresses, metadata and a leave, and rejects other commands with
+        /// The node delays its start until all DNS names are resolved and the peers file is read, for at most
+        /// `membership.join_wait`. It needs those addresses to check whether its member name is already in
+        /// use. During the delay, the node accepts only commands that set seeds, addresses or metadata, or
+        /// that leave the cluster. It rejects other commands with
         /// [`Rejected::NotJoined`](crate::Rejected::NotJoined).
         ///
         /// # Errors
@@ -131,7 +132,7 @@ macro_rules! handle_methods {
         ///
         /// # Errors
         ///
-        /// Fails if there is no key file, if the file cannot be written, or if it already has four lines.
+        /// Fails if there is no key file, if the file cannot be written, or if it is full (four entries).
         pub fn rotate_keys(
             &self,
             retire: $crate::Retire,
@@ -166,7 +167,8 @@ macro_rules! handle_methods {
             self.read(|node| node.live_members().map($crate::core::Member::into_owned).collect())
         }
 
-        /// Returns this member's record, or `None` until it has claimed its name.
+        /// Returns this member's own entry in the view. Returns `None` during startup, until the node has
+        /// checked that no other process uses its name.
         #[must_use]
         pub fn me(&self) -> Option<$crate::core::Member<'static>> {
             self.read(|node| node.me().map($crate::core::Member::into_owned))
@@ -178,8 +180,8 @@ macro_rules! handle_methods {
             self.read(|node| node.member(id).map($crate::core::Member::into_owned))
         }
 
-        /// Returns the member with this name, in any state. If several have the name, a live one is
-        /// preferred.
+        /// Returns the member with this name, in any state. If several members have the name, a live member
+        /// is preferred.
         #[must_use]
         pub fn member_by_name(&self, name: &str) -> Option<$crate::core::Member<'static>> {
             self.read(|node| node.member_by_name(name).map($crate::core::Member::into_owned))
@@ -298,7 +300,8 @@ macro_rules! handle_methods {
             self.shared.stats()
         }
 
-        /// Returns the slots whose latest write to the state directory has failed, for example on a full disk.
+        /// Returns the slots (units of persistent state, one file each) whose latest write to the state
+        /// directory has failed, for example on a full disk.
         ///
         /// A running node retries these writes. After `leave` or `stop`, the files of these slots are out of date.
         #[must_use]
@@ -332,7 +335,8 @@ macro_rules! handle_methods {
             self.shared.sources()
         }
 
-        /// Calls `show` for every datagram, sent or received, that contains a message of one of these kinds.
+        /// Calls `show` for every sent or received datagram that contains a message of one of the given
+        /// kinds.
         ///
         /// Each call replaces the previous callback. Pass no kinds to stop tracing. `show` runs on the
         /// sending or receiving thread, so it must return quickly.

@@ -26,7 +26,7 @@ pub struct Multicast {
     /// The group's address and port.
     pub group: SocketAddr,
     /// The interface. By default, an IPv4 group uses the interface of the node's address, and an IPv6 group
-    /// uses its scope. Failing that, the operating system chooses.
+    /// uses its scope. If neither identifies an interface, the operating system chooses one.
     pub interface: Option<Interface>,
 }
 

@@ -238,9 +238,10 @@ macro_rules! voters_method {
         /// locks.
         ///
         /// Pass the same names in the same order on all members, and do not create the first roster manually.
-        /// Once a majority of the voters is running and no roster exists, the first of them creates it.
+        /// The [roster](crate::Roster) is the cluster's replicated list of voters. If no roster exists and a
+        /// majority of the voters is running, the first running voter in `names` creates the roster.
         ///
-        /// An existing roster takes precedence. To change it, use
+        /// An existing roster takes precedence over `names`. To change the roster, use
         /// [`change_roster`](crate::Bruit::change_roster).
         pub fn voters(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
             self.setup.settings.config.election.mode = $crate::core::ElectionMode::Lease;
@@ -257,9 +258,9 @@ macro_rules! gso_method {
     () => {
         /// Sets whether the node may send datagrams in batches, with UDP generic segmentation offload (GSO).
         ///
-        /// By default it does so on Linux 4.18 and later, and falls back to single datagrams for ten seconds
-        /// whenever a member misses a retransmission. Disable GSO to avoid those retransmissions if a network
-        /// device or a tunnel is known to drop batches.
+        /// GSO is enabled by default on Linux 4.18 and later. When a member misses a retransmission, the node
+        /// sends single datagrams to that member for ten seconds. If you know that a network device or a
+        /// tunnel drops batches, disable GSO to avoid the retransmissions.
         pub const fn gso(mut self, enabled: bool) -> Self {
             self.gso = Some(enabled);
             self
@@ -313,7 +314,8 @@ macro_rules! builder_methods {
             self
         }
 
-        /// Sets the failure zone, at most 32 bytes.
+        /// Sets the failure zone: a label of at most 32 bytes for members that can fail together, such as a
+        /// rack.
         pub fn zone(mut self, zone: impl Into<String>) -> Self {
             self.setup.settings.zone = zone.into();
             self
@@ -339,15 +341,18 @@ macro_rules! builder_methods {
             self
         }
 
-        /// Listens on this multicast group, and limits datagrams sent to it to one hop on `interface`.
+        /// Listens on this multicast group. Datagrams to the group are sent on `interface`, with a hop limit
+        /// of 1.
         ///
         /// By default, the node listens on the group in `broadcast.first`, if any. To discover members
         /// without knowing their addresses, pass the group to `join` as a seed.
         ///
-        /// Without `interface`, the node uses the interface of the bound IPv4 address, the scope of an IPv6
-        /// group, or else the operating system's default. The group's port can be a port that all members
-        /// share or, if the node is bound to a wildcard address, the node's port. The node fails to start if
-        /// the group or the interface is unusable.
+        /// If `interface` is `None`, an IPv4 group uses the interface of the bound address, and an IPv6 group
+        /// uses its scope. If neither identifies an interface, the operating system chooses one.
+        ///
+        /// The group can use a separate port that all members share. If the node is bound to a wildcard
+        /// address, the group can also use the node's own port. The node fails to start if the group or the
+        /// interface is unusable.
         pub const fn multicast(
             mut self,
             group: std::net::SocketAddr,
@@ -369,7 +374,8 @@ macro_rules! builder_methods {
             self
         }
 
-        /// Reads seeds from this file, one `host:port` per line. The file is reloaded when it changes.
+        /// Reads seed addresses from this file, one `host:port` per line. The file is reloaded when it
+        /// changes.
         pub fn peers_file(mut self, path: impl Into<std::path::PathBuf>) -> Self {
             self.setup.peers_file = Some(path.into());
             self

@@ -43,15 +43,15 @@ pub struct Status {
     pub phase: Phase,
     /// Whether the node has contacted another member since it started.
     pub joined: bool,
-    /// The number of Alive or Suspect members in the local view. It includes this member once it has claimed
-    /// its id.
+    /// The number of Alive or Suspect members in the local view. The count includes this member once it has
+    /// checked that no other process uses its id.
     pub members: usize,
     /// The advertised address.
     pub addr: SocketAddr,
     /// This member's incarnation number.
     pub incarnation: Incarnation,
-    /// The number of notices emitted so far. Every member change increases it, so a member list that was read
-    /// at a lower value may be stale.
+    /// The number of notices emitted so far. Every member change increases this number. If it has increased
+    /// since you read the member list, your list may be stale.
     pub notices_sent: u64,
     /// Whether the node has stopped accepting commands: it was stopped or removed, another process took its
     /// name, or it panicked.

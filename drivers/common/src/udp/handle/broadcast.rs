@@ -7,8 +7,8 @@ macro_rules! broadcast_methods {
     () => {
         /// Broadcasts a message to all members, including this one.
         ///
-        /// The `broadcast.first` setting selects how the message first spreads. Anti-entropy repairs losses
-        /// afterwards.
+        /// The `broadcast.first` setting selects how the message is initially disseminated. Anti-entropy then
+        /// delivers it to members that missed it.
         ///
         /// # Errors
         ///
@@ -23,7 +23,8 @@ macro_rules! broadcast_methods {
             self.submit($crate::core::Broadcast::new(topic, payload))
         }
 
-        /// Broadcasts a message with options, such as delivery reports or a different first phase.
+        /// Broadcasts a message with options, such as delivery reports or a different method of initial
+        /// dissemination ([`FirstPhase`](crate::FirstPhase)).
         ///
         /// # Errors
         ///

@@ -38,8 +38,8 @@ macro_rules! kv_methods {
         ///
         /// A write can have a TTL ([`Write::ttl`](crate::Write::ttl)) and a condition
         /// ([`Write::expect`](crate::Write::expect)). Conditions are checked against the *local* replica
-        /// only. They prevent you from overwriting a value that has reached this member, but do not provide
-        /// mutual exclusion: concurrent writes on two members can both succeed.
+        /// only. A condition prevents you from overwriting a value that has already replicated to this
+        /// member. It does not provide mutual exclusion: concurrent writes on two members can both succeed.
         ///
         /// # Errors
         ///
@@ -96,8 +96,8 @@ macro_rules! kv_methods {
 
         /// Returns a key's value, version and remaining TTL.
         ///
-        /// Pass the result to `Write::put(key, new).expect(seen.into())` to reject the write if the local
-        /// replica of the key has changed since.
+        /// For a conditional write, pass the result as `seen` in `Write::put(key, new).expect(seen.into())`.
+        /// The write is rejected if the key has changed in the local replica since you read it.
         #[must_use]
         pub fn entry(&self, key: &str) -> Option<$crate::core::kv::Entry<'static>> {
             self.shared.read(|node| node.kv().entry(key).map($crate::core::kv::Entry::into_owned))

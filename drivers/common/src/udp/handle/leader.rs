@@ -17,7 +17,7 @@ macro_rules! leader_methods {
         ///
         /// # Errors
         ///
-        /// Fails, without any effect, if the change is not allowed. If only the leader may make it,
+        /// Fails, without any effect, if the change is not allowed. If only the leader may make the change,
         /// [`explain`](Self::explain) names the leader.
         pub fn change_roster(
             &self,
@@ -41,8 +41,9 @@ macro_rules! leader_methods {
         /// Returns the quorum state: whether this member sees a majority of the voters.
         ///
         /// Use it to detect that this member is on the minority side of a partition. The quorum state is
-        /// advisory: to rule out split brain, use [`token`](Self::token) or a [`lock`](Self::lock). For the
-        /// reason and the status of each roster node, call `node.quorum()` in [`read`](Self::read).
+        /// advisory: to rule out split brain, use [`token`](Self::token) or a [`lock`](Self::lock). To see
+        /// the reason for the state, and the status of each node in the [roster](crate::Roster), call
+        /// `node.quorum()` in [`read`](Self::read).
         #[doc(alias = "partition", alias = "split brain")]
         #[must_use]
         pub fn quorum_state(&self) -> $crate::core::quorum::QuorumState {
@@ -89,8 +90,8 @@ macro_rules! leader_methods {
         ///
         /// # Errors
         ///
-        /// Fails if there are no such voters yet, if the name is empty or too long, if this member holds or
-        /// has requested too many locks, or if it has not joined.
+        /// Fails if the cluster has no voters that grant leases yet, if the name is empty or too long, if
+        /// this member holds or has requested too many locks, or if it has not joined.
         pub fn lock(&self, name: impl Into<String>) -> Result<Lock, $crate::core::Rejected> {
             Lock::begin(std::sync::Arc::clone(&self.shared), name.into())
         }

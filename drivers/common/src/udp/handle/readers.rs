@@ -33,8 +33,8 @@ macro_rules! reader_methods {
         }
     };
     (@queries) => {
-        /// Sends a query to all members or to a subset, including this one. Responses are yielded as they
-        /// arrive.
+        /// Sends a query to all members or to a subset. This member can also be a recipient. Responses are
+        /// yielded as they arrive.
         ///
         /// # Errors
         ///

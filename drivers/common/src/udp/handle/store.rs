@@ -7,8 +7,8 @@ macro_rules! store_methods {
     () => {
         /// Writes a key to **this member's map** and returns the map's new version.
         ///
-        /// The value replicates asynchronously, and is removed with this member. For data that must outlive
-        /// the member, use [`Kv::put`](crate::Kv::put), as in `bruit.kv().put(key, value)`.
+        /// The value replicates asynchronously, and is removed when this member is removed. For data that
+        /// must outlive the member, use [`Kv::put`](crate::Kv::put), as in `bruit.kv().put(key, value)`.
         ///
         /// # Errors
         ///
