@@ -158,8 +158,8 @@ impl fmt::Debug for Checks {
 }
 
 impl Checks {
-    /// Creates all checks. Without faults, links must have a round-trip time of at most `round_trip` and a
-    /// loss rate of at most `declared_loss_ppm`.
+    /// Creates all checks. While no fault is active, links must have a round-trip time of at most
+    /// `round_trip` and a loss rate of at most `declared_loss_ppm`.
     #[must_use]
     pub fn new(config: &Config, round_trip: Duration, declared_loss_ppm: u32) -> Self {
         Self {
@@ -174,7 +174,8 @@ impl Checks {
         }
     }
 
-    /// Creates only the checks of the simulator itself. They also apply to processes without a node.
+    /// Creates only the checks that verify the simulator itself. These checks also apply to processes without
+    /// a node.
     #[must_use]
     pub fn of_the_simulator() -> Self {
         Self::new(&Config::lan("none"), Duration::ZERO, 0).only(&["CS2", "CS3", "CS5", "CS8"])

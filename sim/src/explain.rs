@@ -1,8 +1,8 @@
 //! Explains a failure by describing the events that led to it.
 //!
-//! A [`Story`] observes a run. After a check fails, it lists the injected faults, what each member concluded
-//! and why, the messages that did not arrive, and the final views. The story of a [shrunk](crate::shrink) run
-//! is short, because every remaining fault contributes to the failure.
+//! A [`Story`] observes a run. After a check fails, the story lists the injected faults, what each member
+//! concluded and why, the messages that did not arrive, and the final views. The story of a
+//! [shrunk](crate::shrink) run is short, because every remaining fault contributes to the failure.
 
 mod keys;
 mod locks;

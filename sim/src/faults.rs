@@ -1,11 +1,11 @@
 //! Fault plans generated from a seed.
 //!
-//! Each plan disables some kinds of fault entirely and gives the others different rates (swarm testing), so
-//! plans differ in kind and not only in degree.
+//! Each plan disables some kinds of fault entirely and gives the others different rates (swarm testing).
+//! Plans therefore differ in which faults occur, and not only in how often they occur.
 //!
 //! A plan is plain data. It starts with a safety phase, in which faults are injected and no check may fail.
 //! Then all faults heal, although some members stay down. In the liveness phase that follows, the cluster
-//! must recover within the bounds of its configuration.
+//! must recover within time bounds that are computed from its configuration.
 
 pub(crate) mod app;
 pub mod coverage;
@@ -54,17 +54,19 @@ pub enum Plans {
     /// Network, process and clock faults, with the settings of a preset. The plan of a seed never changes, so
     /// a seed that failed once remains a regression test.
     Basic,
-    /// Part of the basic plan, plus all kinds of fault, with membership settings from their whole range.
+    /// Plans that can contain every kind of fault, in addition to part of the basic plan of the same seed.
+    /// Membership settings vary over their whole valid range.
     #[default]
     Wide,
     /// Wide plans with a leader election and faults that target the leader.
     Elections,
-    /// Wide plans with several cluster generations: first rosters on both sides of a partition, forced
-    /// rosters, full cluster stops, and stale, lost or foreign disks.
+    /// Wide plans in which the cluster has several generations. A generation starts when a first roster (list
+    /// of voters) is created. The plans create first rosters on both sides of a partition, force rosters, and
+    /// stop the whole cluster. Members restart with stale or empty disks, or with disks from another cluster.
     #[doc(alias = "generations")]
     Lives,
-    /// Part of a wide plan, in a network topology where some members cannot reach each other, or not at the
-    /// addresses that they know.
+    /// Part of a wide plan, in a restricted network topology. Some members cannot reach each other at all,
+    /// and some are unreachable at the addresses that other members know.
     #[doc(alias = "topology")]
     Roads,
     /// Part of a wide plan, plus operational faults that put KV data at risk: slow DNS, hosts that disappear,
@@ -137,7 +139,7 @@ pub struct Plan {
     /// The settings that differ from those of the preset.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<Setting>,
-    /// The source of each boot's epoch.
+    /// How a process chooses its epoch at each boot.
     #[serde(default)]
     pub epochs: Epochs,
     /// The broadcast settings of the members.

@@ -26,17 +26,18 @@
 //! # Ok::<(), bruit_sim::Violation>(())
 //! ```
 //!
-//! To test an application, implement [`App`] and call [`check`]. It runs clusters of the application under
-//! faults generated from seeds, and shrinks a failing run.
+//! To test an application, implement [`App`] and call [`check`]. The test runs clusters of the application
+//! under faults that it generates from seeds. If a run fails, the test shrinks it to a minimal failing run.
 //!
-//! A [`Check`] observes every trace event and reports invariant violations. [`checks`] contains the built-in
-//! checks, which cover membership, broadcast, the key-value store, quorum, leader election, locks, encryption
-//! and the simulator itself. [`faults`] generates fault plans from seeds and runs them, and [`scenario`] runs
-//! scenario files.
+//! A [`Check`] observes every trace event (such as a crash, a datagram or a notice) and reports invariant
+//! violations. [`checks`] contains the built-in checks, which cover membership, broadcast, the key-value
+//! store, quorum, leader election, locks, encryption and the simulator itself. [`faults`] generates fault
+//! plans from seeds and runs them, and [`scenario`] runs scenario files.
 //!
 //! # Cargo features
 //!
-//! Only the `bruit-sim` command needs the default feature `cli`. Disable it to test your own application:
+//! Only the `bruit-sim` command needs the default feature `cli`. If you use the crate only as a library,
+//! disable that feature:
 //!
 //! ```toml
 //! [dev-dependencies]

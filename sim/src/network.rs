@@ -1,9 +1,9 @@
 //! The simulated network: a state machine that decides what happens to each datagram.
 //!
-//! When it is sent, a datagram passes the stages
-//! `mtu → partition → loss → corruption → duplication → delay and reordering → order`. When it arrives, it
-//! passes `new partitions → address → inbox`. Each stage has its own counter, and its own random stream per
-//! sender. Link settings take precedence over zone settings, which take precedence over the default.
+//! A datagram that is sent passes through the stages `mtu → partition → loss → corruption → duplication →
+//! delay and reordering → order`. On arrival, it passes through `new partitions → address → inbox`. Each
+//! stage has its own counter, and its own random stream per sender. Link settings take precedence over zone
+//! settings, which take precedence over the default.
 
 mod address;
 mod counters;

@@ -36,7 +36,7 @@ pub use wall::{Epochs, WallClock};
 pub enum Input<'a> {
     /// The process has started or restarted. If it is configured to join, the join command follows.
     Start,
-    /// A datagram arrived. It may come from anywhere and contain any bytes.
+    /// A datagram arrived. It may come from any address and contain any bytes.
     Datagram {
         /// The source address, as a socket would report it.
         from: SocketAddr,
@@ -51,7 +51,7 @@ pub enum Input<'a> {
     Command(Command),
     /// A write that the node requested is durable.
     Stored {
-        /// The slot that was written.
+        /// The slot (a named piece of durable state) that was written.
         slot: Slot,
         /// The serial number of the write.
         serial: u64,
@@ -59,8 +59,8 @@ pub enum Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    /// Converts this input to an event for the node. Returns `None` for the start, and for datagrams on the
-    /// application's own ports.
+    /// Converts this input to an event for the node. Returns `None` for [`Input::Start`], and for datagrams
+    /// on the application's own ports.
     #[must_use]
     pub fn into_event(self) -> Option<Event<'a>> {
         match self {
@@ -80,7 +80,8 @@ pub trait Process {
 
     /// Returns the local time at which the process needs its next tick, if any.
     ///
-    /// The kernel calls this after each input. Immediately after a tick, the time must be in the future.
+    /// The simulator calls this method after each input. Immediately after a tick, the returned time must be
+    /// in the future.
     fn next_wake(&self) -> Option<Time>;
 
     /// Returns the node of the process, if it has one, so that checks can inspect it.
@@ -114,7 +115,8 @@ pub trait Process {
         None
     }
 
-    /// Supplies the encryption keys to a restored process, because a serialised node contains only their ids.
+    /// Supplies the encryption keys to a restored process, because a serialised node contains only the ids of
+    /// its keys.
     fn unlock(&mut self, keys: &Keyring) {
         let _ = keys;
     }

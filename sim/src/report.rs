@@ -1,7 +1,7 @@
 //! HTML reports that show each member's view over time, the faults, and any failed check.
 //!
-//! A [`Report`] is a check that never fails. Add a clone to the simulation before the other checks, so that
-//! it records the event on which they fail:
+//! A [`Report`] is a check that never fails. Add a clone of the report to the simulation before the other
+//! checks, so that the report also records the event on which another check fails:
 //!
 //! ```
 //! use std::time::Duration;
@@ -59,7 +59,7 @@ pub use views::Views;
 /// The maximum number of members in a report.
 pub const MEMBERS_MAX: usize = 1_000;
 
-/// The recording of one run. Clones share it.
+/// A recording of one run, which can be rendered as an HTML report. Clones share the recording.
 #[derive(Clone, Default)]
 pub struct Report(Rc<RefCell<Record>>);
 
@@ -93,7 +93,7 @@ pub struct About {
 }
 
 impl About {
-    /// Creates the summary of a run with this title that ended at this time without a violation.
+    /// Creates a summary from the title and the end time of a run. The summary has no violation by default.
     #[must_use]
     pub fn new(title: impl Into<String>, end: Time) -> Self {
         Self { title: title.into(), end, again: None, violation: None, judged: Vec::new() }
@@ -132,7 +132,7 @@ impl Report {
     }
 
     /// Renders the report as an HTML page of less than 10 MB. If the run has too much traffic, the page
-    /// contains only the last part and states this.
+    /// contains only the last part of the traffic, and says that it is truncated.
     #[must_use]
     pub fn page(&self, about: &About) -> String {
         page::page(&self.0.borrow(), about)

@@ -96,7 +96,7 @@ pub struct Scenario {
     /// The configuration of the members.
     #[serde(default)]
     pub preset: Preset,
-    /// The broadcast settings; those of `preset` by default.
+    /// The broadcast settings. By default, they come from `preset`.
     #[serde(default)]
     pub broadcast: BroadcastPreset,
     /// Whether members deliver messages that were sent before they joined. The default comes from
@@ -115,8 +115,8 @@ pub struct Scenario {
     /// The members that the scenario impairs. Marking them down does not count as a false positive.
     #[serde(default, with = "crate::base::names::group")]
     pub harmed: Vec<Index>,
-    /// The maximum number of false positives: times that a member is marked down although it is neither
-    /// harmed nor crashed.
+    /// The maximum number of false positives. A false positive occurs when a member is marked down although
+    /// it has not crashed and is not listed in `harmed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub false_downs_max: Option<u64>,
     /// The operations, with their times.
@@ -178,7 +178,8 @@ pub enum Condition {
     NotAlive(#[serde(with = "crate::base::names::group")] Vec<Index>),
     /// Every running member considers these members alive.
     HeldAlive(#[serde(with = "crate::base::names::group")] Vec<Index>),
-    /// Each of these members considers exactly the running members of this set alive.
+    /// These members see only each other: each considers the running members of the set alive, and no other
+    /// member.
     Closed(#[serde(with = "crate::base::names::group")] Vec<Index>),
     /// Every running member has received messages with these payloads, and possibly others.
     AllHave(Vec<String>),

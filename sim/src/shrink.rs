@@ -1,8 +1,8 @@
 //! Shrinks a failing run until nothing more can be removed.
 //!
 //! A simplification is kept only if the same check still fails for the same [`Reason`]. The shrinker first
-//! truncates the run. It then removes operations, members and settings, and finally the random datagram
-//! losses, one by one.
+//! truncates the run. It then removes operations, members and settings. Finally, it removes the random
+//! datagram losses one by one.
 //!
 //! [`plan`] and [`scenario()`] shrink the runs of the `bruit-sim` command. [`check`](crate::check) shrinks
 //! application failures.
@@ -33,7 +33,8 @@ pub(crate) use subject::Subject;
 
 /// Shrinks a fault plan, or returns `None` if all its checks pass.
 ///
-/// After `limit`, returns the smallest failing plan found so far. Calls `progress` after each run.
+/// If the time limit `limit` expires, returns the smallest failing plan found so far. Calls `progress` after
+/// each run.
 pub fn plan(plan: &Plan, limit: Duration, progress: &mut dyn FnMut(&Progress)) -> Option<Shrunk<Plan>> {
     let mut shrunk = Search::run(plan.clone(), limit, progress, &mut |plan, until| {
         let (outcome, lost) = trial::run_listed(plan, vec![Box::new(Deadline(until))]);
@@ -49,7 +50,8 @@ pub fn plan(plan: &Plan, limit: Duration, progress: &mut dyn FnMut(&Progress)) -
 
 /// Shrinks a scenario for this seed, or returns `None` if all checks pass and all expectations are met.
 ///
-/// After `limit`, returns the smallest failing scenario found so far. Calls `progress` after each run.
+/// If the time limit `limit` expires, returns the smallest failing scenario found so far. Calls `progress`
+/// after each run.
 pub fn scenario(
     scenario: &Scenario,
     seed: u64,

@@ -173,8 +173,9 @@ impl<A: App> Test<A> {
         self
     }
 
-    /// Makes this many members voters, starting at `n1`, or all members of a smaller cluster. Voters grant
-    /// leases and locks, as with the drivers' `voters` option.
+    /// Sets the number of voters. The first members, starting at `n1`, become voters. If the cluster has
+    /// fewer members than this number, all members vote. Voters grant leases and locks, as with the drivers'
+    /// `voters` option.
     pub fn voters(mut self, count: u32) -> Self {
         self.voters = count;
         self
@@ -182,9 +183,10 @@ impl<A: App> Test<A> {
 
     /// Adds the conditions of a cluster that has run for a long time: full caches and long pauses.
     ///
-    /// Half of the runs start with a broadcast cache of 256 KiB, which messages that the application does not
-    /// receive fill in the first seconds. If [`Kind::Pauses`] is enabled, half of the runs also pause the leader
-    /// (or `n1`) for up to six leases, which outlasts its lease, its locks and the failure detector.
+    /// Half of the runs limit the broadcast cache to 256 KiB, and fill it in the first seconds with messages
+    /// that are hidden from the application. If [`Kind::Pauses`] is enabled, half of the runs also pause the
+    /// leader (or `n1`) for up to six lease durations. Such a pause is long enough for the lease and the
+    /// locks to expire, and for the other members to mark the paused member down.
     pub const fn stress(mut self) -> Self {
         self.is_stressed = true;
         self
@@ -202,8 +204,8 @@ impl<A: App> Test<A> {
         self
     }
 
-    /// Sets the client workload. It is called several times per run while faults are active, each time for a
-    /// random running member.
+    /// Sets the client workload. The test calls the function several times per run while faults are active,
+    /// each time with the application of a random running member.
     pub fn workload(mut self, request: impl Fn(&mut A, &mut Context<'_>) + Send + Sync + 'static) -> Self {
         self.workload = Some(Arc::new(request));
         self
@@ -221,8 +223,8 @@ impl<A: App> Test<A> {
 
     /// Adds a response property: after a triggering event, a condition must become true within a time limit.
     ///
-    /// `event` returns the value to wait for, and `holds` tests whether the condition is true for that value.
-    /// Time does not count while faults are active.
+    /// `event` is called for each trace event, and returns `Some(value)` if the event is a trigger. `holds`
+    /// then tests the condition for that value. The time limit is suspended while faults are active.
     pub fn whenever<W: 'static>(
         self,
         name: &'static str,

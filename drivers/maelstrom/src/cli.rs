@@ -13,13 +13,14 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 const USAGE: u8 = 3;
 
-/// A node for Maelstrom that runs bruit, and a compatible bench in virtual time.
+/// Runs bruit as a Maelstrom node, or in a Maelstrom-compatible test bench that uses virtual time.
 ///
 /// Without a command, runs a node: `maelstrom test -w broadcast --bin bruit-maelstrom`. The node serves the
-/// echo, unique-ids and broadcast workloads. Select g-set, g-counter or pn-counter with `-- --workload`.
+/// echo, unique-ids and broadcast workloads. For g-set, g-counter or pn-counter, append `-- --workload NAME`
+/// to the Maelstrom command.
 ///
-/// Exit codes of the bench: 0 valid, 1 invalid, 2 unknown (no value was read late enough to decide),
-/// 3 usage error.
+/// Exit codes of the bench: 0 valid, 1 invalid, 2 unknown (no read happened late enough to decide the
+/// result), 3 usage error.
 #[derive(Debug, Parser)]
 #[command(name = "bruit-maelstrom", version, args_conflicts_with_subcommands = true)]
 #[command(disable_help_subcommand = true, max_term_width = 100)]
@@ -34,17 +35,18 @@ struct Cli {
 enum Does {
     /// Run a node that exchanges JSON lines on stdin and stdout until end of input. Logs go to stderr.
     Node(NodeArgs),
-    /// Run Maelstrom's test with nodes in this process, in virtual time, from a seed.
+    /// Simulate Maelstrom's test in this process, in virtual time. The seed determines the run.
     ///
-    /// Without options, prints a table of every preset under three conditions: no partitions, partitions,
-    /// and early, frequent partitions with variable latency. Each run has 25 nodes, 100 ms of latency, and
-    /// 100 operations per second for 20 s.
+    /// Without options, prints a table that compares all presets under three conditions: (1) no partitions,
+    /// (2) partitions, and (3) frequent partitions that start early, with variable latency. Each run has 25
+    /// nodes, 100 ms of latency, and 100 operations per second for 20 s.
     Bench(BenchArgs),
 }
 
 #[derive(Debug, Args)]
 struct NodeArgs {
-    /// The Maelstrom workload. Required for sets and counters, because all read requests look the same.
+    /// The Maelstrom workload. Required for sets and counters, because the node cannot infer the workload
+    /// from a read request.
     #[arg(short, long, value_enum, default_value_t = Workload::Broadcast)]
     workload: Workload,
     /// The settings preset. All nodes of a test need the same preset.
@@ -67,8 +69,8 @@ struct BenchArgs {
     /// The mean latency between two nodes in milliseconds. Clients have no latency [default: 100].
     #[arg(long, value_name = "MILLIS", value_parser = clap::value_parser!(u32).range(..=60_000))]
     latency: Option<u32>,
-    /// The latency distribution [default: constant]. Unless it is constant, the nodes join at different
-    /// times.
+    /// The latency distribution [default: constant]. With any other distribution, the nodes also join at
+    /// different times.
     #[arg(long, value_enum)]
     latency_dist: Option<LatencyDist>,
     /// The total number of client operations per second [default: 100].
@@ -80,16 +82,16 @@ struct BenchArgs {
     /// Ignored, because bruit chooses its own peers; accepted for compatibility [default: grid].
     #[arg(long, value_enum)]
     topology: Option<Topology>,
-    /// The faults during the run [default: none; the table shows both].
+    /// The faults during the run [default: none; the table shows runs with and without faults].
     #[arg(long, value_enum)]
     nemesis: Option<Nemesis>,
-    /// The mean time between two faults or repairs, in seconds [default: 10].
+    /// The mean time between nemesis operations (partitioning or healing), in seconds [default: 10].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     nemesis_interval: Option<u32>,
     /// The share of operations that must succeed: `total`, or a fraction such as 0.99 [default: any].
     #[arg(long, value_name = "FRACTION")]
     availability: Option<Availability>,
-    /// The settings preset [default: latency; the table shows all].
+    /// The settings preset [default: latency; the table shows all presets].
     #[arg(long, value_enum)]
     preset: Option<Preset>,
     /// Override a setting of the preset, such as broadcast.batch=120ms; may be repeated.

@@ -81,8 +81,8 @@ impl TraceHash {
         &self.seconds
     }
 
-    /// Returns the first second in which the hashes of two runs differ, or `None` if all seconds that they
-    /// share are equal.
+    /// Returns the first second in which the hashes of two runs differ, or `None` if the hashes are equal
+    /// until the shorter run ends.
     #[must_use]
     pub fn diverges(&self, other: &Self) -> Option<usize> {
         self.seconds.iter().zip(&other.seconds).position(|(ours, theirs)| ours != theirs)

@@ -23,7 +23,7 @@ impl Index {
     /// Creates an index from a slice position.
     ///
     /// # Panics
-    /// The position is 2³² or more.
+    /// Panics if the position is 2³² or more.
     #[must_use]
     pub fn new(position: usize) -> Self {
         Self(u32::try_from(position).expect("fewer than 2^32 processes"))

@@ -45,7 +45,8 @@ pub(crate) enum Purpose {
 pub struct Random(ChaCha8Rng);
 
 impl Random {
-    /// Creates an independent stream for a seed, a purpose and a number, such as a node index or a round.
+    /// Creates a stream from a seed, a purpose and a number. Each combination gives an independent stream.
+    /// The purpose identifies what the stream is used for, and the number can be a node index or a round.
     ///
     /// The simulator reserves the purposes 1 to 19, and 900,000 and above.
     #[must_use]

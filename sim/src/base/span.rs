@@ -16,7 +16,8 @@ pub fn parse(text: &str) -> Option<Duration> {
     duration(text).ok()
 }
 
-/// Formats a duration as a whole number in the largest possible unit, up to seconds.
+/// Formats a duration as a whole number, in the largest unit that represents it exactly. The largest unit
+/// used is the second.
 #[must_use]
 pub fn print(duration: Duration) -> String {
     let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);

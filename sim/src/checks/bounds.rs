@@ -18,76 +18,85 @@ pub use broadcast::BroadcastBounds;
 pub struct Bounds {
     /// The minimum and maximum suspicion timeout (Lifeguard).
     pub suspicion: (Duration, Duration),
-    /// The longest protocol period: `probe_interval` × `health_max`.
+    /// The longest protocol period, which is the probe interval of a node with the worst local health
+    /// (Lifeguard): `probe_interval` × `health_max`.
     pub period: Duration,
     /// The time for an update to reach all members.
     ///
-    /// This is λ · ⌈log₂(n + 1)⌉ gossip intervals, plus ⌈log₂(n + 1)⌉ longest periods in which the root
-    /// hashes in pings repair the members that gossip missed.
+    /// Gossip takes `retransmit_mult` · ⌈log₂(n + 1)⌉ gossip intervals for n members. Anti-entropy then takes
+    /// ⌈log₂(n + 1)⌉ times `period` to update the members that gossip missed. It finds them by the hash of
+    /// the member table that each ping carries.
     pub spread: Duration,
-    /// How long an observer that may itself be isolated postpones its verdicts: the maximum suspicion
-    /// timeout, or zero if `isolation_periods` is 0 (rule B6).
+    /// How long a node that suspects its own isolation waits before it marks other members down. This is the
+    /// maximum suspicion timeout, or zero if `isolation_periods` is 0 (rule B6).
     pub freeze: Duration,
-    /// How long after a fault a suspicion raised during it may still end in Down (check CM2).
+    /// The time after a fault ends in which a member may still be marked Down because of that fault (check
+    /// CM2).
     ///
-    /// With a final ping before the verdict, this is one longest period and a round trip. Without it, the
-    /// maximum suspicion timeout and `freeze` are added. With `Hearsay::Believe`, it also includes the time
-    /// to receive and refute second-hand Downs from the other side of a healed partition.
+    /// If nodes send a final ping before they mark a member Down, the bound is one `period` plus a round
+    /// trip. Otherwise it also includes the maximum suspicion timeout and `freeze`. With `Hearsay::Believe`,
+    /// the bound also includes the time to receive and refute Down reports from the other side of a healed
+    /// partition.
     pub doubt: Duration,
     /// The time from a crash until all members consider the member down (check CM1).
     ///
-    /// This is (2n − 1) longest periods until the last observer probes, one period for the failed probe, the
-    /// maximum suspicion timeout, `freeze` and `spread`.
+    /// For n members, the last observer probes the crashed member after at most (2n − 1) times `period`, and
+    /// the failed probe takes one more `period`. The bound adds the maximum suspicion timeout, `freeze` and
+    /// `spread`.
     pub completeness: Duration,
-    /// The time from a false suspicion until all members consider the suspect alive again: one `spread` to
-    /// the suspect and one back (check CM6).
+    /// The time from a false suspicion until all members consider the suspect alive again: one `spread` for
+    /// the suspicion and one for the refutation (check CM6).
     pub refutation: Duration,
     /// The time from `Join` until the new member and all other members know each other (check CM10).
     ///
-    /// This covers retries every `join_interval` until a four-datagram exchange succeeds, one `spread`, and
-    /// an admission request. It also covers the records that reconciliation transfers, at one credit per
-    /// `reconcile_interval` and round trip.
+    /// The new member retries every `join_interval` until the four-datagram handshake succeeds. The bound
+    /// adds one `spread`, the wait for admission, and the transfer of the member table. The transfer moves
+    /// `reconcile_credit` bytes per `reconcile_interval` and round trip.
     pub join: Duration,
     /// The time from healing a partition until both sides know each other (check CM10).
     ///
-    /// This covers retries every heal interval (plus 50 % jitter) until an exchange succeeds, two spreads,
-    /// and the suspicion timeout of a second-hand Down (rule B1).
+    /// A member retries every `heal_interval` (plus 50 % jitter) until it reaches the other side. The bound
+    /// adds twice `spread`, and the suspicion timeout that a Down report from another member starts (rule
+    /// B1).
     pub merge: Duration,
-    /// The time from the end of a fault until one of two members that consider each other down sees the other
-    /// alive, even if other members remain unreachable (check CM12).
+    /// The time for two members that consider each other down to reconnect (check CM12). It runs from the end
+    /// of the fault until either member sees the other alive, and holds even if other members remain
+    /// unreachable.
     ///
-    /// Each member may first contact every other member, one per heal interval (plus 10 % jitter). The rest
-    /// is as in `merge`.
+    /// Each member may first contact every other member, one per `heal_interval` (plus 10 % jitter). The
+    /// remaining terms are the same as in `merge`.
     pub reunion: Duration,
-    /// The time from the last heal until all live sets and root hashes are equal: the longer of
-    /// `completeness` and `merge`, plus `refutation` (check CM7).
+    /// The time from healing the last fault until all members have the same set of live members and the same
+    /// member table hash. This is the longer of `completeness` and `merge`, plus `refutation` (check CM7).
     pub agreement: Duration,
-    /// The time from the last heal within which half of all runs converge: two probes that detect different
-    /// root hashes, and two expected spreads (check CM7).
+    /// The median time from healing the last fault to convergence. It covers two probes, which detect that
+    /// the member tables differ, and twice the expected time for an update to spread (check CM7).
     pub soon: Duration,
-    /// The time from the last heal within which 19 of 20 runs converge: one healing contact, the minimum
-    /// suspicion timeout, and two expected spreads (check CM7).
+    /// The 95th percentile of the time from healing the last fault to convergence. It covers one attempt to
+    /// contact a down member, the minimum suspicion timeout, and twice the expected time for an update to
+    /// spread (check CM7).
     pub usual: Duration,
     /// The time from `Leave` until all members see the member as Left: one `spread` (check CM8).
     pub leave: Duration,
-    /// The time from first contact between two processes with the same id until one of them stops: two
-    /// refutations (check CM13).
+    /// The time from first contact between two processes with the same id until one of them stops: twice
+    /// `refutation` (check CM13).
     pub conflict: Duration,
     /// The time in which each member pings every other member: two probe rounds at the longest period (check
     /// CM15).
     pub contact: Duration,
-    /// The time after the last change in which a reachable member may still be suspected: 20 longest periods
-    /// (check CM16).
+    /// How long a reachable member may still be suspected after the last change: 20 times `period` (check
+    /// CM16).
     pub doubts: Duration,
     /// The number of times that one node may transmit an update (check CM9).
     pub transmissions: u32,
     /// The bytes per second that a node may send in the steady state (check CM9).
     ///
-    /// This is twice the estimate, because a node may be pinged twice in a period. Probes that fail at the
-    /// declared loss rate add their retries and four datagrams per helper. Each heal interval adds the node's
-    /// request about itself, and the requests that it forwards for others.
+    /// The bound is twice the estimated traffic, because a node may be pinged twice in a period. Some probes
+    /// fail at the declared loss rate; each failure adds its retries, and four datagrams per indirect probe.
+    /// In each `heal_interval`, the node may also send one request about its own id, and forward such
+    /// requests for other members.
     pub settled_bytes_per_second: u64,
-    /// The additional bytes per second and voter that a member may send to renew its lease (check CM9).
+    /// The additional bytes per second that a member may send to each voter to renew its lease (check CM9).
     pub lease_bytes_per_second: u64,
     /// The bounds for broadcasts.
     pub broadcast: BroadcastBounds,

@@ -1,9 +1,11 @@
 //! Measures the cost of broadcasts: payload copies and bytes, hops, delays, and messages by kind (CB8).
 //!
-//! [`Costs`] is a check that never fails. Add one clone to the simulation, and read the report from another.
+//! [`Costs`] is a check that never fails. Add one clone to the simulation, and read the report from another
+//! clone.
 //!
-//! The redundancy and the last hop are the RMR and LDH of Leitão et al. (SRDS 2007): the payloads received
-//! per payload needed, minus one, and the maximum hop count of any delivery.
+//! Two metrics come from Leitão et al. (SRDS 2007). The relative message redundancy (RMR) is the number of
+//! payloads received per payload needed, minus one. The last delivery hop (LDH) is the maximum hop count of
+//! any delivery.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -43,9 +45,9 @@ struct Ledger {
 /// The costs of the broadcasts of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CostReport {
-    /// The broadcasts that were accepted.
+    /// The number of broadcasts that nodes accepted.
     pub broadcasts: u64,
-    /// The deliveries at members other than the origin.
+    /// The number of deliveries, excluding those at the member that sent the broadcast.
     pub deliveries: u64,
     /// The payload bytes received per byte needed, minus one.
     pub redundancy: f64,
@@ -53,7 +55,7 @@ pub struct CostReport {
     pub last_hop: u8,
     /// The average number of datagrams with broadcast traffic, per broadcast.
     pub datagrams_per_broadcast: f64,
-    /// The average bytes in those datagrams, per broadcast.
+    /// The average number of bytes in datagrams with broadcast traffic, per broadcast.
     pub bytes_per_broadcast: f64,
     /// The payload bytes that arrived from another zone.
     pub bytes_across_zones: u64,

@@ -1,6 +1,6 @@
 //! Sweep coverage: how often each kind of fault, operation and setting occurred and had an effect.
 //!
-//! The table always contains every row, so anything that no plan has exercised is easy to see.
+//! The table always contains every row, including rows with zero counts, so gaps in coverage are easy to see.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub enum Section {
     Op,
     /// Settings that differ from those of the preset.
     Setting,
-    /// Effects, as the simulator counts them.
+    /// The effect counters of [`Applied`](crate::Applied).
     Effect,
     /// Dropped datagrams, by reason.
     Drop,
@@ -99,7 +99,7 @@ impl Coverage {
         }
     }
 
-    /// Adds the counts of other seeds from the rows of their table.
+    /// Adds the counts of other seeds, given as the [rows](Self::rows) of a coverage table.
     pub fn add_rows(&mut self, seeds: u64, rows: &[Row]) {
         self.seeds += seeds;
         for row in rows {

@@ -9,7 +9,8 @@ use super::{Plan, Plans, mixed};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Generator {
-    /// The seed turns each feature, fault and load on or off independently, so that all of them meet.
+    /// The seed turns each feature, fault and load on or off independently, so that a sweep tests them in
+    /// combination.
     #[default]
     Mixed,
     /// Plans that focus on one feature, without sustained load, tiny limits or full caches.

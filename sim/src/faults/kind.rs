@@ -77,24 +77,25 @@ kinds! {
         Rejoins = "rejoins",
         /// Processes start after the cluster has formed.
         LateJoins = "late-joins",
-        /// A process starts alone, and then it or a member is given the other's address. The introduction is
-        /// repeated when all faults heal.
+        /// A process starts as a cluster of one. Later it is given the address of a member, or a member is
+        /// given its address. The address is given again when all faults heal.
         Peers = "peers",
         /// An operator removes a running or crashed member.
         Removals = "removals",
         /// Members change their metadata, several times in a row.
         Metadata = "metadata",
-        /// Members request admission. The operator admits, refuses or does not respond, and eventually admits
-        /// all members.
+        /// Nodes ask their operator before they admit a member. The operator admits the member, refuses it or
+        /// does not respond. Eventually the operator admits all members.
         Admission = "admission",
-        /// A member moves to the address of a crashed one.
+        /// A member moves to the address of a crashed member.
         Takeovers = "takeovers",
         /// A process with a new id starts at the address of a crashed member.
         Replacements = "replacements",
         /// A process starts under a name that is in use, with a correct or wrong clock. The old process keeps
         /// running, leaves, crashes or is paused.
         Newcomers = "newcomers",
-        /// Two or three duplicate processes start, with one id or several.
+        /// Two or three duplicate processes start. They use the id of one member, or the ids of several
+        /// members.
         SeveralTwins = "several-twins",
         /// A snapshot of a running member resumes as a second process at a different address.
         Copies = "copies",
@@ -121,7 +122,7 @@ kinds! {
         RepeatedAmnesia = "repeated-amnesia",
         /// The network is partitioned into three or four groups.
         ManySplits = "many-splits",
-        /// Delays are constant or exponential, differ from link to link, or keep the order of datagrams.
+        /// Links have unusual delays: constant, exponential, different for each link, or order-preserving.
         Delays = "delays",
         /// The members elect a leader, with leases or the bully algorithm. The leader is isolated, paused or
         /// crashed.
@@ -130,17 +131,17 @@ kinds! {
     LIVES: [
         /// Members crash, and restart with the disk of another cluster that has the same name.
         ForeignDisks = "foreign-disks",
-        /// Members crash, and restart with a disk that they had earlier.
+        /// Members crash, and restart with an earlier copy of their disk.
         OldDisks = "old-disks",
-        /// The network is partitioned before there is a roster, and an operator sets a first roster on each
-        /// side.
+        /// The network is partitioned before there is a roster (list of voters), and an operator sets a first
+        /// roster on each side.
         FirstRosters = "first-rosters",
-        /// An operator forces rosters.
+        /// An operator forces a new roster (list of voters), without the agreement of a majority.
         ForcedRosters = "forced-rosters",
         /// All members stop, and start in any order. Some have lost their disks.
         FullStops = "full-stops",
-        /// All members stop, most lose their disks, and an operator sets a new first roster. The others
-        /// return with their disks.
+        /// All members stop, and most lose their disks. An operator creates a new first roster (list of
+        /// voters). The remaining members then return with their old disks.
         Rebuilds = "rebuilds",
         /// Some members run an older version that does not support cluster generations.
         FormerMembers = "former-members",
@@ -169,8 +170,8 @@ kinds! {
         /// Members write a KV key and crash permanently, less than a second after other hosts have
         /// disappeared.
         LastWrites = "last-writes",
-        /// After all faults heal, a rolling replacement replaces every member, each as soon as all members
-        /// are ready.
+        /// After all faults heal, the members are replaced one at a time. Each replacement starts as soon as
+        /// all members are ready.
         Renewals = "renewals",
     ]
 }

@@ -49,7 +49,7 @@ pub enum BroadcastPreset {
     Pull,
     /// `BroadcastConfig::collected`: small messages are batched.
     Collected,
-    /// `BroadcastConfig::relay`: messages are relayed along arcs of the member ring.
+    /// `BroadcastConfig::relay`: each receiver relays a message to a range of the member ring.
     Relay,
 }
 

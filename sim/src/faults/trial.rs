@@ -1,4 +1,5 @@
-//! Runs one fault plan with all checks: safety under faults, then healing, then bounded liveness.
+//! Runs one fault plan with all checks. The run checks safety while faults are active. It then heals the
+//! faults, and checks that the cluster recovers in bounded time.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -40,8 +41,8 @@ pub struct Outcome {
     pub counters: Counters,
     /// How often each kind of fault had an effect.
     pub applied: Applied,
-    /// The times within which half and 19 of 20 runs with this configuration should converge, or `None` for a
-    /// scenario.
+    /// The expected median and 95th percentile of the convergence time for this configuration, or `None` for
+    /// a scenario.
     pub expected: Option<(Duration, Duration)>,
     /// The number of cases that each check evaluated.
     pub judged: Vec<(&'static str, u64)>,
@@ -110,7 +111,7 @@ pub fn names(kinds: &[Kind]) -> String {
 /// Creates an empty simulation whose processes are bare nodes with this configuration.
 ///
 /// # Panics
-/// Panics when the first process starts if the configuration is invalid.
+/// If the configuration is invalid, the simulation panics when it starts the first process.
 #[must_use]
 pub fn nodes(seed: u64, config: Config) -> Sim<Node> {
     nodes_for(seed, config, core::iter::empty())

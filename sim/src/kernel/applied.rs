@@ -6,7 +6,7 @@ use crate::network::{CutId, DropReason, Network};
 
 macro_rules! counters {
     ($($field:ident)*) => {
-        /// The number of effects of each kind of fault.
+        /// Counts how often each kind of fault had an effect in a run.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
         #[expect(missing_docs, reason = "each field counts what its name says")]
         #[serde(default)]
@@ -18,8 +18,8 @@ macro_rules! counters {
         }
 
         impl Applied {
-            /// Returns each counter with its name, in a fixed order. All partitions share one counter, of the
-            /// datagrams that they affected.
+            /// Returns each counter with its name, in a fixed order. One counter, `cut_hits`, sums the
+            /// datagrams that all partitions affected.
             pub fn counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
                 let cuts = self.cuts.iter().map(|(_, hits)| hits).sum();
                 [$((stringify!($field), self.$field),)* ("cut_hits", cuts)].into_iter()

@@ -10,11 +10,12 @@ use crate::base::Index;
 
 /// An invariant check, with the state that it needs.
 ///
-/// `View` is the state that the check may inspect in addition to trace events. A check run by a
-/// [`Sim`](crate::Sim) inspects the [`Cluster`](crate::Cluster), and therefore every application process. The
+/// `View` is the state that the check may inspect in addition to trace events. For a check that is added to a
+/// [`Sim`](crate::Sim), `View` is the [`Cluster`](crate::Cluster), which gives access to every process. The
 /// built-in checks inspect a `CheckContext`, the ground truth about a run.
 ///
-/// A check observes every trace event in order. Its time per event must not grow with the cluster size.
+/// A check observes every trace event in order. The time that the check spends on an event must not grow with
+/// the cluster size.
 pub trait Check<View: ?Sized> {
     /// Observes one trace event. `view` is the state immediately after the event.
     ///
@@ -27,9 +28,9 @@ pub trait Check<View: ?Sized> {
 
     /// Returns whether the check needs routine events before this time.
     ///
-    /// Routine events are members coming up, datagrams being sent and delivered, and inputs being handled.
-    /// [`Sim::run_for`](crate::Sim::run_for) skips them if no check needs them, which saves about a tenth of
-    /// the time of a large run.
+    /// Routine events report that a member came up, that a datagram was sent or delivered, or that an input
+    /// was handled. [`Sim::run_for`](crate::Sim::run_for) skips these events if no check needs them. Skipping
+    /// saves about a tenth of the time of a large run.
     fn needs_routine(&self, until: Time) -> bool {
         let _ = until;
         true

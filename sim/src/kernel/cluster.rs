@@ -115,8 +115,8 @@ impl<P: Process> Cluster<P> {
         self.indices().filter_map(|index| self.node(index).map(|node| (index, node)))
     }
 
-    /// Returns whether a process is the leader according to its local clock. A paused process remains the
-    /// leader until its lease expires.
+    /// Returns whether a process is currently the leader. Lease expiry is evaluated on the local clock of the
+    /// process. A paused process remains the leader until its lease expires.
     #[must_use]
     pub fn leads(&self, index: Index) -> bool {
         self.node(index).is_some_and(|node| node.election().token(self.local_now(index)).is_some())
@@ -168,7 +168,8 @@ impl<P: Process> Cluster<P> {
         self.network.roads().map_or_else(|| number.addr(), |roads| roads.addr(index, number))
     }
 
-    /// Returns the address at which `observer` reaches a process, in a common network if there is one.
+    /// Returns the address at which `observer` reaches a process. If the two share a network, the address is
+    /// in that network.
     #[must_use]
     pub fn addr_for(&self, observer: Index, index: Index) -> SocketAddr {
         let number = self.places[index.get()].host.address;
@@ -200,16 +201,16 @@ impl<P: Process> Cluster<P> {
         self.places[index.get()].host.clock.local(self.now)
     }
 
-    /// Returns whether no partition currently blocks datagrams from `from` to `to`. Loss, gray partitions and
-    /// the status of the two processes are ignored.
+    /// Returns false if a partition currently blocks datagrams from `from` to `to`, and true otherwise. Loss,
+    /// gray partitions and the status of the two processes are ignored.
     #[must_use]
     pub fn connected(&self, from: Index, to: Index) -> bool {
         self.network.connected(self.now, from, to)
     }
 
-    /// Returns whether the processes have mutually reachable addresses, and no partition affects
-    /// datagrams from `from` to `to`. Gray partitions count, and so do flapping partitions that are currently
-    /// open.
+    /// Returns whether the processes have mutually reachable addresses, and no partition affects datagrams
+    /// from `from` to `to`. Unlike [`connected`](Self::connected), this method also returns false for a
+    /// [gray](crate::Gray) partition, and for a flapping partition in its open phase.
     #[must_use]
     pub fn untouched(&self, from: Index, to: Index) -> bool {
         self.network.untouched(from, to)
@@ -240,7 +241,8 @@ impl<P: Process> Cluster<P> {
         self.datagrams.len()
     }
 
-    /// Returns the number of ids that have a running process with a running node.
+    /// Returns the number of running members: running processes whose node is in `Phase::Running`. Processes
+    /// with the same id count once.
     #[must_use]
     pub fn members_running(&self) -> usize {
         if !self.has_twins {
@@ -278,8 +280,8 @@ impl<P: Process> Cluster<P> {
         found.is_none()
     }
 
-    /// Returns whether membership has converged: all running nodes know each other and have equal tables,
-    /// including tombstones.
+    /// Returns whether membership has converged: all running nodes know each other and have equal member
+    /// tables, including tombstones.
     #[must_use]
     pub fn agree(&self) -> bool {
         let mut roots = self.member_nodes().map(Node::roots);

@@ -15,12 +15,12 @@ use crate::network::Datagram;
 use crate::process::{Input, Process, Status};
 
 impl<P: Process> Sim<P> {
-    /// Writes the key file of one process, or the default key file for all current and future processes
-    /// without their own.
+    /// Writes the encryption key file of one process. If `node` is `None`, writes the default key file, which
+    /// applies to all current and future processes that have no key file of their own.
     ///
     /// The file contains the given encryption keys, numbered 0 to 3, and specifies whether unencrypted
-    /// datagrams are accepted. Running processes read it immediately, and the others when they resume or
-    /// restart.
+    /// datagrams are accepted. Running processes read the file immediately. Paused and crashed processes read
+    /// it when they resume or restart.
     ///
     /// # Errors
     /// Returns the violation if a check fails.
@@ -43,7 +43,8 @@ impl<P: Process> Sim<P> {
         nodes.into_iter().try_for_each(|node| self.read_key_file(node))
     }
 
-    /// Generates a key in the key file of a process, to replace all its other keys.
+    /// Starts a key rotation: adds a new encryption key to the key file of a process. The new key replaces
+    /// all other keys in the file.
     ///
     /// With `now`, the old keys expire as soon as all live members have the new key. Does nothing if the
     /// process has no key or its key file is full.
@@ -146,7 +147,7 @@ impl<P: Process> Sim<P> {
     }
 
     /// Replays some of the recorded datagrams, each from its original source to the current owner of its
-    /// destination address. This must have no effect on an encrypted cluster.
+    /// destination address. An encrypted cluster must be unaffected by the replay.
     ///
     /// # Errors
     /// Returns the violation if a check fails.

@@ -36,7 +36,7 @@ pub enum Happening<'a> {
         /// The paused process.
         node: Index,
     },
-    /// A paused process was resumed. It handles its queued datagrams and its pending tick next.
+    /// A paused process was resumed. The process now handles its queued datagrams and its pending tick.
     Resumed {
         /// The resumed process.
         node: Index,
@@ -75,14 +75,14 @@ pub enum Happening<'a> {
         from: Index,
         /// The address that the datagram was sent to.
         to: SocketAddr,
-        /// The port that it was sent on.
+        /// The port that the datagram was sent on.
         port: Port,
         /// The payload.
         bytes: &'a [u8],
         /// What the network did with the datagram.
         fate: Fate,
     },
-    /// A datagram is about to be delivered to a process. `Handled` follows.
+    /// A datagram is about to be delivered to a process. A [`Handled`](Self::Handled) event follows.
     Delivered {
         /// The sender.
         from: Index,
@@ -112,7 +112,7 @@ pub enum Happening<'a> {
     Storing {
         /// The process of the node.
         node: Index,
-        /// The slot to be written.
+        /// The slot (a named piece of durable state) to be written.
         slot: Slot,
         /// The serial number of the write.
         serial: u64,
@@ -121,12 +121,12 @@ pub enum Happening<'a> {
     Durable {
         /// The process that owns the disk.
         node: Index,
-        /// The slot that was written.
+        /// The slot (a named piece of durable state) that was written.
         slot: Slot,
         /// The serial number of the write.
         serial: u64,
     },
-    /// A process is about to receive a tick. `Handled` follows.
+    /// A process is about to receive a tick. A [`Handled`](Self::Handled) event follows.
     Ticked {
         /// The process that receives the tick.
         node: Index,
@@ -149,7 +149,7 @@ pub enum Happening<'a> {
         /// The id of the partition.
         id: CutId,
     },
-    /// A second process with the same id was started.
+    /// A duplicate process was started, with the id of an existing process.
     Cloned {
         /// The new process.
         node: Index,
@@ -168,7 +168,7 @@ pub enum Happening<'a> {
         /// Whether writes now fail.
         fails: bool,
     },
-    /// The wall clock of a process was set. This takes effect at its next start.
+    /// The wall clock of a process was set. The change takes effect at the next start of the process.
     ClockSet {
         /// The process.
         node: Index,
@@ -177,8 +177,8 @@ pub enum Happening<'a> {
     },
     /// The network settings or the topology changed.
     NetworkChanged,
-    /// A process in a cluster with key files sent these bytes. [`Sent`](Self::Sent) follows, with the
-    /// unencrypted form of the datagram.
+    /// A process sent a datagram in a cluster that uses encryption key files. This event has the bytes on the
+    /// wire. A [`Sent`](Self::Sent) event follows, with the unencrypted form of the datagram.
     Encrypted {
         /// The sender.
         from: Index,
@@ -187,14 +187,15 @@ pub enum Happening<'a> {
         /// All encryption keys of the run. They must not appear anywhere except in key files.
         keys: &'a [[u8; 32]],
     },
-    /// An attacker replays a recorded datagram to a process in an encrypted cluster. `Handled` follows.
+    /// An attacker replays a recorded datagram to a process in an encrypted cluster. A
+    /// [`Handled`](Self::Handled) event follows.
     Replayed {
         /// The process.
         to: Index,
         /// The unencrypted form of the datagram.
         bytes: &'a [u8],
     },
-    /// A process is about to receive a client request. `Handled` follows.
+    /// A process is about to receive a client request. A [`Handled`](Self::Handled) event follows.
     Requested {
         /// The process.
         node: Index,
@@ -229,18 +230,21 @@ pub enum Happening<'a> {
 pub enum Memory {
     /// The process retains everything that was durable on its disk.
     Disk,
-    /// Each slot loses its latest write, as if the disk were restored from a backup.
+    /// Each slot (a named piece of durable state) loses its latest write, as if the disk were restored from a
+    /// backup.
     StaleDisk,
-    /// The disk is empty. The wall clock is correct, so the epoch still increases.
+    /// The disk is empty. The wall clock is correct, so the [epoch](crate::Epochs) is still higher than in
+    /// earlier boots.
     Amnesia,
-    /// The disk is empty and the wall clock was set back, so the process starts with a low epoch. If epochs
-    /// count boots, this is roughly its first epoch.
+    /// The disk is empty and the wall clock was set back, so the process starts with a low
+    /// [epoch](crate::Epochs). With [`Epochs::Boots`](crate::Epochs::Boots), the epoch is about the same as
+    /// in the first boot.
     AmnesiaClockBack,
     /// The process and its disk resume from the latest snapshot ([`Op::Save`](crate::Op::Save)), like a
     /// virtual machine. The process does not boot again, and is notified if its address has changed.
     Snapshot,
-    /// The disk comes from a member of a different cluster with the same name. It contains a roster with a
-    /// higher number, and a member map.
+    /// The disk comes from a member of a different cluster with the same name. The disk contains a member
+    /// map, a KV key, and a roster (list of voters) with a higher version than the roster of this cluster.
     ForeignDisk,
     /// The process boots with the disk of its latest snapshot ([`Op::Save`](crate::Op::Save)), like a host
     /// that was off for a long time or restored from a backup. Without a snapshot, the disk is empty.

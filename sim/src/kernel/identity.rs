@@ -15,8 +15,8 @@ use crate::process::queue::Due;
 use crate::process::{Join, Process, Spawn, Status, WallClock};
 
 impl<P: Process> Sim<P> {
-    /// Moves a process to the address of a crashed process, which gets a new address. A running process is
-    /// notified with `Command::SetAddr`.
+    /// Moves a process to the address of a crashed process. The crashed process gets a new address. A running
+    /// process is notified with `Command::SetAddr`.
     ///
     /// # Errors
     /// Returns the violation if a check fails.
@@ -36,8 +36,8 @@ impl<P: Process> Sim<P> {
         self.command(index, Command::SetAddr(addr))
     }
 
-    /// Starts a second process with the same id, at a new address. It joins through the first three processes of the
-    /// run.
+    /// Starts a duplicate: a second process with the id of an existing process, at a new address. The
+    /// duplicate joins through the first three processes of the run.
     ///
     /// # Errors
     /// Returns the violation if a check fails.
@@ -45,7 +45,7 @@ impl<P: Process> Sim<P> {
         self.clone_with_clock(index, WallClock::Right)
     }
 
-    /// Like [`clone_process`](Self::clone_process), but gives the wall clock of the new process this error.
+    /// Like [`clone_process`](Self::clone_process), but also sets the wall clock of the new process.
     ///
     /// # Errors
     /// Returns the violation if a check fails.
@@ -115,7 +115,8 @@ impl<P: Process> Sim<P> {
 
     /// Resumes the latest snapshot of a process as a second process with the same id, at a new address.
     ///
-    /// The original is not affected. Without a snapshot, this starts a clone.
+    /// The original is not affected. If there is no snapshot, this method behaves like
+    /// [`clone_process`](Self::clone_process).
     ///
     /// # Errors
     /// Returns the violation if a check fails.

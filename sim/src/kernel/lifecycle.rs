@@ -186,7 +186,8 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::Crashed { node: index })
     }
 
-    /// Restarts a crashed process at the same address. It joins in the same way as before.
+    /// Restarts a crashed process at the same address. The process joins in the same way as at its first
+    /// start.
     ///
     /// # Errors
     /// Returns the violation if a check fails.
@@ -349,7 +350,7 @@ impl<P: Process> Sim<P> {
         self.partition_with(cut, InFlight::Drop, None, None)
     }
 
-    /// The released name of [`partition`](Self::partition).
+    /// An alias of [`partition`](Self::partition).
     #[doc(hidden)]
     pub fn cut(&mut self, cut: &Partition) -> Result<CutId, Violation> {
         self.partition(cut)
@@ -382,7 +383,7 @@ impl<P: Process> Sim<P> {
         Ok(id)
     }
 
-    /// The released name of [`partition_with`](Self::partition_with).
+    /// An alias of [`partition_with`](Self::partition_with).
     #[doc(hidden)]
     pub fn cut_with(
         &mut self,
@@ -394,7 +395,8 @@ impl<P: Process> Sim<P> {
         self.partition_with(cut, in_flight, flap, gray)
     }
 
-    /// Heals a partition, and delivers the datagrams that it held.
+    /// Heals a partition, and delivers the datagrams that it held back (see
+    /// [`InFlight::Hold`]).
     ///
     /// # Errors
     /// Returns the violation if a check fails.

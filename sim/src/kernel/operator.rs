@@ -18,13 +18,14 @@ use crate::process::{Answers, Epochs, Process, WallClock};
 pub(super) type Counter = fn(&mut Applied) -> &mut u64;
 
 impl<P: Process> Sim<P> {
-    /// Sets the source of each boot's epoch; the boot count by default. Call this before spawning the first
-    /// process.
+    /// Sets how a process chooses its [epoch](Epochs) at each boot; [`Epochs::Boots`] by default. Call this
+    /// method before spawning the first process.
     pub const fn set_epochs(&mut self, epochs: Epochs) {
         self.epochs = epochs;
     }
 
-    /// Sets the wall clock of a process. With [`Epochs::Clock`], this takes effect at the next start.
+    /// Sets the wall clock of a process. With [`Epochs::Clock`], the change takes effect at the next start of
+    /// the process.
     ///
     /// # Errors
     /// Returns the violation if a check fails.
@@ -36,7 +37,7 @@ impl<P: Process> Sim<P> {
     }
 
     /// Makes all disk writes of a process fail, or succeed again. When the disk recovers, the latest failed
-    /// write of each slot is retried.
+    /// write of each slot (a named piece of durable state) is retried.
     ///
     /// # Errors
     /// Returns the violation if a check fails.
@@ -47,8 +48,8 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::DiskChanged { node: index, fails })
     }
 
-    /// Sets how a member's operator responds to admission requests, and the delay of each response. By
-    /// default, the operator never responds.
+    /// Sets how the simulated operator of a member responds when the node asks whether to admit another
+    /// member, and how long each response takes. By default, the operator never responds.
     pub fn set_answers(&mut self, index: Index, answers: Answers, after: Duration) {
         self.cluster.places[index.get()].host.answers = Some((answers, after));
     }

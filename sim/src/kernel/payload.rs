@@ -8,8 +8,8 @@ use crate::base::{mix, of_bytes};
 /// The length of the stamp at the start of a payload: origin, serial, and a digest of both and of the rest.
 pub(crate) const STAMP_BYTES: usize = 24;
 
-/// Generates a payload of `len` bytes (at least 24): a header, followed by filler derived from it. Different
-/// serials produce different payloads.
+/// Generates a payload of `len` bytes (at least 24): a header, followed by filler bytes derived from the
+/// header. Different serial numbers produce different payloads.
 #[must_use]
 pub fn payload(origin: NodeId, serial: u64, len: usize) -> Vec<u8> {
     let len = len.max(STAMP_BYTES);

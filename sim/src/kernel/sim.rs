@@ -66,7 +66,7 @@ impl<P> fmt::Debug for Sim<P> {
     }
 }
 
-/// A clone is a fork of the run: it goes on exactly as the original would. The checks stay with the original.
+/// Cloning forks the run: the clone continues exactly as the original would. The checks are not cloned.
 impl<P: Process + Clone> Clone for Sim<P> {
     fn clone(&self) -> Self {
         Self {
@@ -123,16 +123,16 @@ impl<P: Process> Sim<P> {
         self.checks.push(Box::new(check));
     }
 
-    /// Checks determinism by also passing every `every`-th event to a clone of the node and comparing the
-    /// results (check CS6). The default, 0, disables this.
+    /// Verifies that nodes are deterministic. One in `every` events is also passed to a clone of the node,
+    /// and both results must be equal (check CS6). The default is 0, which disables the comparison.
     pub const fn check_purity(&mut self, every: u64) {
         self.engine.purity_every = every;
     }
 
-    /// Sets a filter that removes messages from outgoing datagrams, or clears it with `None`.
+    /// Sets a filter that removes messages from outgoing datagrams, or clears the filter if `None` is passed.
     ///
-    /// A datagram is lost if all its messages are removed. Use a filter to test the loss of all messages of
-    /// one kind.
+    /// If the filter removes all messages of a datagram, the datagram is lost. Use a filter to test what
+    /// happens when one kind of message never arrives.
     pub fn set_filter(&mut self, filter: Option<Filter>) {
         self.engine.filter = filter;
     }
@@ -243,8 +243,8 @@ impl<P: Process> Sim<P> {
     /// Runs until `reached` returns true, for at most `within`. Returns the elapsed time, or `None` on
     /// timeout.
     ///
-    /// The condition is evaluated at least every 10 ms, and at the end of each millisecond with a notice, a
-    /// command result or an operation.
+    /// The condition is evaluated at least every 10 ms, and at the end of each millisecond in which a notice,
+    /// a command result or an operation occurred.
     ///
     /// # Errors
     /// Returns the violation if a check fails.
@@ -270,7 +270,8 @@ impl<P: Process> Sim<P> {
         }
     }
 
-    /// Ends the run, and lets each check report anything that should have happened but did not.
+    /// Ends the run, and lets each check verify the final state, for example that an expected event has
+    /// occurred.
     ///
     /// # Errors
     /// Returns the violation if a check fails.

@@ -85,8 +85,8 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::NetworkChanged)
     }
 
-    /// Creates a load-balanced address that selects one of these processes by the source address and port of
-    /// each datagram. The processes join through it.
+    /// Puts these processes behind one load-balanced address, through which they join. The load balancer
+    /// picks a process by the source address and port of each datagram.
     ///
     /// # Errors
     /// Returns the violation if a check fails.
@@ -97,8 +97,8 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::NetworkChanged)
     }
 
-    /// Makes these processes start without an address from now on, and learn their address from other
-    /// members.
+    /// Makes these processes learn their address from other members. At each later start, they do not know
+    /// their own address.
     pub fn learn_addresses(&mut self, nodes: &[Index]) {
         for node in nodes {
             self.cluster.network.roads_mut().learn(*node);
@@ -117,8 +117,8 @@ impl<P: Process> Sim<P> {
         if roads.learns(index) { (Ipv4Addr::UNSPECIFIED, addr.port()).into() } else { addr }
     }
 
-    /// Starts a spoofer that impersonates a process from a different address for this long. It can also
-    /// respond to the datagrams that it receives, as the process would.
+    /// Starts a spoofer, which impersonates a process from a different address for the given duration.
+    /// Optionally, the spoofer also responds to the datagrams that it receives, as the process would.
     ///
     /// # Errors
     /// Returns the violation if a check fails.

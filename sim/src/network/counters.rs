@@ -20,7 +20,7 @@ pub enum DropReason {
     Loss,
     /// No process has the address.
     Unreachable,
-    /// The receiver is crashed.
+    /// The receiver has crashed.
     Crashed,
     /// The inbox of a paused receiver is full.
     InboxFull,

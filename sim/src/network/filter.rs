@@ -7,8 +7,8 @@ use bruit_core::wire::{self, Message};
 
 use crate::base::Index;
 
-/// Decides which messages remain in the datagrams that nodes send. The decision must depend only on the
-/// messages that the filter sees.
+/// Decides which protocol messages to keep in each datagram that a node sends, and which to remove. The
+/// decision must depend only on the messages that the filter sees.
 #[derive(Clone)]
 pub struct Filter(Arc<dyn Fn(&Passing<'_>) -> bool + Send + Sync>);
 

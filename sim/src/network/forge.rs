@@ -1,6 +1,7 @@
-//! Forged datagrams for tests, such as those of another version, an impostor or a replay.
+//! Forged datagrams for tests, for example to imitate another bruit version, an impostor or a replay attack.
 //!
-//! The envelope is built from the documented wire format, independently of the core's encoder.
+//! This module builds the datagram envelope from the documented wire format, without using the encoder of
+//! `bruit-core`.
 
 use bruit_core::wire::{Candidacy, Header, Join, Message, Record, RecordFields, Swim, cluster_tag, open};
 use bruit_core::{Action, Event, Incarnation, Node, NodeId, Rank, Time, virtual_addr};
@@ -12,8 +13,8 @@ pub fn header(cluster: &str, sender: NodeId, receiver: NodeId) -> Header {
     Header { cluster, sender, incarnation: Incarnation::first(1), boot: sender.0, receiver, sequence: 0 }
 }
 
-/// Returns the fields of a member record, which you can modify before encoding. The member has the address
-/// `virtual_addr(id)`, its id as its boot, and no name.
+/// Returns the fields of a member record, which you can modify before encoding. The address is
+/// `virtual_addr(id)`, the boot number equals the id, and the name is empty.
 #[must_use]
 pub fn record(id: u64, incarnation: Incarnation) -> RecordFields<'static> {
     RecordFields {
@@ -35,8 +36,8 @@ pub fn record(id: u64, incarnation: Incarnation) -> RecordFields<'static> {
     }
 }
 
-/// Joins a forged process through `node`, including address validation. The node then treats it as a member
-/// at `virtual_addr(id)`, and trusts its reports about other members.
+/// Makes a forged process join through `node`, and completes the address validation. The node then treats the
+/// process as a member at `virtual_addr(id)`, and trusts its reports about other members.
 ///
 /// # Panics
 /// Panics if the node is not running, or belongs to a different cluster.

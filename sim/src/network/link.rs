@@ -12,8 +12,8 @@ use crate::base::MILLION;
 pub struct Link {
     /// The delay of datagrams.
     pub delay: Delay,
-    /// The maximum fixed extra delay. Each ordered pair of processes picks its value once, at random, between
-    /// zero and this.
+    /// The upper bound of a constant extra delay. Each ordered pair of processes gets its own extra delay,
+    /// chosen once at random between zero and this bound.
     #[serde(with = "crate::base::span")]
     pub pair_offset: Duration,
     /// The loss model.
@@ -76,7 +76,8 @@ pub enum Delay {
         #[serde(with = "crate::base::span")]
         max: Duration,
     },
-    /// The delay is a constant plus an exponentially distributed time, which is capped at 44 times its mean.
+    /// The delay is a constant plus an exponentially distributed time. The exponential part is capped at 44
+    /// times its mean.
     Exponential {
         /// The constant.
         #[serde(with = "crate::base::span")]
@@ -106,8 +107,8 @@ pub enum Loss {
         /// The share of datagrams that are lost, in parts per million.
         ppm: u32,
     },
-    /// Datagrams are lost in bursts, following the Gilbert–Elliott model. Each link has its own state, which
-    /// advances once per datagram. The bad state loses every datagram.
+    /// Datagrams are lost in bursts, following the Gilbert–Elliott model. Each link is in a good or a bad
+    /// state, and may change state with each datagram. In the bad state, the link loses every datagram.
     Bursts {
         /// The share of datagrams that are lost in the long run, in parts per million; below a million.
         ppm: u32,
@@ -122,7 +123,7 @@ pub enum Loss {
 pub struct Reorder {
     /// The share of datagrams that are held back, in parts per million.
     pub ppm: u32,
-    /// The time by which they are held back.
+    /// The extra delay of a datagram that is held back.
     #[serde(with = "crate::base::span")]
     pub by: Duration,
 }

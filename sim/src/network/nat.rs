@@ -22,12 +22,13 @@ pub(super) const PUBLISHED: u16 = 17_569;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Translation {
-    /// All receivers see the same external port, and each can respond to it for 30 s.
+    /// All receivers see the same external port, and each receiver can send to that port for 30 s.
     #[default]
     Cone,
-    /// Each receiver sees a different external port. Only that receiver can respond to it, for 30 s.
+    /// Each receiver sees a different external port. Only that receiver can send to the port, for 30 s.
     Symmetric,
-    /// Like `cone`, but one port is always forwarded to the process, which advertises it as its address.
+    /// Like `Cone`, but one external port is always forwarded to the process. The process advertises that
+    /// port as its address.
     Published,
 }
 

@@ -14,7 +14,7 @@ use super::wall::WallClock;
 use crate::base::Random;
 use crate::network::{AddressNumber, DatagramId};
 
-/// How an operator responds to admission requests.
+/// How a simulated operator responds when a node asks whether to admit another member to its view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Answers {

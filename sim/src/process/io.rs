@@ -29,7 +29,7 @@ pub struct Io<'a> {
     pub(crate) seed: u64,
 }
 
-/// A note that an application wrote to the timeline. It outlives the process.
+/// A line of text that an application wrote to the timeline. The note survives a crash of the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Note {
@@ -77,7 +77,7 @@ impl Io<'_> {
         }
     }
 
-    /// Writes a note to the timeline. This does not affect the run.
+    /// Adds a line of text to the timeline. Notes do not affect the run.
     pub fn note(&mut self, text: impl Into<String>) {
         let text = text.into();
         *self.changes += 1;
@@ -106,7 +106,7 @@ impl Io<'_> {
         self.engine.push(due, self.me, self.host, Due::File(number));
     }
 
-    /// Returns the durable content of a file, or `None` if there is none.
+    /// Returns the durable content of a file, or `None` if no write to the file is durable yet.
     #[must_use]
     pub fn read(&self, file: &str) -> Option<&[u8]> {
         self.host.files.read(file)
@@ -130,8 +130,8 @@ impl Io<'_> {
 
     /// Performs the actions of a node, and returns its notices for the application.
     ///
-    /// This sends datagrams, writes to the simulated disk, and reports command results and notices to the
-    /// checks. A later [`Input::Stored`](crate::Input::Stored) confirms each write.
+    /// This method sends datagrams, writes to the simulated disk, and reports command results and notices to
+    /// the checks. A later [`Input::Stored`](crate::Input::Stored) confirms each write.
     pub fn perform<'o>(&mut self, port: Port, out: &'o Outbox) -> impl Iterator<Item = Notice<'o>> + use<'o> {
         self.act(port, out);
         out.iter().filter_map(notice)
@@ -154,8 +154,8 @@ impl Io<'_> {
         self.host.address.addr()
     }
 
-    /// Sends a node's datagram from a new source port, or with `again` from the most recent such port.
-    /// Datagrams that arrive at that port also go to the node.
+    /// Sends a node's datagram from a newly opened source port. With `again`, reuses the port that was opened
+    /// most recently. The node also receives the datagrams that arrive at that port.
     #[doc(alias = "send_from_new_port")]
     pub fn send_anew(&mut self, to: SocketAddr, bytes: &[u8], again: bool) {
         if !again && self.network.has_roads() {

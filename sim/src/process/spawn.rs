@@ -22,18 +22,20 @@ pub struct Spawn {
     pub(crate) clock_ppm: i32,
 }
 
-/// The seeds in the join command that a process receives after each start.
+/// How a process joins the cluster. Selects the seed addresses of the join command that the process receives
+/// after each start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Join {
-    /// This many of the first processes of the run, at their current addresses. The very first process is its
-    /// own seed, so it starts as a cluster of one.
+    /// Join through the current addresses of the first processes of the run; the value is the number of
+    /// processes. The first process joins through itself, so it starts as a cluster of one.
     First(usize),
-    /// The process with this index, at its current address. A process that joins through itself forms a
-    /// cluster of one.
+    /// Join through the current address of the process with this index. A process that joins through itself
+    /// forms a cluster of one.
     Through(Index),
-    /// These addresses. If the list is empty, the process forms a cluster of one.
+    /// Join through these addresses. If the list is empty, the process forms a cluster of one.
     Seeds(Vec<SocketAddr>),
-    /// No seeds yet. The process expects other members, and waits until it is given an address.
+    /// Join without a seed address. The process does not form its own cluster, but waits until it is given an
+    /// address.
     Later,
     /// The process never receives a join command.
     Never,

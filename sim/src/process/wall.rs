@@ -5,16 +5,17 @@ use core::time::Duration;
 use bruit_core::Time;
 use serde::{Deserialize, Serialize};
 
-/// The source of the epoch that a process starts with.
+/// How a process chooses its epoch when it starts. The epoch is a number that should increase with each boot,
+/// so that other members can tell a restarted process from its predecessors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Epochs {
-    /// The boot count of the process, scaled to large steps because a node starts at a random offset above
-    /// its given epoch.
+    /// The epoch is the boot count of the process, multiplied by a large factor. The factor is needed because
+    /// a node adds a random offset to the epoch that it is given.
     #[default]
     Boots,
-    /// The wall clock in nanoseconds since 1970, as in the real drivers. Only this source shows the effects
-    /// of a wrong clock.
+    /// The epoch is the wall-clock time in nanoseconds since 1970, as in the real drivers. A wrong wall clock
+    /// affects the epoch only with this variant.
     Clock,
 }
 
@@ -32,7 +33,7 @@ impl Epochs {
     }
 }
 
-/// The error of a wall clock.
+/// How the wall clock of a process differs from the true time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub enum WallClock {

@@ -15,7 +15,7 @@ pub struct Axis {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scale {
     Linear,
-    /// Powers of ten. Zero and negative values are placed at the lower end.
+    /// A base-10 logarithmic scale. Zero and negative values are placed at the lower end.
     Logarithmic,
 }
 
@@ -34,7 +34,8 @@ impl Axis {
         ((scaled(value) - from) / (to - from)).clamp(0.0, 1.0)
     }
 
-    /// Returns the values to label: about six values, or the powers of ten.
+    /// Returns the values to label: about six values on a linear axis, or the powers of ten on a logarithmic
+    /// axis.
     #[must_use]
     pub fn ticks(self) -> Vec<(f64, String)> {
         match self.scale {

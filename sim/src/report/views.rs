@@ -14,7 +14,8 @@ use crate::process::Process;
 
 /// Records how many members each member sees over time. This check never fails.
 ///
-/// Clones share the recording: pass one to [`Sim::check`](crate::Sim::check), and draw with another.
+/// Clones share the recording: pass one clone to [`Sim::check`](crate::Sim::check), and call
+/// [`picture`](Self::picture) on another clone.
 #[derive(Clone, Debug, Default)]
 pub struct Views(Rc<RefCell<History>>);
 

@@ -15,7 +15,8 @@ use crate::kernel::{Check, Cluster, Happening, Sim, Violation};
 use crate::network::{Delay, Link, Loss, Lost};
 use crate::process::Status;
 
-/// Runs a scenario with this seed, the built-in checks that it does not skip, and the caller's checks.
+/// Runs a scenario with this seed. The run uses the caller's checks, and all built-in checks except those in
+/// the scenario's `without` list.
 ///
 /// A panic in a node or a check is reported as a violation with the id `panic`.
 #[must_use]

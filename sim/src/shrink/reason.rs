@@ -7,8 +7,8 @@ const WORDS: usize = 16;
 
 /// The signature of a violation, which identifies the same failure in different runs.
 ///
-/// It consists of the check, whether the violation concerns one process, and the words of its text. Numbers
-/// are ignored, because they name processes, times and values.
+/// The signature has three parts: the id of the check, whether the violation concerns a single process, and
+/// the words of the violation's text. Numbers are ignored, because they name processes, times and values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reason {
     check: &'static str,

@@ -23,7 +23,8 @@ pub struct Shrunk<S> {
     pub after: Size,
     /// The number of runs that shrinking took.
     pub runs: u32,
-    /// Whether nothing more can be removed. False if the time limit was reached.
+    /// True if shrinking completed, so that nothing more can be removed. False if shrinking stopped at the
+    /// time limit.
     pub complete: bool,
 }
 

@@ -19,7 +19,7 @@ use crate::process::{Heard, Io};
 /// everything else. Every method has a default, so implement only those that you need.
 pub trait App: fmt::Debug + 'static {
     /// Called when the process starts or restarts. The application is a new instance; use [`Context::read`]
-    /// to load what an earlier instance wrote.
+    /// to load the files that an earlier instance wrote.
     fn start(&mut self, cx: &mut Context<'_>) {
         let _ = cx;
     }
@@ -80,7 +80,7 @@ impl Context<'_> {
         self.now
     }
 
-    /// Returns the node, for reading its members, its store and the leader.
+    /// Returns the node, from which you can read the member list, the store and the current leader.
     #[must_use]
     pub const fn node(&self) -> &Node {
         self.node
@@ -110,7 +110,8 @@ impl Context<'_> {
         Ok(id)
     }
 
-    /// Writes a key to this member's map, which all members can read. For the KV store, use [`kv`](Self::kv).
+    /// Writes a key to this member's map. Only this member writes to the map, and all members can read it.
+    /// For the KV store, use [`kv`](Self::kv).
     ///
     /// # Errors
     /// Fails if the key or value is too long.
@@ -122,8 +123,8 @@ impl Context<'_> {
     /// [`Notice::KvChanged`] reports changes.
     ///
     /// # Errors
-    /// Fails if a condition is not met, if a condition cannot be evaluated because the initial KV sync is
-    /// incomplete, or if a key or value is too long.
+    /// Fails if a key or value is too long, or if the condition of a conditional write is not met. A
+    /// conditional write also fails while the initial KV sync is incomplete.
     pub fn kv(&mut self, writes: impl IntoIterator<Item = Write>) -> Result<Version, Rejected> {
         let answer = self.command(Command::Kv(writes.into_iter().collect()))?;
         let Answer::Kv { version, .. } = answer else {
@@ -132,8 +133,8 @@ impl Context<'_> {
         Ok(version)
     }
 
-    /// Requests the lock with this name, and joins its queue. [`Notice::Lock`] reports when the lock is
-    /// acquired or lost.
+    /// Requests the lock with this name. The member waits in the queue of the lock. [`Notice::Lock`] reports
+    /// when the lock is acquired or lost.
     ///
     /// # Errors
     /// Fails if the node does not take part in lease elections, or is waiting for too many locks.
@@ -149,8 +150,8 @@ impl Context<'_> {
         self.command(Command::Unlock(name.into())).map(drop)
     }
 
-    /// Returns the fencing token if this member currently holds the lock with this name. Call this before
-    /// each step of the protected work.
+    /// Returns the fencing token if this member currently holds the lock with this name. Call this method
+    /// before each step of the work that the lock protects.
     #[must_use]
     #[doc(alias = "fencing token")]
     pub fn token(&self, name: &str) -> Option<u64> {
@@ -173,7 +174,7 @@ impl Context<'_> {
         self.io.write(file, bytes);
     }
 
-    /// Returns the durable content of a file, or `None` if there is none.
+    /// Returns the durable content of a file, or `None` if no write to the file is durable yet.
     #[must_use]
     pub fn read(&self, file: &str) -> Option<&[u8]> {
         self.io.read(file)
@@ -184,8 +185,8 @@ impl Context<'_> {
         self.io.random()
     }
 
-    /// Writes a note to the timeline, such as a response to a client. Checks can read it with
-    /// [`Cluster::notes`](crate::Cluster::notes), even after a crash.
+    /// Adds a line of text to the timeline of the run, for example to record a response to a client. Checks
+    /// can read the note with [`Cluster::notes`](crate::Cluster::notes), even after a crash.
     pub fn note(&mut self, text: impl Into<String>) {
         self.io.note(text);
     }

@@ -24,7 +24,7 @@ pub(super) const RESTLESS: &str = "keeps requesting an immediate wake-up";
 /// What a client asks of an application.
 pub(super) type Workload<A> = Arc<dyn Fn(&mut A, &mut Context<'_>) + Send + Sync>;
 
-/// A [`Process`] that combines an application with its node. It dereferences to the application.
+/// A [`Process`] that combines an application with its node. `Hosted` dereferences to the application.
 pub struct Hosted<A> {
     app: A,
     node: Node,

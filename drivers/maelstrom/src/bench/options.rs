@@ -30,7 +30,7 @@ pub enum Topology {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LatencyDist {
-    /// Always the mean.
+    /// Every message has the mean latency.
     Constant,
     /// Uniform from 0 to twice the mean.
     Uniform,
@@ -88,8 +88,8 @@ pub struct Options {
     pub node_count: usize,
     /// The mean latency between nodes.
     pub latency: Duration,
-    /// The latency distribution. Unless it is constant, the nodes also join at different times: each receives
-    /// `topology` after a delay sampled from it.
+    /// The latency distribution. With a variable latency, the nodes also join at different times, because
+    /// each node receives Maelstrom's `topology` message after a delay sampled from this distribution.
     pub latency_dist: LatencyDist,
     /// The total number of client operations per second, from 1 to 1,000,000.
     pub rate: u32,
@@ -117,7 +117,8 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// The run for which this package has goals: 25 nodes, 100 ms, 100 operations a second for 20 s.
+    /// Returns the run that the performance goals of this package refer to: 25 nodes, 100 ms, 100 operations
+    /// a second for 20 s.
     fn default() -> Self {
         Self {
             workload: Workload::Broadcast,

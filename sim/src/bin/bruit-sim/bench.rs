@@ -12,7 +12,7 @@ use load::Measured;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// Comma-separated list of process counts
+    /// The cluster sizes to measure, separated by commas
     #[arg(
         long,
         value_delimiter = ',',
@@ -20,7 +20,8 @@ pub(super) struct Arguments {
         value_parser = clap::value_parser!(u32).range(1..)
     )]
     nodes: Vec<u32>,
-    /// Simulated seconds to measure with 1,000 processes; smaller runs last proportionally longer
+    /// Simulated seconds to measure for a cluster of 1,000 processes. Smaller clusters run proportionally
+    /// longer
     #[arg(long, default_value_t = 300)]
     seconds: u64,
 }

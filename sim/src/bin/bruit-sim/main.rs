@@ -30,8 +30,8 @@ use clap::{Parser, Subcommand};
 /// Without a command, bruit-sim runs a tour: 32 members join and broadcast, the network is partitioned and
 /// heals, and members crash, leave and restart.
 ///
-/// Exit codes: 0, all checks passed; 1, a check failed; 2, inconclusive (a kind of fault had no effect); 3,
-/// usage error; 4, a replay produced a different trace.
+/// Exit codes: 0 = all checks passed, 1 = a check failed, 2 = inconclusive (a kind of fault was injected but
+/// had no effect), 3 = usage error, 4 = a replay produced a different trace.
 #[derive(Debug, Parser)]
 #[command(version, max_term_width = 100)]
 struct Arguments {
@@ -43,17 +43,17 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Request {
-    /// Run a scenario or the fault plan of a seed, and print its timeline.
+    /// Run a scenario, or the fault plan that a seed generates, and print the timeline.
     Run(run::Arguments),
     /// Run the fault plans of many seeds with all checks, and print the failing seeds.
     Sweep(sweep::Arguments),
     /// Combine the outputs of a sharded sweep (`sweep --shard K/N --json`).
     Merge(sweep::merge::Arguments),
-    /// Run the fault plan of one seed, print its timeline, and run it again to compare the traces.
+    /// Print the timeline of one seed's fault plan, then run the plan again to verify that the traces match.
     Replay(replay::Arguments),
-    /// Reduce a failing run to a minimal one, and write it to a file.
+    /// Reduce a failing run to a minimal failing run, and write the result to a file.
     Shrink(shrink::Arguments),
-    /// Explain why a run fails: what each member knew, which datagrams were lost, and what it concluded.
+    /// Explain why a run fails: what each member knew and concluded, and which datagrams were lost.
     Explain(explain::Arguments),
     /// Reproduce the experiments of a paper, and compare the results with the published ones.
     Paper(paper::Arguments),
@@ -139,7 +139,7 @@ fn dispatch(arguments: Arguments, out: &mut StdoutLock<'static>) -> Result<Exit,
 
 #[derive(Debug, clap::Args)]
 struct Jobs {
-    /// Number of threads (default: one per core). It does not affect the result
+    /// Number of threads (default: one per core). The result does not depend on this number
     #[arg(short, long)]
     jobs: Option<NonZeroUsize>,
 }

@@ -11,7 +11,7 @@ use super::{Exit, Failure, Jobs};
 pub(super) struct Arguments {
     /// The experiment: lifeguard, rapid, detection, bimodal, perturbed, broadcast or scuttlebutt
     name: String,
-    /// Do only one in this many of the experiment's runs; 1 does all runs
+    /// Divide the experiment's number of runs by this factor; 1 performs all runs
     #[arg(long, default_value_t = 10)]
     one_in: u32,
     /// Number of members (default: as in the paper)

@@ -20,8 +20,8 @@ use super::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// A scenario file, the name of a built-in scenario, or the quoted URL of a run in docs/playground.html
-    /// (default: the fault plan of the seed)
+    /// A scenario file, the name of a built-in scenario, or the URL of a run from docs/playground.html, in
+    /// quotes (default: the fault plan of the seed)
     scenario: Option<PathBuf>,
     /// The seed (default: the scenario's seed, or 1)
     #[arg(long)]
@@ -32,14 +32,14 @@ pub(super) struct Arguments {
     /// Number of initial members (default: as in the scenario)
     #[arg(long, requires = "scenario")]
     nodes: Option<u32>,
-    /// Evaluate only the scenario's expectations and skip the checks, which dominate the run time of a large
-    /// cluster
+    /// Skip the built-in checks, and evaluate only the scenario's expectations. In a large cluster, the
+    /// checks take most of the run time
     #[arg(long, requires = "scenario")]
     no_checks: bool,
     /// Print one JSON object per line instead of text
     #[arg(long)]
     json: bool,
-    /// Write an SVG image to this file that shows which members see each other over time
+    /// Write an SVG image to this file. It shows how many members each member sees over time
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
     /// Write an HTML report to this file: each member's view over time, the faults, and any failed check

@@ -32,7 +32,8 @@ pub(super) struct Arguments {
     shard: Option<Shard>,
     #[command(flatten)]
     jobs: Jobs,
-    /// The plan generator: mixed (all features together), basic (frozen seeds), or one focus: wide, elections, generations, topology, store or locks
+    /// The plan generator: mixed (all features together), basic (a seed's plan never changes), wide (all
+    /// kinds of fault), or a generator for one feature: elections, generations, topology, store or locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
     plans: Generator,
     /// Run this scenario with each seed instead of the seed's fault plan
@@ -41,7 +42,8 @@ pub(super) struct Arguments {
     /// Stop after this many seeds have failed; 0 for no limit
     #[arg(long, default_value_t = 20)]
     failures: usize,
-    /// Fail if a main check of locks or the KV store applies in fewer than half of the runs that use the feature, or if no run reaches one of the counted limits
+    /// Fail if coverage is too low: a tracked limit (such as the KV quota) is never reached, or a main lock
+    /// or KV check has something to verify in fewer than half of the runs that use its feature
     #[arg(long, conflicts_with = "scenario")]
     require_coverage: bool,
     /// Print one JSON object per seed, then one with the totals

@@ -12,29 +12,32 @@ use super::tries;
 /// The broadcast bounds for one configuration and cluster size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BroadcastBounds {
-    /// The time from learning that a message exists to receiving it: the delay before the first request, plus
-    /// one `request_timeout` per attempt until a request and its response both arrive.
+    /// The time from when a member learns that a message exists until the member receives it. This is the
+    /// delay before the first request, plus one `request_timeout` per attempt until a request and its
+    /// response both arrive.
     pub ask: Duration,
     /// The time in which anti-entropy moves a message from one member to the next.
     ///
-    /// The origin is idle for `quiet_after`. One ping shows that the root hashes differ, and a second ping
-    /// that they still differ after a spread. An exchange of high-water marks then finds the message, and a
-    /// request fetches it.
+    /// First, the sender of the message is idle for `quiet_after`. A ping then shows that the two members
+    /// have different root hashes (fingerprints of their state). After updates have had time to spread, a
+    /// second ping confirms the difference. Finally, the members compare high-water marks to find the missing
+    /// message, and a request fetches it.
     pub hop: Duration,
-    /// The time from submission until all members without faults have the message (check CB6).
+    /// The time from the submission of a broadcast until all fault-free members have the message (check CB6).
     ///
-    /// For relay, batch and multicast, this is the time without loss, with up to one silent delegate per
-    /// relay step. Push and pull can fail by chance, so their bound is that of anti-entropy: ⌈log₂(n + 1)⌉
-    /// hops at good local health.
+    /// For relay, batch and multicast, the bound assumes no loss, and allows one unresponsive relaying member
+    /// per relay step. Push and pull can miss a member by chance, so they have the bound of anti-entropy:
+    /// ⌈log₂(n + 1)⌉ hops at the normal probe interval.
     pub everywhere: Duration,
     /// The time from the last fault until all members have the message: membership convergence, plus
-    /// ⌈log₂(n + 1)⌉ hops at the worst local health (check CB4).
+    /// ⌈log₂(n + 1)⌉ hops at the longest probe interval (check CB4).
     pub repair: Duration,
     /// The time from the last fault or submission until broadcast traffic stops. By then repair has
-    /// completed, remaining gaps are reported as lost, and digest rounds have ended (check CB10).
+    /// completed, remaining gaps are reported as lost, and the periodic exchange of message digests has
+    /// stopped (check CB10).
     pub quiet: Duration,
-    /// The time in which a member requests a message from all other members before it reports the message as
-    /// lost (check CB3).
+    /// How long a member spends requesting a missing message from all other members before it reports the
+    /// message as lost (check CB3).
     pub poll: Duration,
     /// The minimum payload bytes per second that a node sends while it has a backlog.
     pub bytes_per_second: u64,

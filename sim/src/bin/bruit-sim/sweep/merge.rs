@@ -16,7 +16,7 @@ pub(crate) struct Arguments {
     /// The output files of `sweep --shard K/N --json`, in any order
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// Print all lines in seed order, and the totals as JSON
+    /// Print JSON: the lines of all shards in seed order, followed by the totals
     #[arg(long)]
     json: bool,
     /// The sweep's plan generator, used in the printed replay commands: mixed, basic, wide, elections,
