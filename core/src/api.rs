@@ -3,6 +3,7 @@
 pub(crate) mod action;
 pub(crate) mod boot;
 pub(crate) mod command;
+pub(crate) mod discovery;
 pub(crate) mod estimate;
 pub(crate) mod event;
 pub(crate) mod keyring;
@@ -12,3 +13,4 @@ pub(crate) mod roster;
 pub(crate) mod roster_ref;
 pub(crate) mod route;
 pub(crate) mod stats;
+pub(crate) mod voters;

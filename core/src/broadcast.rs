@@ -105,8 +105,6 @@ enum Timer {
     Report,
     /// The seen set must be written to disk.
     Persist,
-    /// Messages have waited for a write for long.
-    Disk,
 }
 
 /// The broadcast of one node.
@@ -295,7 +293,6 @@ impl Broadcast {
             Timer::Order => repair::on_order_due(tools),
             Timer::Report => machines.reports.on_due(machines.relay, tools),
             Timer::Persist => self.log.write(cx),
-            Timer::Disk => self.on_disk_late(cx),
         }
         self.settle(peers, cx);
     }

@@ -55,6 +55,10 @@ impl Node {
                 self.name_of(leader)
             );
         }
+        if let Some(slot) = self.machines.unconfirmed.overdue(self.now()) {
+            let file = slot.file_name();
+            return format!("no leader: this member cannot vote, because its write of {file} is not confirmed");
+        }
         self.missing_votes().map_or_else(
             || {
                 "only the leader can change the roster, and there is no leader yet; retry in a few seconds"

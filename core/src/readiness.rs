@@ -5,7 +5,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::api::boot::Phase;
-use crate::base::id::MemberState;
+use crate::base::id::{MemberState, Slot};
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::node::Node;
@@ -40,6 +40,9 @@ pub enum Readiness {
     /// The initial KV sync is in progress ([`Keys::is_complete`](crate::kv::Keys::is_complete)). Stopping
     /// other members now could lose keys.
     LacksKeys,
+    /// The driver has not confirmed a write to this slot for ten seconds, although a setting requires a disk. See
+    /// [`Notice::Unstored`](crate::Notice::Unstored).
+    Unstored(Slot),
 }
 
 impl Node {
@@ -71,6 +74,9 @@ impl Node {
     pub fn readiness(&self, now: Time) -> Readiness {
         if matches!(self.phase(), Phase::Idle | Phase::Waiting) {
             return Readiness::NotStarted;
+        }
+        if let Some(slot) = self.machines.unconfirmed.overdue(now) {
+            return Readiness::Unstored(slot);
         }
         let quorum = self.quorum();
         if quorum.quorum_state() != QuorumState::Up {

@@ -6,6 +6,7 @@
 //! [`Peers`](crate::membership::Peers) and never hold a reference to each other.
 
 mod sealed;
+mod unconfirmed;
 mod upper;
 
 use core::net::SocketAddr;
@@ -13,6 +14,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::{Answer, Command};
 use crate::base::deadlines::soonest;
@@ -26,6 +28,7 @@ use crate::link::{Packed, Shares};
 use crate::membership::{Arrival, Membership};
 use crate::reconcile::{MEMBERS, TABLES};
 use crate::wire::{Datagram, Kind, KvEntries, Message, Swim, Trust};
+use unconfirmed::Unconfirmed;
 use upper::CachedUpperLayers;
 
 pub(crate) use upper::UpperLayers;
@@ -35,6 +38,7 @@ pub(crate) use upper::UpperLayers;
 pub(crate) struct Subsystems {
     pub(crate) siblings: CachedUpperLayers,
     pub(crate) membership: Membership,
+    pub(crate) unconfirmed: Unconfirmed,
     shares: Shares,
 }
 
@@ -55,7 +59,7 @@ impl Subsystems {
         let siblings = CachedUpperLayers::new(&boot, epoch, config, now)?;
         let membership = Membership::new(boot, epoch, config, now);
         let shares = Shares::new(Class::ALL.len());
-        Ok(Self { siblings, membership, shares })
+        Ok(Self { siblings, membership, unconfirmed: Unconfirmed::default(), shares })
     }
 
     /// The roots (fingerprints) of all tables that are reconciled, by table number.
@@ -66,9 +70,10 @@ impl Subsystems {
 
     /// The time at which the next deadline of any machine is due.
     pub(crate) fn next_wake(&self) -> Option<Time> {
-        let awaits_seed = self.membership.awaits_seed();
-        let siblings = if awaits_seed { self.siblings.get().next_vote() } else { self.siblings.next_wake() };
-        soonest(self.membership.next_wake(), siblings)
+        if self.membership.awaits_seed() {
+            return self.siblings.get().next_vote();
+        }
+        soonest(soonest(self.membership.next_wake(), self.siblings.next_wake()), self.unconfirmed.next_wake())
     }
 
     /// Lets membership detect that this call comes late, before the event itself is handled (rule B7).
@@ -234,9 +239,26 @@ impl Subsystems {
         if self.siblings.next_wake().is_some_and(|at| at <= cx.now) {
             self.siblings.change().on_tick(self.membership.peers(), cx);
         }
+        while let Some(slot) = self.unconfirmed.pop_due(cx.now) {
+            let messages = if slot == Slot::SeenSet { self.siblings.get().broadcast.blocked() } else { 0 };
+            cx.out.notify(Notice::Unstored { slot, messages });
+        }
+    }
+
+    /// Starts to wait for the confirmations of the writes of this event, which follow the first `before` actions.
+    pub(crate) fn await_writes(&mut self, before: usize, cx: &Ctx<'_>) {
+        if !Unconfirmed::is_needed(cx.config) {
+            return;
+        }
+        cx.out.writes(before).for_each(|(slot, serial)| self.unconfirmed.on_write(slot, serial, cx.now));
+        // A node that has stopped sets no timers.
+        if matches!(self.membership.members.phase(), Phase::Left | Phase::Ended) {
+            self.unconfirmed.clear();
+        }
     }
 
     pub(crate) fn on_command(&mut self, command: Command, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        self.siblings.change().quorum.rosters.disk.write_owner(cx);
         // A roster from the disk may say that this node must be silent.
         self.obey_roster(cx);
         let Self { membership, siblings, .. } = self;
@@ -303,7 +325,7 @@ impl Subsystems {
             }
             Command::Respond { query, response } => queries.respond(query, response, membership.peers(), cx),
             Command::Lock(name) => {
-                quorum.rosters.must_grant_leases()?;
+                quorum.must_take_locks(membership.peers(), cx)?;
                 siblings.locks_mut(cx).lock(name, membership.peers(), cx)
             }
             Command::ListLocks { from, skip } => {
@@ -311,12 +333,19 @@ impl Subsystems {
                 Ok(siblings.locks_mut(cx).list(from, skip, membership.peers(), cx))
             }
             Command::Unlock(name) => Ok(siblings.locks_mut(cx).unlock(&name, membership.peers(), cx)),
+            Command::NameVoters(voters) => quorum.name_voters(&voters),
+            Command::Discovery(report) => {
+                let answer = membership.on_discovery(report, cx);
+                kv.on_contacts(membership.peers());
+                answer
+            }
         }
     }
 
     /// Tells the machine that owns `slot` that its write is durable. No machine waits for the epoch: a boot whose write
     /// was lost moves above that epoch when a member reports it (rule A1).
     pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
+        self.unconfirmed.on_stored(slot, serial, cx.now);
         let siblings = self.siblings.change();
         match slot {
             Slot::SeenSet => siblings.broadcast.on_stored(serial, self.membership.peers(), cx),
@@ -346,6 +375,9 @@ impl Subsystems {
 
     /// Lets the siblings look at what has changed, and sends and tells what they have.
     fn follow_siblings(&mut self, cx: &mut Ctx<'_>) {
+        if self.siblings.get().quorum.is_bootstrapping() {
+            self.siblings.change().quorum.follow_named_voters(self.membership.peers(), cx);
+        }
         if self.siblings.get().quorum.has_roster() {
             self.obey_roster(cx);
             self.siblings.change().quorum.follow(self.membership.peers(), cx);
@@ -558,7 +590,7 @@ impl Subsystems {
     /// Fills the datagrams of this call with queued updates and broadcasts, each class by its share
     /// (rule G6).
     fn fill(&mut self, cx: &mut Ctx<'_>) {
-        let Self { membership, siblings, shares } = self;
+        let Self { membership, siblings, shares, .. } = self;
         for place in 0..cx.out.unfinished() {
             let (config, now) = (cx.config, cx.now);
             let Some(mut datagram) = cx.out.reopen(place) else { continue };

@@ -35,7 +35,6 @@ mod ends;
 mod failure;
 mod hosted;
 mod run;
-mod voters;
 mod watch;
 
 use core::fmt;

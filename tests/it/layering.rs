@@ -7,13 +7,14 @@ use std::fs;
 use std::path::Path;
 
 /// The modules of `core/src`, the lowest first.
-const ORDER: [&str; 17] = [
+const ORDER: [&str; 18] = [
     "base",
     "status",
     "wire",
     "error",
     "config",
     "api",
+    "state_file",
     "link",
     "context",
     "reconcile",

@@ -54,7 +54,7 @@ pub struct Boot {
     /// be reused (rule F1). Simulations derive it from their own seed.
     pub seed: [u8; 32],
     /// The last stored contents of each slot, if the driver has a disk. Fill this field with
-    /// [`restore`](Self::restore).
+    /// [`restore_file`](Self::restore_file).
     pub restored: Vec<(Slot, Vec<u8>)>,
 }
 
@@ -72,23 +72,17 @@ impl Boot {
     /// Calling this also tells the node that the driver restores every slot. The node then persists small KV
     /// changes incrementally, instead of rewriting the whole KV store each time (rule D14).
     ///
-    /// Pass exactly the bytes of [`Action::Store`](crate::Action::Store), and protect them with a checksum on
-    /// disk. The state files of bruit's own drivers have a header, so the example cannot read them.
-    ///
-    /// ```
-    /// use bruit_core::{Boot, NodeId};
-    ///
-    /// let dir = std::env::temp_dir().join("a-member-without-state");
-    /// let mut boot = Boot::new(NodeId(1), "one", "192.0.2.1:7946".parse()?, 1, [7; 32]);
-    /// boot.restore(|slot| std::fs::read(dir.join(slot.file_name())).ok());
-    /// # Ok::<(), std::net::AddrParseError>(())
-    /// ```
+    /// Pass exactly the bytes of [`Action::Store`](crate::Action::Store). The node cannot detect that they are
+    /// damaged, so use this method only with storage that has its own checksums, such as a database. For files
+    /// or flash memory, use [`restore_file`](Self::restore_file).
     pub fn restore(&mut self, mut read: impl FnMut(Slot) -> Option<Vec<u8>>) {
-        // An empty one says that the driver keeps the slot.
-        let unwritten = |slot| matches!(slot, Slot::KvRecent | Slot::KvLatest).then(Vec::new);
-        let slots =
-            Slot::ALL.iter().filter_map(|slot| Some((*slot, read(*slot).or_else(|| unwritten(*slot))?)));
-        self.restored = slots.collect();
+        let content = |slot: &Slot| Some((*slot, read(*slot).or_else(|| Self::unwritten(*slot))?));
+        self.restored = Slot::ALL.iter().filter_map(content).collect();
+    }
+
+    /// The content of a slot that was never written. Empty content shows that the driver restores the slot.
+    pub(crate) fn unwritten(slot: Slot) -> Option<Vec<u8>> {
+        matches!(slot, Slot::KvRecent | Slot::KvLatest).then(Vec::new)
     }
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {

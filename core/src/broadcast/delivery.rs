@@ -18,9 +18,6 @@ use crate::wire::{Accused, AckCount, Content, ForwardTask, Item, Payload, Progre
 const PUSH_FAN_OUT: u8 = 3;
 /// The time for which a hub collects messages if its settings name none.
 const COLLECT_EVERY: Duration = Duration::from_millis(100);
-/// The application is told after this time that messages wait for a write.
-const DISK_PATIENCE: Duration = Duration::from_secs(10);
-
 impl Broadcast {
     /// Handles a message, a fragment of one, or the offer of one.
     pub(super) fn on_publish(
@@ -248,11 +245,6 @@ impl Broadcast {
         {
             self.deadlines.arm_by(Timer::Persist, cx.now + interval, cx.now);
         }
-        if let Some(since) = self.log.disk.waits_since()
-            && self.deadlines.at(Timer::Disk).is_none()
-        {
-            self.deadlines.arm(Timer::Disk, since + DISK_PATIENCE, cx.now);
-        }
     }
 
     fn deliver(&mut self, handle: Handle, peers: Peers<'_>, cx: &mut Ctx<'_>) {
@@ -274,14 +266,9 @@ impl Broadcast {
         self.log.cache.drop_unlisted(handle);
     }
 
-    /// Tells the application that messages have waited for a write for long, and again as long as they do.
-    pub(super) fn on_disk_late(&mut self, cx: &mut Ctx<'_>) {
-        let Some(since) = self.log.disk.waits_since() else { return };
-        if cx.now.since(since) >= DISK_PATIENCE {
-            let messages = self.log.cache.pinned();
-            cx.out.notify(Notice::Unstored { slot: Slot::SeenSet, messages });
-            self.deadlines.arm(Timer::Disk, cx.now + DISK_PATIENCE * 6, cx.now);
-        }
+    /// The number of messages that wait for a write to disk.
+    pub(crate) fn blocked(&self) -> usize {
+        self.log.cache.pinned()
     }
 
     /// Delivers the messages that have waited until the seen set with this serial was durable.

@@ -476,7 +476,7 @@ impl Log {
     /// Makes a message ready for the application, at once or when the seen set that contains it is durable (rule C2).
     fn make_ready(&mut self, handle: Handle, cx: &Ctx<'_>) {
         if cx.config.broadcast.persist_seen == PersistSeen::BeforeDelivery {
-            self.disk.wait(handle, cx.now);
+            self.disk.wait(handle);
         } else {
             self.events.push_back(Event::Ready(handle));
         }

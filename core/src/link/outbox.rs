@@ -174,6 +174,13 @@ impl Outbox {
         self.entries.push(Entry::Store { slot, serial, bytes });
     }
 
+    /// The slots and serial numbers of the writes after the first `skip` actions.
+    pub(crate) fn writes(&self, skip: usize) -> impl Iterator<Item = (Slot, u64)> {
+        self.entries.iter().skip(skip).filter_map(|entry| {
+            if let Entry::Store { slot, serial, .. } = entry { Some((*slot, *serial)) } else { None }
+        })
+    }
+
     pub(crate) fn ask_for_seed(&mut self) {
         self.entries.push(Entry::Reseed);
     }

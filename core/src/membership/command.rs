@@ -183,6 +183,7 @@ impl Membership {
     pub(crate) fn set_peers(&mut self, peers: &[SocketAddr], cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         self.members.must_have_started()?;
         let new = self.contacts.set_peers(peers)?;
+        self.discovery.found = None;
         self.contact_new(&new, cx);
         Ok(Answer::Done)
     }

@@ -53,6 +53,8 @@ pub(super) struct IdClaim {
     /// The time at which this process was created, which is when its first epoch was read from the wall clock.
     pub(super) created: Time,
     duplicates: Duplicates,
+    /// The processes that were reported as [`Notice::IdWanted`].
+    claimants: Duplicates,
     pub(super) relays: NameRelays,
 }
 
@@ -182,6 +184,7 @@ impl Membership {
     pub(super) fn start_waiting(&mut self, cx: &mut Ctx<'_>) {
         self.members.phase = Phase::Waiting;
         self.contacts.begin(cx.now);
+        self.start_discovery(cx);
         cx.link.set_incarnation(Incarnation::NONE);
         self.name.waiting = Some(Waiting::new(cx.now));
         self.go_on_waiting(None, cx);
@@ -200,7 +203,8 @@ impl Membership {
                 .partition(|addr| is_group(addr.ip()));
             let Some(waiting) = &mut self.name.waiting else { return };
             let (asks_group, settings) = (!groups.is_empty(), &cx.config.membership);
-            let place = WaitContext { own: &own, contacts: &contacts, asks_group, boot, settings };
+            let is_resolving = self.discovery.is_resolving();
+            let place = WaitContext { own: &own, contacts: &contacts, asks_group, is_resolving, boot, settings };
             match waiting.step(place, cx.now, nonce) {
                 Next::Sleep(until) => return self.members.deadlines.arm(Timer::Name, until, cx.now),
                 Next::Poll => self.ask_contacts(cx),
@@ -296,6 +300,9 @@ impl Membership {
                 cx.stats.dropped_invalid += 1;
                 continue;
             }
+            if is_own && matches!(message, Ok(Message::Swim(Swim::Join(_) | Swim::Ask(_)))) {
+                self.report_claimant(header.boot, from, cx);
+            }
             match message {
                 Ok(Message::Swim(Swim::Join(_))) if runs => self.answer_own_id(header, from, len, cx),
                 Ok(Message::Swim(Swim::Join(join))) => self.on_join(&source, &join, cx),
@@ -311,6 +318,14 @@ impl Membership {
         }
         if runs {
             self.answer_own_id(header, from, len, cx);
+        }
+    }
+
+    /// Reports another process that wants this node's id. A NAT can reflect this node's own datagrams.
+    fn report_claimant(&mut self, boot: u64, by: SocketAddr, cx: &mut Ctx<'_>) {
+        let is_other = self.members.phase == Phase::Running && boot != self.members.own.boot();
+        if is_other && self.name.claimants.note(boot, cx.now) {
+            cx.out.notify(Notice::IdWanted { by });
         }
     }
 

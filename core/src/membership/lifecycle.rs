@@ -5,6 +5,7 @@
 //! [`first_contact`], [`heal`] (finding those again who were lost) and [`leave`].
 
 pub(super) mod contacts;
+pub(super) mod discovery;
 mod first_contact;
 pub(super) mod heal;
 pub(super) mod hints;

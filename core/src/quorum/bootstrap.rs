@@ -3,9 +3,19 @@
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
-use super::{Roster, RosterChange, Seat, View};
-use crate::base::collections::one_by_one;
+use serde::{Deserialize, Serialize};
+
+use super::{Quorum, Roster, RosterChange, Timer, View, Voters};
+use crate::api::command::Answer;
 use crate::base::id::NodeId;
+use crate::config::ElectionMode;
+use crate::context::Ctx;
+use crate::error::Rejected;
+use crate::membership::Peers;
+
+/// For how many probe intervals a node must be the first running voter before it creates the roster. A node
+/// that has just started may not know all members yet.
+const STABLE_PERIODS: u32 = 3;
 
 /// Which member should create the first roster, when all members are configured with the same list of voters.
 #[doc(alias = "bootstrap")]
@@ -28,8 +38,8 @@ impl View<'_> {
     /// Determines which member should create the first roster, given the list of voters that all members
     /// share.
     ///
-    /// Submit the change in [`Own`](FirstRoster::Own) only after the result has been stable for a few probe
-    /// intervals (bruit's drivers wait three). A member that has just started may not know all members yet.
+    /// Use this to show which voters are missing. [`Command::NameVoters`](crate::Command::NameVoters) creates
+    /// the roster itself.
     #[must_use]
     pub fn first_roster(self, voters: &[String]) -> FirstRoster {
         let ids: Vec<NodeId> = voters.iter().map(|name| NodeId::from_name(name)).collect();
@@ -47,26 +57,119 @@ impl View<'_> {
     /// names.
     #[must_use]
     pub fn first_roster_of(self, voters: &[NodeId]) -> FirstRoster {
-        let (peers, own) = (self.membership.peers(), &self.quorum.rosters.own);
-        if own.held.is_some() || peers.live_held().any(|(_, held)| held.is_some()) {
-            return FirstRoster::Exists;
-        }
-        let (up, missing): (Vec<NodeId>, Vec<NodeId>) = voters.iter().partition(|id| self.runs(**id));
-        match up.first() {
-            Some(first) if up.len() > voters.len() / 2 => {
-                if *first == own.me {
-                    let nodes = one_by_one(voters.iter().map(|id| (*id, Seat::voter(id.to_string()))));
-                    FirstRoster::Own(RosterChange::Replace(Roster { nodes, ..Roster::default() }))
-                } else {
-                    FirstRoster::Other(*first)
-                }
+        match self.quorum.creator(voters, self.membership.peers()) {
+            Creator::Nobody => FirstRoster::Exists,
+            Creator::Undecided => {
+                let missing = voters.iter().filter(|id| !self.runs(**id));
+                FirstRoster::Waits(missing.map(NodeId::to_string).collect())
             }
-            _ => FirstRoster::Waits(missing.into_iter().map(|id| id.to_string()).collect()),
+            Creator::Other(id) => FirstRoster::Other(id),
+            Creator::Me => {
+                let voters = Voters::with_ids(voters.iter().map(|id| (*id, id.to_string())));
+                FirstRoster::Own(RosterChange::Replace(voters.roster()))
+            }
         }
     }
 
     fn runs(self, id: NodeId) -> bool {
-        let peers = self.membership.peers();
-        (id == self.quorum.rosters.own.me && peers.may_publish().is_ok()) || peers.live_addr(id).is_some()
+        self.quorum.runs(id, self.membership.peers())
+    }
+}
+
+/// Which of the named voters creates the first roster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Creator {
+    /// A roster exists.
+    Nobody,
+    /// No majority of the voters is running.
+    Undecided,
+    Other(NodeId),
+    Me,
+}
+
+/// The named voters of a node that has no roster yet.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Bootstrap {
+    ids: Vec<NodeId>,
+    roster: Roster,
+    /// The version of the view when the creator was last determined, and whether this node had joined.
+    inputs: Option<(u64, bool)>,
+}
+
+impl Quorum {
+    pub(crate) fn name_voters(&mut self, voters: &Voters) -> Result<Answer, Rejected> {
+        let roster = voters.roster();
+        let roster = roster.changed(RosterChange::Replace(roster.clone()), self.rosters.own.me)?;
+        let is_needed = !roster.nodes.is_empty() && !self.has_roster();
+        self.bootstrap = is_needed.then(|| Bootstrap { ids: voters.ids(), roster, inputs: None });
+        self.deadlines.cancel(Timer::FirstRoster);
+        self.has_named_voters = !voters.ids().is_empty();
+        Ok(Answer::Done)
+    }
+
+    /// Whether this node is waiting for the named voters to create a roster.
+    pub(crate) const fn is_bootstrapping(&self) -> bool {
+        self.bootstrap.is_some()
+    }
+
+    /// Starts or cancels the wait before this node creates the roster. Called at the end of each event.
+    pub(crate) fn follow_named_voters(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let Some(mut bootstrap) = self.bootstrap.take().filter(|_| !self.has_roster()) else {
+            return self.deadlines.cancel(Timer::FirstRoster);
+        };
+        let inputs = Some((peers.version(), peers.may_publish().is_ok()));
+        if core::mem::replace(&mut bootstrap.inputs, inputs) != inputs {
+            if self.creator(&bootstrap.ids, peers) == Creator::Me {
+                let due = cx.now + cx.config.membership.probe_interval * STABLE_PERIODS;
+                self.deadlines.arm_by(Timer::FirstRoster, due, cx.now);
+            } else {
+                self.deadlines.cancel(Timer::FirstRoster);
+            }
+        }
+        self.bootstrap = Some(bootstrap);
+    }
+
+    pub(super) fn create_first_roster(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Some(mut bootstrap) = self.bootstrap.take() else { return };
+        if self.creator(&bootstrap.ids, peers) == Creator::Me {
+            // If the change is rejected, the wait starts again.
+            drop(self.rosters.change(RosterChange::Replace(bootstrap.roster.clone()), None, peers, cx));
+        }
+        bootstrap.inputs = None;
+        self.bootstrap = Some(bootstrap);
+    }
+
+    /// Refuses a lock request that no leader will ever grant, or that comes before this node has joined. With
+    /// named voters, a request waits for the join and for the roster.
+    pub(crate) fn must_take_locks(&self, peers: Peers<'_>, cx: &Ctx<'_>) -> Result<(), Rejected> {
+        match &self.bootstrap {
+            Some(Bootstrap { ids, .. }) if !self.has_roster() => {
+                if ids.contains(&self.rosters.own.me) && cx.config.election.mode != ElectionMode::Lease {
+                    return Err(Rejected::NoLeases);
+                }
+            }
+            Some(_) | None => self.rosters.must_grant_leases()?,
+        }
+        match peers.may_publish() {
+            Err(Rejected::NotJoined) if self.has_named_voters => Ok(()),
+            result => result,
+        }
+    }
+
+    fn creator(&self, voters: &[NodeId], peers: Peers<'_>) -> Creator {
+        let own = &self.rosters.own;
+        if own.held.is_some() || peers.live_held().any(|(_, held)| held.is_some()) {
+            return Creator::Nobody;
+        }
+        let running = || voters.iter().copied().filter(|id| self.runs(*id, peers));
+        match running().next().filter(|_| running().count() > voters.len() / 2) {
+            Some(first) if first == own.me => Creator::Me,
+            Some(first) => Creator::Other(first),
+            None => Creator::Undecided,
+        }
+    }
+
+    fn runs(&self, id: NodeId, peers: Peers<'_>) -> bool {
+        (id == self.rosters.own.me && peers.may_publish().is_ok()) || peers.live_addr(id).is_some()
     }
 }

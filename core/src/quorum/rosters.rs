@@ -89,10 +89,13 @@ pub(crate) struct Rosters {
 }
 
 impl Rosters {
-    pub(super) fn new(boot: &Boot) -> Result<Self, ConfigError> {
+    pub(super) fn new(boot: &Boot, cluster: &str) -> Result<Self, ConfigError> {
         let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
         let lives = slot(Slot::Life).map_or(Ok(Lives::default()), Lives::read);
         let lives = lives.map_err(|_| ConfigError::Restored { slot: Slot::Life })?;
+        if !lives.cluster.is_empty() && lives.cluster != cluster {
+            return Err(ConfigError::OtherCluster { stored: lives.cluster, configured: cluster.into() });
+        }
         let own = LocalRoster::new(boot.id, slot(Slot::Roster), &lives);
         let own = own.ok_or(ConfigError::Restored { slot: Slot::Roster })?;
         Ok(Self {
@@ -105,7 +108,7 @@ impl Rosters {
             served: Served::default(),
             settled: None,
             published_by: 0,
-            disk: Disk::new(boot.name.clone(), own.held),
+            disk: Disk::new(boot.name.clone(), own.held, slot(Slot::Life).is_some()),
             trusts_disk: false,
             left: None,
             met: Life::UNKNOWN,
@@ -115,7 +118,7 @@ impl Rosters {
         })
     }
 
-    /// Refuses locks if no voters grant leases. Who has not read the roster yet waits for it.
+    /// Refuses locks if no voters grant leases. A node that is fetching its first roster waits for it.
     pub(crate) fn must_grant_leases(&self) -> Result<(), Rejected> {
         match &self.own.roster {
             Some(roster) if roster.leased => Ok(()),

@@ -63,7 +63,7 @@ impl CachedUpperLayers {
             store: Store::new(boot, epoch, config)?,
             kv: Kv::new(boot, epoch, config, now)?,
             queries: Queries::new(boot),
-            quorum: Quorum::new(boot)?,
+            quorum: Quorum::new(boot, &config.cluster)?,
             election: Election::new(boot, epoch, config, now)?,
             locks: Locks::new(boot),
         };
@@ -132,6 +132,7 @@ impl UpperLayers {
         let Self { broadcast, store, kv, quorum, .. } = self;
         // With a roster or an election they look at the members after each event.
         let rests = !quorum.has_roster()
+            && !quorum.is_bootstrapping()
             && config.election.mode == ElectionMode::Off
             && broadcast.rests()
             && store.rests()

@@ -25,7 +25,7 @@ mod way {
 }
 
 /// The checksum of a byte string.
-pub(super) fn checksum(bytes: &[u8]) -> u32 {
+pub(crate) fn checksum(bytes: &[u8]) -> u32 {
     way::extend(0, bytes)
 }
 

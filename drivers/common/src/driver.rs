@@ -27,14 +27,12 @@ use crate::view::View;
 mod locks;
 mod recorder;
 mod settings;
-mod start;
-mod voters;
+mod setup;
 
 use locks::LockUsers;
 use recorder::Recorder;
 pub use settings::{Settings, Started};
-use start::Start;
-use voters::NamedVoters;
+use setup::Lookup;
 
 /// The most datagrams for a new port that wait for [`Driver::take_sends_anew`].
 const SENDS_ANEW_MAX: usize = 64;
@@ -69,7 +67,7 @@ pub struct Driver {
     notices_max: usize,
     store: Option<Store>,
     unwritten: Unwritten,
-    start: Start,
+    lookup: Lookup,
     departed: Option<bool>,
     sends_anew: Vec<SendAnew>,
     /// The addresses that [`Node::batch_receivers`] has listed since the datagrams were last sent.
@@ -85,7 +83,6 @@ pub struct Driver {
     /// The time until which the driver's loop sleeps, unless it is woken.
     asleep_until: Time,
     lock_users: LockUsers,
-    voters: NamedVoters,
     /// True while the node runs. A panic in there leaves it half-way, and it must not be stepped again.
     stepping: bool,
 }
@@ -107,7 +104,7 @@ impl Driver {
             notices_max,
             store: None,
             unwritten: Unwritten::default(),
-            start: Start::default(),
+            lookup: Lookup::Idle,
             departed: None,
             sends_anew: Vec::new(),
             batch_receivers: Vec::new(),
@@ -119,7 +116,6 @@ impl Driver {
             view: None,
             asleep_until: Time::MAX,
             lock_users: LockUsers::default(),
-            voters: NamedVoters::default(),
             stepping: false,
         }
     }
@@ -169,32 +165,15 @@ impl Driver {
     /// Passes one event to the node and performs the resulting actions. Datagrams are not sent, but appended
     /// to `out`. If the event is a command, returns the command's result.
     ///
-    /// While peers are [being resolved](Self::look_for_peers), a join and the commands after it are deferred.
     /// After [`stop`](Self::stop), events are ignored and commands are rejected.
     pub fn step(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
         if self.is_stopped() {
             return matches!(event, Event::Command(_)).then_some(Err(Rejected::Stopped));
         }
+        self.report_lookup(out);
         if matches!(event, Event::Tick) {
-            self.look_at_voters(out);
             self.end_stopped_locks(out);
         }
-        match event {
-            Event::Command(command) => return Some(self.command(command, out)),
-            Event::Tick if self.start.due().is_some_and(|due| due <= self.clock.now()) => {
-                self.start_or_turn(out)
-            }
-            Event::Tick | Event::Datagram { .. } | Event::Stored { .. } | Event::Seed(_) => {}
-        }
-        self.give(event, out)
-    }
-
-    fn give_command(&mut self, command: Command, out: &mut Outbox) -> Result<Answer, Rejected> {
-        self.give(Event::Command(command), out).expect("the node answers a command in its call")
-    }
-
-    /// Gives the node one event, as it is.
-    fn give(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
         let now = self.clock.now();
         let before = out.len();
         if let Some(path) = self.recorder.begin(&event, now, &self.node) {
@@ -262,6 +241,11 @@ impl Driver {
                 if let Some(store) = &self.store {
                     store.leave_aside(*life);
                 }
+            }
+            // Applications of earlier releases expect these two as troubles.
+            Notice::IdWanted { by } => return self.report_trouble(Trouble::IdWanted { by: *by }),
+            &Notice::PeersLeftOut { found, kept } => {
+                return self.report_trouble(Trouble::PeersLeftOut { found, kept });
             }
             _ => {}
         }
@@ -357,10 +341,7 @@ impl Driver {
     /// Returns the time of the next tick, or `None` if no tick is scheduled or the node has stopped.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
-        let dues = [self.node.next_wake(), self.start.due(), self.voters_due(), self.locks_due()]
-            .into_iter()
-            .flatten();
-        dues.min().filter(|_| !self.is_stopped())
+        self.node.next_wake().into_iter().chain(self.locks_due()).min().filter(|_| !self.is_stopped())
     }
 
     /// Returns [`next_wake`](Self::next_wake), and records that the event loop sleeps until then.

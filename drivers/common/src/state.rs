@@ -11,6 +11,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use bruit_core::state_file::{self, Damage};
 use bruit_core::{NodeId, Slot};
 use crc::{CRC_32_ISCSI, Crc};
 
@@ -217,7 +218,7 @@ impl StateDir {
         for slot in Slot::ALL.iter().copied().filter(|slot| !self.ignored.contains(slot)) {
             let path = self.path.join(slot.file_name());
             match fs::read(&path) {
-                Ok(bytes) => restored.push((slot, self.decode(&path, number_of(slot), &bytes)?)),
+                Ok(bytes) => restored.push((slot, self.decode(&path, slot, &bytes)?)),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(source) => return Err(failed("read", &path, source)),
             }
@@ -231,13 +232,12 @@ impl StateDir {
     ///
     /// Fails on an I/O error. The old content is preserved.
     pub fn write(&self, slot: Slot, content: &[u8]) -> Result<(), StateError> {
-        let number = known(slot).ok_or(StateError::UnknownSlot(slot))?;
         let is_store = matches!(slot, Slot::Map | Slot::Kv | Slot::KvRecent | Slot::KvLatest);
         if !is_store && content.len() > SLOT_BYTES_MAX {
             return Err(StateError::Oversized { slot, len: content.len() });
         }
         let path = self.path.join(slot.file_name());
-        let bytes = file::encode(self.owner, number, content);
+        let bytes = state_file::encode(self.owner, slot, content);
         let write = |beside: &Path| {
             // Keys and values leave room for the other slots, which hold promises.
             if is_store {
@@ -265,9 +265,9 @@ impl StateDir {
         self.path.canonicalize().is_ok_and(is_same)
     }
 
-    fn decode(&self, path: &Path, number: u16, bytes: &[u8]) -> Result<Vec<u8>, StateError> {
-        let corrupt = |reason| StateError::Corrupt { path: path.to_owned(), reason };
-        let (owner, content) = file::decode(number, bytes).map_err(corrupt)?;
+    fn decode(&self, path: &Path, slot: Slot, bytes: &[u8]) -> Result<Vec<u8>, StateError> {
+        let corrupt = |damage: Damage| StateError::Corrupt { path: path.to_owned(), reason: damage.reason() };
+        let (owner, content) = state_file::decode(slot, bytes).map_err(corrupt)?;
         if owner != self.owner {
             return Err(StateError::ForeignOwner { path: path.to_owned(), owner, asked: self.owner });
         }
@@ -301,16 +301,6 @@ pub(crate) fn may_start_unwritten(restored: &[(Slot, Vec<u8>)], calendar: u64) -
 /// Whether a directory holds the state of a member.
 pub(crate) fn is_in(dir: &Path) -> bool {
     Slot::ALL.iter().any(|slot| dir.join(slot.file_name()).exists())
-}
-
-/// The number of a slot in its file: the first one has 1.
-fn known(slot: Slot) -> Option<u16> {
-    (1..).zip(Slot::ALL).find_map(|(number, known)| (*known == slot).then_some(number))
-}
-
-/// The number of a slot that this version names.
-fn number_of(slot: Slot) -> u16 {
-    known(slot).expect("the core lists all slots")
 }
 
 fn failed(what: &'static str, path: &Path, source: io::Error) -> StateError {

@@ -122,6 +122,8 @@ pub enum Trouble {
         /// The number of archived keys.
         keys: usize,
     },
+    /// The node rejected the list of voters, for example because a name is too long. It runs without the list.
+    VotersRefused(Rejected),
 }
 
 /// The end of the message for a failed write.
@@ -173,6 +175,7 @@ impl fmt::Display for Trouble {
                 write!(f, "found {found} peers; trying {kept} at a time, in rotation, until one responds")
             }
             Self::PeersRefused(rejected) => write!(f, "the node rejected the peers: {rejected}"),
+            Self::VotersRefused(rejected) => write!(f, "the list of voters is invalid: {rejected}"),
             Self::Seed { error } => {
                 write!(
                     f,

@@ -48,6 +48,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     }
     let mut builder = Builder { config: plan.config(), plan, random };
     builder.add_stress(has_faults);
+    builder.name_voters();
     builder.plan.acts.sort_by_key(|act| act.at);
     builder.plan
 }
@@ -115,6 +116,18 @@ impl Builder {
             self.broken_link(end);
         }
         self.loads(end, if has_faults { 500_000 } else { 800_000 });
+    }
+
+    /// In half of the plans with leases, named voters create the first roster instead of an operator.
+    fn name_voters(&mut self) {
+        if !self.has_leases() || !self.random.chance(500_000) {
+            return;
+        }
+        for act in self.plan.acts.iter_mut().filter(|act| act.at.is_zero()) {
+            if let Op::Roster { voters, domains: 0, .. } = act.op {
+                act.op = Op::NameVoters { voters };
+            }
+        }
     }
 
     fn has_leases(&self) -> bool {

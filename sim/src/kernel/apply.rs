@@ -116,9 +116,10 @@ impl<P: Process> Sim<P> {
             Op::Rotate { node, now } => self.rotate_keys(node, now),
             Op::Replay { count } => self.replay(count),
             Op::Leader { fault, lasts } => self.hit_leader(fault, lasts),
-            Op::AddPeer { node, peer } => {
-                let addr = self.cluster.addr_for(node, peer);
-                self.command(node, Command::AddPeer(addr))
+            Op::AddPeer { node, peer } => self.add_peer(node, peer),
+            Op::NameVoters { voters } => {
+                self.voters = voters;
+                (0..self.cluster.len()).try_for_each(|index| self.name_voters(Index::new(index)))
             }
             Op::Command { node, command } => self.command(node, command),
             Op::Face { nodes, network, family, only } => self.add_faces(&nodes, network, family, only),

@@ -2,7 +2,8 @@
 
 use core::time::Duration;
 
-use bruit_core::{Boot, Command, NodeId, Slot, Time};
+use bruit_core::quorum::Voters;
+use bruit_core::{Discovery, Phase, Boot, Command, NodeId, Slot, Time};
 
 use super::check::Violation;
 use super::cluster::ProcessEntry;
@@ -130,7 +131,7 @@ impl<P: Process> Sim<P> {
         let seeds = match (&self.cluster.places[index.get()].host.join, service) {
             (Join::Never, _) => return Ok(()),
             (Join::Later, None) => {
-                self.command(index, Command::ExpectMembers { within: Duration::MAX })?;
+                self.command(index, Command::Discovery(Discovery::Started))?;
                 Vec::new()
             }
             (_, Some(service)) => vec![service],
@@ -141,7 +142,25 @@ impl<P: Process> Sim<P> {
                 first.map(|first| self.cluster.addr_for(index, first)).collect()
             }
         };
+        if self.voters > 0 && self.cluster.node(index).is_some_and(|node| node.phase() == Phase::Idle) {
+            self.name_voters(index)?;
+        }
         self.command(index, Command::Join { seeds })
+    }
+
+    pub(super) fn name_voters(&mut self, index: Index) -> Result<(), Violation> {
+        let voters = (1..=self.voters.into()).map(|id| (NodeId(id), NodeId(id).to_string()));
+        self.command(index, Command::NameVoters(Voters::with_ids(voters)))
+    }
+
+    /// Gives a process the address of a peer. For a process that waits for a lookup, this is the late result.
+    pub(super) fn add_peer(&mut self, index: Index, peer: Index) -> Result<(), Violation> {
+        let addr = self.cluster.addr_for(index, peer);
+        if self.cluster.places[index.get()].host.join != Join::Later {
+            return self.command(index, Command::AddPeer(addr));
+        }
+        self.command(index, Command::Discovery(Discovery::Found(vec![addr])))?;
+        self.command(index, Command::Discovery(Discovery::Complete))
     }
 
     /// Sends a command to a process. A paused or crashed process ignores it.

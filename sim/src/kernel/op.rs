@@ -515,6 +515,12 @@ pub enum Op {
         #[serde(default, with = "crate::base::span")]
         within: Duration,
     },
+    /// Gives every process the list of the initial voters, now and at each later start. The voters then create
+    /// the first roster themselves.
+    NameVoters {
+        /// How many of the first processes are voters.
+        voters: u32,
+    },
 }
 
 const fn first_network() -> u8 {
@@ -634,6 +640,7 @@ impl Op {
         "break-link",
         "set",
         "tiny-limits",
+        "name-voters",
     ];
 
     /// Returns the name of the operation in scenarios and plans.
@@ -694,6 +701,7 @@ impl Op {
             Self::Set { .. } => "set",
             Self::TinyLimits => "tiny-limits",
             Self::Expect { .. } => "expect",
+            Self::NameVoters { .. } => "name-voters",
         }
     }
 
@@ -755,6 +763,7 @@ impl Op {
             | Self::Replay { .. }
             | Self::PauseLeader { .. }
             | Self::Set { .. }
+            | Self::NameVoters { .. }
             | Self::TinyLimits => Vec::new(),
         }
     }
@@ -774,6 +783,7 @@ impl Op {
                 | Self::Service { .. }
                 | Self::Learn { .. }
                 | Self::KeyFile { .. }
+                | Self::NameVoters { .. }
                 | Self::Lose { .. }
         )
     }

@@ -45,6 +45,8 @@ pub struct Sim<P> {
     pub(super) release: Streams,
     pub(super) answers: Streams,
     pub(super) epochs: Epochs,
+    /// How many of the first processes each process is given as named voters when it starts.
+    pub(crate) voters: u32,
     pub(super) applied: Applied,
     /// The number of payloads made up so far.
     pub(super) serial: u64,
@@ -81,6 +83,7 @@ impl<P: Process + Clone> Clone for Sim<P> {
             release: self.release.clone(),
             answers: self.answers.clone(),
             epochs: self.epochs,
+            voters: self.voters,
             applied: self.applied.clone(),
             serial: self.serial,
             keys: self.keys.clone(),
@@ -110,6 +113,7 @@ impl<P: Process> Sim<P> {
             release: Streams::new(seed, Purpose::Release),
             answers: Streams::new(seed, Purpose::Answers),
             epochs: Epochs::Boots,
+            voters: 0,
             applied: Applied::default(),
             serial: 0,
             keys: Keys::default(),

@@ -132,6 +132,7 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::PauseLeader { .. }
         | Op::Set { .. }
         | Op::TinyLimits
+        | Op::NameVoters { .. }
         | Op::Expect { .. }
         | Op::KeyFile { node: None, .. }
         | Op::HealAll

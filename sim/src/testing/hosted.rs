@@ -9,7 +9,6 @@ use std::sync::Arc;
 use bruit_core::{Event, Node, Time};
 
 use super::app::{App, Context};
-use super::voters::Voters;
 use crate::base::{Index, Purpose, Random};
 use crate::faults::app::FILLER_TOPIC;
 use crate::kernel::Cluster;
@@ -34,26 +33,16 @@ pub struct Hosted<A> {
     /// A moment, and how often it was woken in it.
     woken: (Time, u32),
     workload: Option<Workload<A>>,
-    voters: Voters,
 }
 
 impl<A> Hosted<A> {
     /// Combines an application with a node.
     pub fn new(app: A, node: Node) -> Self {
-        let voters = Voters::default();
-        Self {
-            app,
-            node,
-            heard: Heard::default(),
-            wake: None,
-            woken: (Time::ZERO, 0),
-            workload: None,
-            voters,
-        }
+        Self { app, node, heard: Heard::default(), wake: None, woken: (Time::ZERO, 0), workload: None }
     }
 
-    pub(super) fn with(self, workload: Option<Workload<A>>, voters: Voters) -> Self {
-        Self { workload, voters, ..self }
+    pub(super) fn with(self, workload: Option<Workload<A>>) -> Self {
+        Self { workload, ..self }
     }
 }
 
@@ -99,9 +88,6 @@ impl<A: App> Hosted<A> {
 
     fn tick(&mut self, now: Time, io: &mut Io<'_>) {
         io.drive_for(&mut self.node, Event::Tick, now, Some(&mut self.heard));
-        if let Some(command) = self.voters.look(&self.node, now) {
-            io.drive_for(&mut self.node, Event::Command(command), now, Some(&mut self.heard));
-        }
         if self.wake.is_none_or(|wake| wake > now) {
             return self.call(now, io, |_, _| {});
         }
@@ -128,7 +114,7 @@ impl<A: App> Process for Hosted<A> {
     }
 
     fn next_wake(&self) -> Option<Time> {
-        self.node.next_wake().into_iter().chain(self.wake).chain(self.voters.look_at).min()
+        self.node.next_wake().into_iter().chain(self.wake).min()
     }
 
     fn node(&self) -> Option<&Node> {

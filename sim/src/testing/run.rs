@@ -8,7 +8,6 @@ use std::thread::{self, available_parallelism};
 use bruit_core::{ElectionMode, Node, Time};
 
 use super::hosted::RESTLESS;
-use super::voters::Voters;
 use super::watch::Healing;
 use super::{App, Hosted, Test};
 use crate::base::{mix, of_bytes, panics};
@@ -103,8 +102,9 @@ impl<A: App> Test<A> {
         }
         let mut sim = Sim::new(plan.seed, move |boot| {
             let node = Node::new(boot, config.clone(), Time::ZERO).expect("the configuration was validated");
-            Hosted::new(new(), node).with(workload.clone(), Voters::first(voters))
+            Hosted::new(new(), node).with(workload.clone())
         });
+        sim.voters = voters;
         sim.list_losses();
         more.into_iter().for_each(|check| sim.check(check));
         let healing = Healing::default();

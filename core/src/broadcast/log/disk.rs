@@ -10,7 +10,6 @@ use super::seen::{Ranges, Seen};
 use super::{Epoch, Log};
 use crate::base::id::{Incarnation, NodeId};
 use crate::base::limits::RANGES_MAX;
-use crate::base::time::Time;
 use crate::config::{Order, PersistSeen};
 use crate::wire::{Put as _, Reader, SEQ_END};
 
@@ -25,9 +24,8 @@ pub(crate) struct SeenSet {
     under_way: Option<u64>,
     /// Whether the set in memory differs from the last one that was written.
     changed: bool,
-    /// The messages that are delivered once the set that contains them is durable, each with the serial of that set and the
-    /// time since which it has waited.
-    waiting: VecDeque<(u64, Handle, Time)>,
+    /// The messages that are delivered once the set that contains them is durable, each with the serial of that set.
+    waiting: VecDeque<(u64, Handle)>,
 }
 
 impl SeenSet {
@@ -40,20 +38,15 @@ impl SeenSet {
     }
 
     /// Makes a message wait for the next set that is written, which will contain it.
-    pub(crate) fn wait(&mut self, handle: Handle, now: Time) {
+    pub(crate) fn wait(&mut self, handle: Handle) {
         self.changed = true;
-        self.waiting.push_back((self.serial + 1, handle, now));
-    }
-
-    /// The time since which the first message has waited, if one does.
-    pub(crate) fn waits_since(&self) -> Option<Time> {
-        self.waiting.front().map(|(_, _, since)| *since)
+        self.waiting.push_back((self.serial + 1, handle));
     }
 
     /// Ends the wait of a message that is dropped.
     pub(crate) fn forget(&mut self, handle: Handle) {
         if !self.waiting.is_empty() {
-            self.waiting.retain(|(_, waiting, _)| *waiting != handle);
+            self.waiting.retain(|(_, waiting)| *waiting != handle);
         }
     }
 
@@ -81,7 +74,7 @@ impl SeenSet {
 
     /// Removes and returns the oldest message that waits for the set with this serial or an earlier one.
     pub(crate) fn pop_waiting(&mut self, serial: u64) -> Option<Handle> {
-        let (needed, handle, _) = *self.waiting.front()?;
+        let (needed, handle) = *self.waiting.front()?;
         if needed > serial {
             return None;
         }

@@ -57,6 +57,8 @@ pub(in crate::membership) struct WaitContext<'a> {
     pub(in crate::membership) contacts: &'a [SocketAddr],
     /// Whether this process asks a multicast group, too. Nobody knows how many will answer there.
     pub(in crate::membership) asks_group: bool,
+    /// Whether the first lookup of seed names is in progress, so that `contacts` is incomplete (rule D16).
+    pub(in crate::membership) is_resolving: bool,
     /// The boot number of this process.
     pub(in crate::membership) boot: u64,
     pub(in crate::membership) settings: &'a MembershipConfig,
@@ -141,6 +143,13 @@ impl Waiting {
         }
     }
 
+    /// Gives addresses that were just resolved the full time to respond.
+    pub(in crate::membership) const fn on_resolved(&mut self, now: Time) {
+        if self.holder.is_none() {
+            self.since = now;
+        }
+    }
+
     /// Takes back the time that this process stood still: nobody could answer it meanwhile, or the answers wait unread.
     pub(in crate::membership) fn postpone(&mut self, late: Duration) {
         self.since = self.since + late;
@@ -172,9 +181,9 @@ impl Waiting {
             let has_waited = now >= self.since + place.settings.probe_timeout;
             let heard_group = !place.asks_group || has_waited && !self.fresh.is_empty();
             // What this process hears from itself, or heard from a former contact, says nothing of its contacts.
-            let alone = heard_group && place.contacts.iter().all(|contact| self.fresh.contains(contact));
+            let alone = heard_group && !place.is_resolving && place.contacts.iter().all(|contact| self.fresh.contains(contact));
             let answered = |contact| self.fresh.contains(contact) || self.unknown.contains(contact);
-            let all_answered = !place.asks_group && place.contacts.iter().all(answered);
+            let all_answered = !place.asks_group && !place.is_resolving && place.contacts.iter().all(answered);
             // Another member may know more than the first that answers.
             let unknown = !self.unknown.is_empty() && (all_answered || has_waited);
             return unknown || alone || now >= self.since + place.settings.join_wait;
@@ -275,7 +284,7 @@ mod tests {
         let place = WaitContext {
             own: &[addr(1)],
             contacts,
-            asks_group: false,
+            asks_group: false, is_resolving: false,
             boot: 5,
             settings: &config.membership,
         };

@@ -40,17 +40,30 @@ pub(crate) struct Disk {
     serial: u64,
     /// The write of the map that must be durable first, or keys of another cluster would come back.
     map: Option<u64>,
+    /// Whether the disk records which cluster its slots belong to.
+    has_owner: bool,
 }
 
 impl Disk {
     /// That of the member with this name, on which an earlier process has written `held`.
-    pub(super) fn new(name: String, held: RosterRef) -> Self {
+    pub(super) fn new(name: String, held: RosterRef, has_owner: bool) -> Self {
         let durable = (held.version, held.known_life());
-        Self { name, durable, step: Step::Rest, roster: Vec::new(), serial: 0, map: None }
+        Self { name, durable, step: Step::Rest, roster: Vec::new(), serial: 0, map: None, has_owner }
     }
 
-    /// Notes what an earlier process has written.
+    /// Records the cluster on a new disk, so that no node of a different cluster restores its slots. It must
+    /// precede all other writes.
+    pub(crate) fn write_owner(&mut self, cx: &mut Ctx<'_>) {
+        if !core::mem::replace(&mut self.has_owner, true) {
+            let (cluster, name) = (cx.config.cluster.clone(), self.name.clone());
+            self.serial += 1;
+            cx.out.store(Slot::Life, self.serial, &Lives { cluster, name, ..Lives::default() }.bytes());
+        }
+    }
+
+    /// Treats the disk like a release without generations, which never writes [`Slot::Life`].
     pub(super) fn restore(&mut self, held: RosterRef) {
+        self.has_owner = true;
         self.durable = (held.version, held.known_life());
     }
 

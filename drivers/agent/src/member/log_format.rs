@@ -300,7 +300,7 @@ fn data_fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> O
         Notice::Lost { origin, epoch, first, last } => {
             json!({ "lost": LostView::of(*origin, known.name(*origin), *epoch, *first, *last) })
         }
-        Notice::Unstored { messages, .. } => json!({ "messages": messages }),
+        Notice::Unstored { slot, messages } => json!({ "messages": messages, "file": slot.file_name() }),
         Notice::Pushed { id, acked, contacted } => {
             json!({ "id": id.to_string(), "acked": acked, "contacted": contacted })
         }

@@ -35,6 +35,7 @@ fn trouble(notice: &DriverNotice) -> Option<&'static str> {
             Trouble::OtherFamily { .. } | Trouble::AddressGone { .. } => "address",
             Trouble::IdWanted { .. } => "name",
             Trouble::Seed { .. } => "randomness",
+            Trouble::VotersRefused(_) => "voters",
             Trouble::Unresolved { .. }
             | Trouble::PeersLine(_)
             | Trouble::PeersFile { .. }

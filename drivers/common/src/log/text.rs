@@ -255,6 +255,9 @@ fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<St
         Notice::Lost { origin, first, last, .. } => {
             format!("broadcasts {first} to {last} of {}", label(*origin))
         }
+        Notice::Unstored { slot, messages: 0 } => {
+            format!("the disk has not confirmed a write of {} for 10 s", slot.file_name())
+        }
         Notice::Unstored { messages, .. } => {
             format!("{messages} broadcasts are delayed: the disk has not confirmed a write for 10 s")
         }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bruit_core::Slot;
 
 use super::archive_names::read_lives;
-use super::{StateDir, StateError, file, number_of};
+use super::{StateDir, StateError, file};
 use crate::trouble::Trouble;
 
 impl StateDir {
@@ -23,8 +23,8 @@ impl StateDir {
             let path = self.path.join(slot.file_name());
             // A file that is missing or cannot be opened is the matter of `restore`.
             let Ok(bytes) = fs::read(&path) else { continue };
-            match self.decode(&path, number_of(slot), &bytes) {
-                Err(StateError::Corrupt { path, reason }) if reason != file::OTHER_FORMAT => {
+            match self.decode(&path, slot, &bytes) {
+                Err(StateError::Corrupt { path, reason }) if reason != Damage::OtherFormat.reason() => {
                     damaged.push((slot, path, reason));
                 }
                 Err(StateError::ForeignOwner { path, .. }) if is_own => {

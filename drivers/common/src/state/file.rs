@@ -1,24 +1,11 @@
-//! One file of the state directory: its format, and how it is replaced as a whole.
-//!
-//! ```text
-//! "bruitslt"  format u16  slot u16  owner u64  length u32  content …  crc-32c u32      (little-endian)
-//! ```
+//! Replaces a file of the state directory atomically. [`bruit_core::state_file`] defines its format.
 
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
-use bruit_core::NodeId;
-
-use super::CRC;
 use crate::lock::private_file;
 
-const MAGIC: &[u8; 8] = b"bruitslt";
-const FORMAT: u16 = 1;
-const HEADER_BYTES: usize = 8 + 2 + 2 + 8 + 4;
-const CRC_BYTES: usize = 4;
-/// The reason why a whole file cannot be read: a later version has written it.
-pub(super) const OTHER_FORMAT: &str = "another format version";
 /// A file that is longer than this is begun only if the disk has the room for it.
 const SHORT_BYTES: usize = 4 * 1024;
 /// What a journal and a map leave free on their disk. Promises to others are written there: without room for a
@@ -38,48 +25,6 @@ pub(crate) enum SpaceBudget {
     Spare,
     /// So little that as much again stays free.
     SpareTwice,
-}
-
-/// The length of the content modulo 2³². A KV store with the largest quota can exceed 4 GiB.
-fn length_field(content: &[u8]) -> [u8; 4] {
-    let [low @ .., _, _, _, _] = (content.len() as u64).to_le_bytes();
-    low
-}
-
-/// The bytes of the file of the slot with this number.
-pub(super) fn encode(owner: NodeId, number: u16, content: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HEADER_BYTES + content.len() + CRC_BYTES);
-    bytes.extend_from_slice(MAGIC);
-    bytes.extend_from_slice(&FORMAT.to_le_bytes());
-    bytes.extend_from_slice(&number.to_le_bytes());
-    bytes.extend_from_slice(&owner.0.to_le_bytes());
-    bytes.extend_from_slice(&length_field(content));
-    bytes.extend_from_slice(content);
-    bytes.extend_from_slice(&CRC.checksum(&bytes).to_le_bytes());
-    bytes
-}
-
-/// The owner and the content of a file, or the part of it that does not fit.
-pub(super) fn decode(number: u16, bytes: &[u8]) -> Result<(NodeId, &[u8]), &'static str> {
-    let (body, crc) = bytes.split_last_chunk::<CRC_BYTES>().ok_or("too short")?;
-    let (header, content) = body.split_first_chunk::<HEADER_BYTES>().ok_or("too short")?;
-    let [m0, m1, m2, m3, m4, m5, m6, m7, f0, f1, n0, n1, owner @ .., l0, l1, l2, l3] = *header;
-    if [m0, m1, m2, m3, m4, m5, m6, m7] != *MAGIC {
-        return Err("not a state file");
-    }
-    if CRC.checksum(body) != u32::from_le_bytes(*crc) {
-        return Err("the checksum does not match");
-    }
-    if u16::from_le_bytes([f0, f1]) != FORMAT {
-        return Err(OTHER_FORMAT);
-    }
-    if u16::from_le_bytes([n0, n1]) != number {
-        return Err("another slot");
-    }
-    if [l0, l1, l2, l3] != length_field(content) {
-        return Err("another length");
-    }
-    Ok((NodeId(u64::from_le_bytes(owner)), content))
 }
 
 /// Replaces a file as a whole. `write` writes a second file beside it, which takes its name then. Nothing of

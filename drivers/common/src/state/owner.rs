@@ -20,7 +20,7 @@ use bruit_core::{Life, Lives, Slot};
 
 use super::archive_names::{OF_ONE_CLUSTER, aside_file, mark_of_cluster, read_lives};
 use super::aside::Aside;
-use super::{StateDir, StateError, failed, file, number_of};
+use super::{StateDir, StateError, failed, file};
 use crate::trouble::Trouble;
 
 /// What a directory has for a member that starts.
@@ -67,7 +67,7 @@ impl StateDir {
         let damaged = self.move_damaged().map_err(|error| self.name_owner(error, name))?;
         let mut slots = self.restore()?;
         let former = self.lives()?.map(|lives| lives.cluster).filter(|former| is_another(former, cluster));
-        let (mut changed, mut refused) = (false, None);
+        let (mut changed, mut refused, mut unnoted) = (false, None, None);
         while let Some(step) = self.next_step(cluster, name)? {
             let done = self.carry_out(&step).map_err(|error| match &former {
                 Some(former) => StateError::NotLeftAside { former: former.clone(), source: Box::new(error) },
@@ -84,7 +84,7 @@ impl StateDir {
                 (Err(error), _) if former.is_some() => return Err(error),
                 (Err(error), Step::Note(lives)) => {
                     self.write_later(Slot::Life, &lives.bytes());
-                    refused = Some(error);
+                    (refused, unnoted) = (Some(error), Some(lives));
                     break;
                 }
                 (Err(error), _) => return Err(error),
@@ -92,6 +92,11 @@ impl StateDir {
         }
         if changed {
             slots = self.restore()?;
+        }
+        if let Some(lives) = unnoted {
+            // The driver repeats this write, so the node must not wait for one of its own.
+            slots.retain(|(slot, _)| *slot != Slot::Life);
+            slots.push((Slot::Life, lives.bytes()));
         }
         let left = former.and_then(|former| {
             let aside = Aside::read(&self.path, &mark_of_cluster(&former));
@@ -209,7 +214,7 @@ impl StateDir {
         let (what, path, done) = match step {
             Step::Note(lives) => return self.write(Slot::Life, &lives.bytes()),
             Step::Keep { path, lives } => {
-                let bytes = file::encode(self.owner, number_of(Slot::Life), &lives.bytes());
+                let bytes = bruit_core::state_file::encode(self.owner, Slot::Life, &lives.bytes());
                 ("write", path, file::replace(path, |beside| file::write_flushed(beside, &bytes)))
             }
             Step::Rename { from, to } => ("rename", from, fs::rename(from, to)),

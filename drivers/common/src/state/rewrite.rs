@@ -11,7 +11,7 @@ use std::io::{Read, Seek};
 use bruit_core::Slot;
 
 use super::archive_names::read_lives;
-use super::{StateDir, StateError, failed, number_of};
+use super::{StateDir, StateError, failed};
 use crate::lock::{create_private_dir, is_locked_by, try_lock, unlock};
 
 /// Open handles to the most recently written files of a state directory.
@@ -84,7 +84,7 @@ impl StateDir {
             let read = file.rewind().and_then(|()| file.read_to_end(&mut bytes));
             read.map_err(|source| failed("read the removed file", &path, source))?;
         }
-        self.write(slot, &self.decode(&path, number_of(slot), &bytes)?)?;
+        self.write(slot, &self.decode(&path, slot, &bytes)?)?;
         kept.renew(self, slot);
         Ok(())
     }

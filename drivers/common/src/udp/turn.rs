@@ -5,14 +5,11 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::wire::{Kind, describe};
-use bruit_core::{Event, NodeId, Outbox, Phase};
+use bruit_core::{Event, Outbox};
 
-use crate::trouble::Trouble;
 use crate::udp::gso::Received;
 use crate::udp::shared::{Shared, WakeUp};
 use crate::udp::socket::DATAGRAM_BYTES_MAX;
@@ -22,8 +19,6 @@ use crate::udp::trace::Direction;
 const BATCH_MAX: usize = 256;
 /// The longest time spent reading from one socket before the timers have their turn.
 const BATCH_TIME: Duration = Duration::from_millis(10);
-/// The place of the sender's id in a datagram. It spares decoding those of other members.
-const SENDER: Range<usize> = 16..24;
 
 /// Says whether all sockets were read until they were empty. It matters because the operating system reports that a
 /// socket is readable only once for each change.
@@ -40,8 +35,6 @@ pub enum Sockets {
 #[derive(Debug)]
 pub struct Turn<W: WakeUp> {
     shared: Arc<Shared<W>>,
-    /// The id of the node.
-    id: NodeId,
     out: Outbox,
     buffer: Vec<u8>,
 }
@@ -50,8 +43,7 @@ impl<W: WakeUp> Turn<W> {
     /// Creates the state of the one loop of this node.
     #[must_use]
     pub fn new(shared: Arc<Shared<W>>) -> Self {
-        let id = shared.lock().node().id();
-        Self { shared, id, out: Outbox::new(), buffer: vec![0; DATAGRAM_BYTES_MAX] }
+        Self { shared, out: Outbox::new(), buffer: vec![0; DATAGRAM_BYTES_MAX] }
     }
 
     /// The state that the loop shares with the handles.
@@ -117,28 +109,6 @@ impl<W: WakeUp> Turn<W> {
         let datagrams = || self.buffer[..len].chunks(each.max(1)).chain((len == 0).then_some(&[][..]));
         datagrams().for_each(|bytes| self.shared.trace(Direction::In, from, bytes));
         self.shared.step_datagrams(from, datagrams(), &mut self.out);
-        datagrams().for_each(|bytes| self.note_duplicate(bytes, from));
-    }
-
-    /// Reports another process that wants the id of this node: it sends under that id, too.
-    fn note_duplicate(&self, bytes: &[u8], from: SocketAddr) {
-        if bytes.get(SENDER) != Some(&self.id.0.to_le_bytes()) {
-            return;
-        }
-        let Some(plain) = self.shared.readable(bytes) else { return };
-        let Ok(datagram) = describe(&plain) else { return };
-        if !datagram.kinds().any(|kind| matches!(kind, Kind::Join | Kind::Ask)) {
-            return;
-        }
-        // A NAT may reflect this node's datagrams back to it.
-        let driver = self.shared.lock();
-        let node = driver.node();
-        let own = node.member(self.id).map(|member| member.boot);
-        let is_other = node.phase() == Phase::Running && own != Some(datagram.header.boot);
-        drop(driver);
-        if is_other {
-            self.shared.report_once(Trouble::IdWanted { by: from });
-        }
     }
 
     /// Gives the node its tick if one is due.

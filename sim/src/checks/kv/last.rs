@@ -124,6 +124,9 @@ impl Check<CheckContext<'_>> for LastWrite {
             {
                 self.waiting.insert(node);
             }
+            Happening::Command { node, command: Command::Discovery(bruit_core::Discovery::Started) } => {
+                self.waiting.insert(node);
+            }
             Happening::Answered { node, answer: Err(_) } => _ = self.asked.remove(&node),
             Happening::Crashed { node }
             | Happening::Restarted { node, .. }

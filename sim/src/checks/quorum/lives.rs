@@ -22,6 +22,8 @@ pub(crate) struct Lives {
     known: BTreeMap<u64, Time>,
     /// The processes that an operator has given a roster, or that go on from a snapshot.
     ordered: BTreeSet<Index>,
+    /// The processes that have named voters and have not held a roster yet.
+    may_create: BTreeSet<Index>,
 }
 
 impl Lives {
@@ -35,6 +37,9 @@ impl Lives {
         if knows_none(node) {
             return Ok(());
         }
+        // A named voter creates the first roster of a generation without a command.
+        let is_created = self.may_create.remove(&index) && !self.known.contains_key(&origin);
+        let was_ordered = was_ordered || is_created;
         self.known.entry(origin).or_insert(scene.at);
         if quorum.sleeps() {
             self.followed.remove(&index);
@@ -107,7 +112,11 @@ impl Check<CheckContext<'_>> for Lives {
             Happening::Command { node, command: Command::ChangeRoster(_) }
             | Happening::Cloned { node, .. }
             | Happening::Restarted { node, memory: Memory::Snapshot } => _ = self.ordered.insert(node),
-            Happening::Crashed { node } => _ = self.followed.remove(&node),
+            Happening::Command { node, command: Command::NameVoters(_) } => _ = self.may_create.insert(node),
+            Happening::Crashed { node } => {
+                self.followed.remove(&node);
+                self.may_create.remove(&node);
+            }
             Happening::Handled { node } => return self.judge(node, scene),
             _ => {}
         }

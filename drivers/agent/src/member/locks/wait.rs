@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use bruit_udp::core::quorum::Reason;
 use bruit_udp::core::{Node, Rejected};
 use bruit_udp::{Leadership, Lock, LockState};
 use tokio::time::Instant;
@@ -25,6 +26,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The longest time in which a client must accept a grant.
 const ACCEPTS_WITHIN: Duration = Duration::from_secs(1);
 
+const NO_LEASES: &str = "the voters grant no leases; start them with --voters, or with --elect lease";
+
 /// Why a request has not been granted yet.
 #[derive(Debug, PartialEq, Eq)]
 enum Obstacle {
@@ -36,7 +39,7 @@ enum Obstacle {
     MinHold(Instant),
     /// It is not known whether the lock has a holder.
     Unknown(String),
-    /// The node does not take the request yet.
+    /// The cluster has no locks yet, or the node does not take the request yet.
     Rejected(String),
 }
 
@@ -112,26 +115,20 @@ impl<'a> Task<'a> {
             return Obstacle::MinHold(*ends);
         }
         let state = lock.state();
-        self.locks.bruit.read(|node| obstacle(node, lock.name(), state))
+        self.locks.bruit.read(|node| {
+            unavailable(node, &self.locks.voters).map_or_else(|| obstacle(node, lock.name(), state), Obstacle::Rejected)
+        })
     }
 
     /// Describes a rejection that can pass. The error is the response to one that cannot.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few rejections need their own text")]
     fn temporary(&self, rejected: &Rejected) -> Result<Obstacle, Response> {
-        let voters = &self.locks.voters;
         let (is_temporary, text) = self.locks.bruit.read(|node| match rejected {
-            Rejected::NoRoster if !voters.is_empty() => {
-                let missing = warnings::voters(node, voters).map(|missing| missing.text);
-                (true, missing.unwrap_or_else(|| "no roster yet: the voters are creating it".to_owned()))
-            }
             // Other agents may have been started with --voters.
             Rejected::NoRoster => {
                 (self.request.wait_ms.is_some() && node.member_count() > 1, no_voters(node))
             }
-            Rejected::NoLeases => (
-                false,
-                "the voters grant no leases; start them with --voters, or with --elect lease".to_owned(),
-            ),
+            Rejected::NoLeases => (false, NO_LEASES.to_owned()),
             other => {
                 let passes =
                     matches!(other, Rejected::NotStarted | Rejected::NotJoined | Rejected::TooMany { .. });
@@ -211,6 +208,22 @@ impl Obstacle {
                 format!("the --min-hold of an earlier command keeps it for another {left}")
             }
             Self::Held(text) | Self::Unknown(text) | Self::Rejected(text) => text.clone(),
+        }
+    }
+}
+
+/// Why the cluster cannot grant any lock yet, although the node has queued the request.
+fn unavailable(node: &Node, voters: &[String]) -> Option<String> {
+    let quorum = node.quorum();
+    match quorum.roster() {
+        _ if node.me().is_none() || quorum.reason() == Reason::NotJoined => {
+            Some(errors::in_words(node, &Rejected::NotJoined))
+        }
+        Some(roster) => (!roster.leased).then(|| NO_LEASES.to_owned()),
+        None if voters.is_empty() => None,
+        None => {
+            let missing = warnings::voters(node, voters).map(|missing| missing.text);
+            Some(missing.unwrap_or_else(|| "no roster yet: the voters are creating it".to_owned()))
         }
     }
 }

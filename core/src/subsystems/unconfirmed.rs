@@ -1,0 +1,77 @@
+//! Detects a disk that does not confirm writes, if a setting makes the node wait for confirmations.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::id::Slot;
+use crate::base::time::Time;
+use crate::config::{Config, PersistSeen};
+
+/// A write is overdue if its slot has had no confirmation for this long.
+const OVERDUE_AFTER: Duration = Duration::from_secs(10);
+const REPORT_EVERY: Duration = Duration::from_secs(60);
+
+/// The slots whose latest write is not confirmed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Unconfirmed(Vec<PendingWrite>);
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct PendingWrite {
+    slot: Slot,
+    /// The serial number of the latest write.
+    serial: u64,
+    overdue_at: Time,
+    report_at: Time,
+}
+
+impl PendingWrite {
+    fn new(slot: Slot, serial: u64, now: Time) -> Self {
+        Self { slot, serial, overdue_at: now + OVERDUE_AFTER, report_at: now + OVERDUE_AFTER }
+    }
+}
+
+impl Unconfirmed {
+    /// Whether these settings need a disk. Otherwise a driver may ignore all writes.
+    pub(super) fn is_needed(config: &Config) -> bool {
+        config.election.durable || config.broadcast.persist_seen == PersistSeen::BeforeDelivery
+    }
+
+    pub(super) fn on_write(&mut self, slot: Slot, serial: u64, now: Time) {
+        match self.0.iter_mut().find(|write| write.slot == slot) {
+            Some(write) => write.serial = serial,
+            None => self.0.push(PendingWrite::new(slot, serial, now)),
+        }
+    }
+
+    /// Handles a confirmation. If it is that of an earlier write, the disk works and the time starts again.
+    pub(super) fn on_stored(&mut self, slot: Slot, serial: u64, now: Time) {
+        self.0.retain(|write| write.slot != slot || serial < write.serial);
+        if let Some(write) = self.0.iter_mut().find(|write| write.slot == slot) {
+            *write = PendingWrite::new(slot, write.serial, now);
+        }
+    }
+
+    pub(super) fn next_wake(&self) -> Option<Time> {
+        self.0.iter().map(|write| write.report_at).min()
+    }
+
+    /// Returns the next slot that must be reported to the application.
+    pub(super) fn pop_due(&mut self, now: Time) -> Option<Slot> {
+        // At the end of time, the next report would be due immediately.
+        self.0.retain(|_| now < Time::MAX);
+        let write = self.0.iter_mut().find(|write| write.report_at <= now)?;
+        write.report_at = now + REPORT_EVERY;
+        Some(write.slot)
+    }
+
+    /// Returns the slot of the oldest write that is overdue.
+    pub(crate) fn overdue(&self, now: Time) -> Option<Slot> {
+        self.0.iter().find(|write| write.overdue_at <= now).map(|write| write.slot)
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+}

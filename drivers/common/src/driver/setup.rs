@@ -1,0 +1,74 @@
+//! Methods that pass voters, keys and the results of name lookups to the node as commands.
+
+use std::net::SocketAddr;
+
+use bruit_core::quorum::Voters;
+use bruit_core::{Command, Discovery, Event, Keyring, Outbox};
+
+use super::Driver;
+use crate::trouble::Trouble;
+
+/// The state of the first lookup of names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lookup {
+    Idle,
+    /// It has started, and the node is told before its next event.
+    Unreported,
+    Reported,
+}
+
+impl Driver {
+    /// Sets the initial voters. All members must use the same list. Has no effect if a roster exists.
+    pub fn name_voters(&mut self, names: Vec<String>) {
+        let command = Command::NameVoters(Voters::new(names));
+        if let Some(Err(rejected)) = self.step(Event::Command(command), &mut Outbox::new()) {
+            self.report_trouble(Trouble::VotersRefused(rejected));
+        }
+    }
+
+    /// Records that DNS names or the peers file are being resolved for the first time. A node that joins waits
+    /// for [`peers_are_found`](Self::peers_are_found). See [`Discovery`].
+    pub const fn look_for_peers(&mut self) {
+        self.lookup = Lookup::Unreported;
+    }
+
+    /// Records that the first lookup has completed.
+    pub fn peers_are_found(&mut self, out: &mut Outbox) {
+        self.report(Discovery::Complete, out);
+        self.lookup = Lookup::Idle;
+    }
+
+    /// Sets whether all peer sources have produced a result. Until they have, the node cannot know whether it
+    /// is the first member.
+    pub fn set_answered(&mut self, have_answered: bool, out: &mut Outbox) {
+        if self.lookup == Lookup::Idle {
+            self.report(if have_answered { Discovery::Complete } else { Discovery::Failed }, out);
+        }
+    }
+
+    /// Replaces the node's peers, immediately or when the node starts.
+    pub fn set_peers(&mut self, peers: Vec<SocketAddr>, out: &mut Outbox) {
+        self.report(Discovery::Found(peers), out);
+    }
+
+    /// Sets the node's encryption keys.
+    pub fn set_keyring(&mut self, keyring: Keyring, out: &mut Outbox) {
+        // Only a node that has stopped rejects its keys.
+        drop(self.step(Event::Command(Command::SetKeyring(keyring)), out));
+    }
+
+    pub(super) fn report_lookup(&mut self, out: &mut Outbox) {
+        if self.lookup == Lookup::Unreported {
+            self.lookup = Lookup::Reported;
+            self.report(Discovery::Started, out);
+        }
+    }
+
+    fn report(&mut self, report: Discovery, out: &mut Outbox) {
+        if !self.is_stopped()
+            && let Some(Err(rejected)) = self.step(Event::Command(Command::Discovery(report)), out)
+        {
+            self.report_trouble(Trouble::PeersRefused(rejected));
+        }
+    }
+}
