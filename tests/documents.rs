@@ -13,6 +13,7 @@ documents! {
     Repository: "../README.md",
     PageTutorial: "../docs/tutorial.md",
     PageLibrary: "../docs/library.md",
+    PageEmbedding: "../docs/embedding.md",
     PageSimulator: "../docs/simulator.md",
     PageSimulatorReference: "../docs/simulator-reference.md",
     PageBroadcast: "../docs/broadcast.md",

@@ -1,7 +1,5 @@
-//! A complete member in a plain mio loop, with a disk, voters and a lock. It runs on Linux.
-//!
-//! Usage: `mio_member NAME STATE_DIR ADDR [SEED]...`, where the voters are `a`, `b` and `c`. The member requests the
-//! lock `job` and prints all notices. Each holder of the lock broadcasts its name and writes it to the KV store.
+//! A complete member in a mio loop: `mio_member NAME STATE_DIR ADDR [SEED]...`. The voters are a, b and c. Each
+//! member requests the lock `job`. The holder broadcasts its name and writes it to the KV store.
 #![expect(clippy::std_instead_of_core, reason = "the example uses std throughout")]
 
 use std::collections::VecDeque;
@@ -39,18 +37,18 @@ fn main() -> Result<(), Box<dyn Error>> {
         step(&mut node, Event::Command(command), &socket, dir)?;
     }
     loop {
-        // Read before the tick, so that a late loop suspects nobody. The bound keeps a flood from starving timers.
+        // Read before the tick, so that a late loop suspects nobody. The bound protects the timers.
         let mut is_drained = false;
         for _ in 0..64 {
-            match socket.recv_from(&mut buffer) {
-                Ok((len, from)) => step(&mut node, Event::Datagram { from, bytes: &buffer[..len] }, &socket, dir)?,
-                Err(error) => is_drained = error.kind() == WouldBlock,
-            }
+            let received = socket.recv_from(&mut buffer);
+            is_drained = received.as_ref().is_err_and(|error| error.kind() == WouldBlock);
+            let Ok((len, from)) = received else { break };
+            step(&mut node, Event::Datagram { from, bytes: &buffer[..len] }, &socket, dir)?;
         }
         step(&mut node, Event::Tick, &socket, dir)?;
         // mio is edge-triggered, so sleep only if the socket is empty. An interrupted sleep is harmless.
-        let timeout = if is_drained { node.next_wake().map(|at| at.since(now())) } else { Some(Duration::ZERO) };
-        drop(poll.poll(&mut events, timeout));
+        let sleep = node.next_wake().map(|at| at.since(now()));
+        drop(poll.poll(&mut events, if is_drained { sleep } else { Some(Duration::ZERO) }));
     }
 }
 
@@ -66,7 +64,7 @@ fn step(node: &mut Node, event: Event<'_>, socket: &UdpSocket, dir: &Path) -> Re
                     events.push_back(Event::Stored { slot, serial });
                 }
                 Action::Reseed => events.push_back(Event::Seed(random()?)),
-                Action::Notify(notice) => events.extend(on_notice(node, &notice).into_iter().map(Event::Command)),
+                Action::Notify(notice) => events.extend(react(node, &notice).into_iter().map(Event::Command)),
                 Action::Answer(Err(rejected)) => eprintln!("rejected: {}", node.explain(&rejected)),
                 Action::Answer(Ok(_)) | Action::WakeAt(_) => {}
             }
@@ -75,18 +73,13 @@ fn step(node: &mut Node, event: Event<'_>, socket: &UdpSocket, dir: &Path) -> Re
     Ok(())
 }
 
-/// The application. Before each step of real work it would check `node.locks().token("job", now())`.
-fn on_notice(node: &Node, notice: &Notice<'_>) -> Vec<Command> {
-    println!("{notice:?}");
-    let name = node.me().map(|me| me.name.into_owned()).unwrap_or_default();
-    if let (Notice::KvChanged, Some(holder)) = (notice, node.kv().get("holder")) {
-        println!("holder = {}", String::from_utf8_lossy(holder));
-    }
-    let Notice::Lock { state, .. } = notice else { return Vec::new() };
+/// The application. Real work would check `node.locks().token("job", now())` before each step.
+fn react(node: &Node, notice: &Notice<'_>) -> Vec<Command> {
+    println!("{notice:?}; holder = {:?}", node.kv().get("holder").map(String::from_utf8_lossy));
+    let (Notice::Lock { state, .. }, Some(me)) = (notice, node.me()) else { return Vec::new() };
+    let (write, message) = (Write::put("holder", &*me.name), Broadcast::new("job", &*me.name));
     match state {
-        LockState::Held { .. } => {
-            vec![Command::Kv(vec![Write::put("holder", &*name)]), Command::Broadcast(Broadcast::new("job", name))]
-        }
+        LockState::Held { .. } => vec![Command::Kv(vec![write]), Command::Broadcast(message)],
         LockState::Lost { .. } => vec![Command::Lock("job".into())], // only after the work has stopped
         LockState::Waiting { .. } | _ => Vec::new(),
     }
@@ -102,8 +95,11 @@ fn store(dir: &Path, slot: Slot, bytes: &[u8]) -> io::Result<()> {
 
 /// A monotonic clock that keeps running during a suspend. With `Instant`, a lock would outlive its expiry.
 fn now() -> Time {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    Time::ZERO + Duration::try_from(time).expect("the time since boot is not negative")
+    #[cfg(target_os = "linux")]
+    let since_boot = Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::Boottime)).ok();
+    #[cfg(not(target_os = "linux"))]
+    let since_boot = None::<Duration>;
+    Time::ZERO + since_boot.expect("this clock needs Linux; `bruit_driver::Clock` supports other systems")
 }
 
 fn random() -> Result<[u8; 32], getrandom::Error> {

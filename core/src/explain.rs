@@ -57,7 +57,9 @@ impl Node {
         }
         if let Some(slot) = self.machines.unconfirmed.overdue(self.now()) {
             let file = slot.file_name();
-            return format!("no leader: this member cannot vote, because its write of {file} is not confirmed");
+            return format!(
+                "no leader: this member cannot vote, because its write of {file} is not confirmed"
+            );
         }
         self.missing_votes().map_or_else(
             || {

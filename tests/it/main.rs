@@ -9,6 +9,7 @@ mod determinism;
 mod doc_links;
 mod documents;
 mod election;
+mod embedding;
 mod hash_ring;
 mod hostile;
 mod identity;

@@ -204,7 +204,8 @@ impl Membership {
             let Some(waiting) = &mut self.name.waiting else { return };
             let (asks_group, settings) = (!groups.is_empty(), &cx.config.membership);
             let is_resolving = self.discovery.is_resolving();
-            let place = WaitContext { own: &own, contacts: &contacts, asks_group, is_resolving, boot, settings };
+            let place =
+                WaitContext { own: &own, contacts: &contacts, asks_group, is_resolving, boot, settings };
             match waiting.step(place, cx.now, nonce) {
                 Next::Sleep(until) => return self.members.deadlines.arm(Timer::Name, until, cx.now),
                 Next::Poll => self.ask_contacts(cx),

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use bruit_core::quorum::Voters;
-use bruit_core::{Discovery, Phase, Boot, Command, NodeId, Slot, Time};
+use bruit_core::{Boot, Command, Discovery, NodeId, Phase, Slot, Time};
 
 use super::check::Violation;
 use super::cluster::ProcessEntry;

@@ -622,7 +622,7 @@ impl Op {
     ];
 
     /// The names of the other operations that plans draw.
-    pub(crate) const MORE_NAMES: [&'static str; 17] = [
+    pub(crate) const MORE_NAMES: [&'static str; 18] = [
         "kv",
         "voters",
         "former",

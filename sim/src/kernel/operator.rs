@@ -88,7 +88,9 @@ impl<P: Process> Sim<P> {
             }
             Command::Lock(_) => Some(|applied| &mut applied.locks),
             Command::SetMeta(_) => Some(|applied| &mut applied.meta_changes),
-            Command::AddPeer(_) | Command::Discovery(bruit_core::Discovery::Found(_)) => Some(|applied| &mut applied.peers_added),
+            Command::AddPeer(_) | Command::Discovery(bruit_core::Discovery::Found(_)) => {
+                Some(|applied| &mut applied.peers_added)
+            }
             Command::RemovePeer(id) if knows(*id) => Some(|applied| &mut applied.peers_removed),
             Command::ChangeRoster(RosterChange::Force(_)) => Some(|applied| &mut applied.forced_rosters),
             Command::ChangeRoster(_) if node.quorum().roster().is_none() => {

@@ -160,7 +160,7 @@ mod tests {
         let boot = Boot { restored, ..Boot::new(NodeId(1), "one", addr, 7, [7; 32]) };
         let mut config = Config::local("test");
         config.broadcast.persist_seen = persist_seen;
-        Node::new(boot, config, Time::ZERO).expect("valid")
+        Node::new(boot, config, crate::Time::ZERO).expect("valid")
     }
 
     fn stored(node: &mut Node, command: Command) -> Option<Vec<u8>> {

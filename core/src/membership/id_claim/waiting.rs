@@ -181,9 +181,12 @@ impl Waiting {
             let has_waited = now >= self.since + place.settings.probe_timeout;
             let heard_group = !place.asks_group || has_waited && !self.fresh.is_empty();
             // What this process hears from itself, or heard from a former contact, says nothing of its contacts.
-            let alone = heard_group && !place.is_resolving && place.contacts.iter().all(|contact| self.fresh.contains(contact));
+            let alone = heard_group
+                && !place.is_resolving
+                && place.contacts.iter().all(|contact| self.fresh.contains(contact));
             let answered = |contact| self.fresh.contains(contact) || self.unknown.contains(contact);
-            let all_answered = !place.asks_group && !place.is_resolving && place.contacts.iter().all(answered);
+            let all_answered =
+                !place.asks_group && !place.is_resolving && place.contacts.iter().all(answered);
             // Another member may know more than the first that answers.
             let unknown = !self.unknown.is_empty() && (all_answered || has_waited);
             return unknown || alone || now >= self.since + place.settings.join_wait;
@@ -284,7 +287,8 @@ mod tests {
         let place = WaitContext {
             own: &[addr(1)],
             contacts,
-            asks_group: false, is_resolving: false,
+            asks_group: false,
+            is_resolving: false,
             boot: 5,
             settings: &config.membership,
         };

@@ -153,7 +153,10 @@ mod tests {
         assert_eq!(lan.nodes[&2].phase(), Phase::Waiting);
         report(&mut lan, [Discovery::Found(vec![addr(2), addr(1)]), Discovery::Complete]);
         lan.run(100);
-        assert_eq!(lan.nodes[&1].member(crate::NodeId(2)).map(|two| two.meta.to_vec()), Some(b"early".to_vec()));
+        assert_eq!(
+            lan.nodes[&1].member(crate::NodeId(2)).map(|two| two.meta.to_vec()),
+            Some(b"early".to_vec())
+        );
     }
 
     #[test]
@@ -167,7 +170,10 @@ mod tests {
             assert_eq!(lan.refused(2, default), Rejected::Incomplete);
             report(&mut lan, [Discovery::Found(vec![addr(1)]), Discovery::Complete]);
             lan.run(20_000);
-            assert_eq!((lan.nodes[&2].kv().get("limit"), readiness(&lan)), (Some(&b"1000"[..]), Readiness::Ready));
+            assert_eq!(
+                (lan.nodes[&2].kv().get("limit"), readiness(&lan)),
+                (Some(&b"1000"[..]), Readiness::Ready)
+            );
         }
     }
 

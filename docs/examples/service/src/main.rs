@@ -71,13 +71,7 @@ const SECOND: Duration = Duration::from_secs(1);
 fn work(bruit: &Bruit) -> Result<(), Rejected> {
     bruit.kv().complete(60 * SECOND); // wait for the initial sync, which includes `orders/sent`
     loop {
-        let lock = match bruit.lock("orders") {
-            Err(Rejected::NoRoster) => {
-                thread::sleep(SECOND); // two of the three voters must be running
-                continue;
-            }
-            lock => lock?,
-        };
+        let lock = bruit.lock("orders")?;
         lock.wait(3_600 * SECOND);
         let mut job = Job::default();
         while let Some(token) = lock.token() {

@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use bruit_core::{Lives, NodeId, Slot, wire::cluster_tag};
 
-use super::{StateError, failed, file};
+use super::{StateError, failed};
 
 /// The slots that belong to one cluster.
 pub(super) const OF_ONE_CLUSTER: [Slot; 5] =
@@ -30,7 +30,8 @@ pub(super) fn read_lives(path: &Path) -> Result<Option<(NodeId, Lives)>, StateEr
         Err(source) => return Err(failed("read", path, source)),
     };
     let corrupt = |reason| StateError::Corrupt { path: path.to_owned(), reason };
-    let (owner, content) = bruit_core::state_file::decode(Slot::Life, &bytes).map_err(|damage| corrupt(damage.reason()))?;
+    let (owner, content) =
+        bruit_core::state_file::decode(Slot::Life, &bytes).map_err(|damage| corrupt(damage.reason()))?;
     let lives = Lives::read(content).map_err(|_| corrupt("this version cannot read its owner"))?;
     Ok(Some((owner, lives)))
 }

@@ -10,7 +10,7 @@ use bruit_core::wire::{KvChanges, KvEntries, KvState, Segment};
 use bruit_core::{Boot, Config, Node, NodeId, Slot, Time};
 
 use super::archive_names::{OF_ONE_CLUSTER, aside_file, mark_of_cluster, read_lives};
-use super::{StateError, failed, file};
+use super::{StateError, failed};
 
 /// An archived roster, member map and KV store. The member does not use them until it returns to the cluster
 /// and generation that they belong to. A generation is one lifetime of a cluster, and starts when the

@@ -4,10 +4,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use bruit_core::state_file::Damage;
 use bruit_core::Slot;
 
 use super::archive_names::read_lives;
-use super::{StateDir, StateError, file};
+use super::{StateDir, StateError};
 use crate::trouble::Trouble;
 
 impl StateDir {

@@ -216,7 +216,7 @@ fn a_directory_of_7517a0c_is_taken_over_whole() {
         assert_eq!(contents(&restored).len(), slots);
         for (slot, content) in contents(&restored) {
             let written = fs::read(fixture(member).join(slot.file_name())).expect("readable");
-            let (owner, expected) = bruit_core::state_file::decode(slot, &written).expect("whole");
+            let (owner, expected) = state_file::decode(slot, &written).expect("whole");
             assert_eq!((owner, expected), (NodeId::from_name(member), content.as_slice()));
         }
         assert_eq!(StateDir::owner_name(dir.path()).as_deref(), Some(member));

@@ -116,7 +116,8 @@ impl<'a> Task<'a> {
         }
         let state = lock.state();
         self.locks.bruit.read(|node| {
-            unavailable(node, &self.locks.voters).map_or_else(|| obstacle(node, lock.name(), state), Obstacle::Rejected)
+            unavailable(node, &self.locks.voters)
+                .map_or_else(|| obstacle(node, lock.name(), state), Obstacle::Rejected)
         })
     }
 

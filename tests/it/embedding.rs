@@ -1,0 +1,194 @@
+//! The core in a custom event loop, as `docs/embedding.md` describes it.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+use bruit_core::locks::LockState;
+use bruit_core::quorum::Voters;
+use bruit_core::{
+    Action, Answer, Boot, Command, Config, ConfigError, ElectionMode, Event, Node, NodeId, Notice, Readiness,
+    Rejected, Slot, Time, Write, state_file, virtual_addr,
+};
+
+#[cfg(target_os = "linux")]
+mod mio_member;
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+type Disk = BTreeMap<Slot, Vec<u8>>;
+
+/// Three members in one thread, with virtual addresses and virtual time.
+struct Cluster {
+    config: Config,
+    nodes: Vec<Node>,
+    disks: [Disk; 3],
+    has_disks: bool,
+    now: Time,
+    notices: Vec<(usize, Notice<'static>)>,
+}
+
+impl Cluster {
+    fn new(has_disks: bool) -> Self {
+        let mut config = Config::local("staging");
+        (config.election.mode, config.election.durable) = (ElectionMode::Lease, has_disks);
+        Self { config, nodes: vec![], disks: Default::default(), has_disks, now: Time::ZERO, notices: vec![] }
+    }
+
+    fn boot(&self, at: usize) -> Result<Node, ConfigError> {
+        let (name, epoch) = (NAMES[at], 1 << 60 | self.now.as_nanos());
+        let seed = [u8::try_from(at).expect("three members") + 3 * u8::from(self.now > Time::ZERO); 32];
+        let mut boot = Boot::new(NodeId::from_name(name), name, virtual_addr(at as u64), epoch, seed);
+        for &slot in Slot::ALL {
+            boot.restore_file(slot, self.disks[at].get(&slot).map(Vec::as_slice))?;
+        }
+        Node::new(boot, self.config.clone(), self.now)
+    }
+
+    fn start(&mut self, voters: &[&str]) {
+        self.nodes = (0..3).map(|at| self.boot(at).expect("the state is valid")).collect();
+        for at in 0..3 {
+            self.command(at, Command::NameVoters(Voters::new(voters.iter().copied()))).expect("a valid list");
+            self.command(at, Command::Join { seeds: (0..3).map(virtual_addr).collect() })
+                .expect("it is idle");
+        }
+    }
+
+    fn command(&mut self, at: usize, command: Command) -> Result<Answer, Rejected> {
+        self.step(at, Event::Command(command)).expect("a command is answered")
+    }
+
+    fn step(&mut self, at: usize, event: Event<'_>) -> Option<Result<Answer, Rejected>> {
+        let mut actions: VecDeque<_> =
+            self.nodes[at].handle(event, self.now).into_iter().map(|it| (at, it)).collect();
+        let mut answer = None;
+        while let Some((at, action)) = actions.pop_front() {
+            let (to, event) = match &action {
+                Action::Send { to, bytes } => {
+                    let to = self.nodes.iter().position(|node| node.addr() == *to).expect("a member");
+                    (to, Event::Datagram { from: self.nodes[at].addr(), bytes })
+                }
+                &Action::Store { slot, serial, ref bytes } if self.has_disks => {
+                    self.disks[at].insert(slot, state_file::encode(self.nodes[at].id(), slot, bytes));
+                    (at, Event::Stored { slot, serial })
+                }
+                Action::Answer(result) => {
+                    answer = Some(result.clone());
+                    continue;
+                }
+                Action::Notify(notice) => {
+                    self.notices.push((at, notice.clone()));
+                    continue;
+                }
+                Action::Store { .. } | Action::Reseed | Action::WakeAt(_) => continue,
+            };
+            actions.extend(self.nodes[to].handle(event, self.now).into_iter().map(|action| (to, action)));
+        }
+        answer
+    }
+
+    /// Ticks each node only when it has asked for that.
+    fn run(&mut self, seconds: u64) {
+        let end = self.now + Duration::from_secs(seconds);
+        let next = |nodes: &[Node]| (0..3).filter_map(|at| Some((nodes[at].next_wake()?, at))).min();
+        while let Some((wake, at)) = next(&self.nodes).filter(|(wake, _)| *wake <= end) {
+            self.now = self.now.max(wake);
+            self.step(at, Event::Tick);
+        }
+        self.now = end;
+    }
+
+    /// A cluster that has stored `limit = 1000`.
+    fn with_key(voters: &[&str]) -> Self {
+        let mut cluster = Self::new(true);
+        cluster.start(voters);
+        cluster.command(0, Command::Kv(vec![Write::put("limit", "1000")])).expect("a small write");
+        cluster.run(15);
+        cluster
+    }
+}
+
+#[test]
+fn a_lock_that_is_requested_before_the_join_waits_for_the_named_voters() {
+    let mut cluster = Cluster::new(true);
+    cluster.nodes = (0..3).map(|at| cluster.boot(at).expect("a new disk")).collect();
+    for at in 0..3 {
+        cluster.command(at, Command::NameVoters(Voters::new(NAMES))).expect("a valid list");
+        cluster.command(at, Command::Join { seeds: vec![virtual_addr(2)] }).expect("it is idle");
+        cluster.command(at, Command::Lock("job".into())).expect("the request waits");
+    }
+    cluster.run(30);
+    let holds = |node: &&Node| matches!(node.locks().state("job"), Some(LockState::Held { .. }));
+    assert_eq!(cluster.nodes.iter().filter(holds).count(), 1);
+    assert!(cluster.nodes.iter().all(|node| node.quorum().version().number() == 1));
+}
+
+#[test]
+fn a_lock_that_nobody_could_grant_is_rejected() {
+    let mut cluster = Cluster::new(false);
+    cluster.start(&[]);
+    assert_eq!(cluster.command(0, Command::Lock("job".into())), Err(Rejected::NoRoster));
+    cluster.config.election.mode = ElectionMode::Off;
+    cluster.start(&NAMES);
+    assert_eq!(cluster.command(0, Command::Lock("job".into())), Err(Rejected::NoLeases));
+    let too_long = Command::NameVoters(Voters::new(["n".repeat(65)]));
+    assert!(matches!(cluster.command(0, too_long), Err(Rejected::Oversized { len: 65, .. })));
+}
+
+#[test]
+fn a_minority_of_the_named_voters_creates_no_roster_even_if_it_is_listed_twice() {
+    let mut cluster = Cluster::new(false);
+    cluster.start(&["a", "a", "a", "x", "y"]);
+    cluster.run(10);
+    assert!(cluster.nodes.iter().all(|node| node.quorum().roster().is_none()));
+}
+
+#[test]
+fn a_flipped_bit_in_a_stored_value_stops_the_start() {
+    let mut cluster = Cluster::with_key(&NAMES);
+    let value =
+        |(slot, file): (&Slot, &Vec<u8>)| Some((*slot, file.windows(4).position(|it| it == b"1000")?));
+    let (slot, at) = cluster.disks[0].iter().find_map(value).expect("the value is stored");
+    cluster.disks[0].get_mut(&slot).expect("it was just found")[at] ^= 2;
+    let error = cluster.boot(0).expect_err("the file is damaged").to_string();
+    assert!(error.contains(slot.file_name()) && error.contains("checksum"), "{error}");
+}
+
+#[test]
+fn a_disk_of_another_cluster_stops_the_start_with_or_without_a_roster() {
+    for voters in [&NAMES[..], &[]] {
+        let mut cluster = Cluster::with_key(voters);
+        assert_eq!(cluster.boot(0).expect("its own cluster").config().cluster, "staging");
+        cluster.config.cluster = "production".into();
+        let error = cluster.boot(0).expect_err("the disk is from staging").to_string();
+        assert!(error.contains(r#"cluster "staging", not to "production""#), "{error}");
+    }
+}
+
+#[test]
+fn a_required_disk_that_confirms_nothing_is_reported() {
+    for is_durable in [false, true] {
+        let mut cluster = Cluster::new(false);
+        cluster.config.election.durable = is_durable;
+        cluster.start(&NAMES);
+        cluster.run(20);
+        let is_report =
+            |(at, notice): &(usize, Notice<'_>)| *at == 0 && matches!(notice, Notice::Unstored { .. });
+        assert_eq!(cluster.notices.iter().any(is_report), is_durable);
+        let readiness = cluster.nodes[0].readiness(cluster.now);
+        assert_eq!(readiness, if is_durable { Readiness::Unstored(Slot::Life) } else { Readiness::Ready });
+    }
+}
+
+#[test]
+fn a_process_that_wants_the_id_of_a_member_is_reported_once() {
+    let mut cluster = Cluster::new(false);
+    cluster.start(&[]);
+    cluster.run(5);
+    let boot = Boot::new(NodeId::from_name("a"), "a", virtual_addr(9), 1 << 60, [9; 32]);
+    cluster.nodes.push(Node::new(boot, cluster.config.clone(), cluster.now).expect("a valid node"));
+    for _ in 0..2 {
+        cluster.command(3, Command::Join { seeds: vec![virtual_addr(0)] }).expect("it starts");
+    }
+    cluster.notices.retain(|(_, notice)| matches!(notice, Notice::IdWanted { .. }));
+    assert_eq!(cluster.notices, [(0, Notice::IdWanted { by: virtual_addr(9) })]);
+}
