@@ -424,6 +424,10 @@ impl Broadcast {
         self.deadlines.clear();
     }
 
+    pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
+        self.repair.marks.sync.on_member_back(cx);
+    }
+
     pub(crate) fn on_member_gone(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let (machines, tools) = &mut self.parts(peers, cx);
         tools.queue.forget(id, &mut tools.log.cache);

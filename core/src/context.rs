@@ -114,6 +114,8 @@ pub(crate) enum Signal {
     Stopped,
     /// The first datagram from another process of the cluster has arrived since the node started.
     FirstContact,
+    /// A member that was Down is live again, so its tables may differ from the local ones.
+    MemberBack,
 }
 
 /// The signals that wait for delivery, first in, first out. They are delivered after each message and each deadline, so

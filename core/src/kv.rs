@@ -121,6 +121,8 @@ pub(crate) struct Kv {
     completeness: Completeness,
     /// Until this time the table does not become complete while this node has no live peer (rule D16).
     lone_until: Time,
+    /// Whether the application has declared that the cluster is new, until this node has started or met a member.
+    pub(crate) is_new_cluster: bool,
     question: SyncRequest,
     hand_over: Option<HandOver>,
     /// Whether this process has written a key.
@@ -158,6 +160,7 @@ impl Kv {
             comparison: Comparison::new(KV),
             completeness: Completeness::Stopped,
             lone_until: Time::ZERO,
+            is_new_cluster: false,
             question: SyncRequest::new(),
             hand_over: None,
             has_written: false,
@@ -267,6 +270,10 @@ impl Kv {
             // Alone is not the first.
             return self.deadlines.arm(Timer::Complete, until, cx.now);
         }
+        if core::mem::take(&mut self.is_new_cluster) && peers.has_no_seeds() {
+            self.comparison.sync.start(cx);
+            return self.become_complete();
+        }
         let (next, due) = Completeness::met(cx.config, cx.now);
         self.completeness = next;
         self.deadlines.arm(Timer::Complete, due, cx.now);
@@ -303,6 +310,10 @@ impl Kv {
         self.series = None;
         self.parcels.clear();
         self.deadlines.clear();
+    }
+
+    pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
+        self.comparison.sync.on_member_back(cx);
     }
 
     pub(crate) fn on_member_gone(&mut self, id: NodeId) {

@@ -414,6 +414,10 @@ impl Store {
         }
     }
 
+    pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
+        self.frontiers.sync.on_member_back(cx);
+    }
+
     /// Drops the map of a member, because its record is no longer shared.
     pub(crate) fn on_member_expired(&mut self, id: NodeId) {
         if id != self.me {

@@ -126,7 +126,7 @@ impl Subsystems {
             if is_believed {
                 place += self.membership.members.take_repeated(&arrival, &mut messages, cx);
             }
-            let Some(message) = messages.next() else { break };
+            let Some(message) = messages.next_whole() else { break };
             let alone = message.as_ref().is_ok_and(|message| message.kind().stands_alone());
             match message {
                 Ok(_) if alone && place > 0 => cx.stats.dropped_invalid += 1,
@@ -175,6 +175,7 @@ impl Subsystems {
             | Message::Scuttle(_)
             | Message::Quorum(_)
             | Message::Locks(_)
+            | Message::WithSummary(..)
             | Message::Election(_) => siblings.change().on_message(from, message, membership.peers(), cx),
         }
         if let Some(roots) = message.roots().filter(|_| standing == Trust::Validated)
@@ -219,8 +220,13 @@ impl Subsystems {
     }
 
     fn leave_at_once(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        self.siblings.change().locks_mut(cx).on_stopped(self.membership.peers(), cx);
-        self.siblings.change().election.give_up(self.membership.peers(), cx);
+        let (siblings, peers) = (self.siblings.change(), self.membership.peers());
+        siblings.locks_mut(cx).on_stopped(peers, cx);
+        siblings.prepare_handover(cx);
+        siblings.election.give_up(peers, cx);
+        if peers.phase() == Phase::Running {
+            siblings.election.save_summary(self.membership.members.incarnation().epoch, cx);
+        }
         self.drain(cx);
         self.exchange_parcels(cx);
         self.siblings.change().broadcast.flush_all(self.membership.peers(), cx);
@@ -262,7 +268,7 @@ impl Subsystems {
         // A roster from the disk may say that this node must be silent.
         self.obey_roster(cx);
         let Self { membership, siblings, .. } = self;
-        if matches!(command, Command::Lock(_) | Command::ListLocks { .. }) {
+        if matches!(command, Command::Lock(_) | Command::LockFor { .. } | Command::ListLocks { .. }) {
             siblings.change().follow_leader(true, membership.peers(), cx);
         }
         let siblings = siblings.change();
@@ -275,7 +281,7 @@ impl Subsystems {
             {
                 membership.join_later(&seeds)
             }
-            Command::Join { .. } | Command::Lock(_) if is_leaving => Err(Rejected::Leaving),
+            Command::Join { .. } | Command::Lock(_) | Command::LockFor { .. } if is_leaving => Err(Rejected::Leaving),
             Command::Join { seeds } => {
                 let answer = membership.join(&seeds, cx);
                 kv.on_contacts(membership.peers());
@@ -309,7 +315,10 @@ impl Subsystems {
             Command::SetPriority(priority) => {
                 election.set_candidacy(|own| own.priority = priority, membership.peers(), cx)
             }
-            Command::Resign => election.set_candidacy(|own| own.stands = false, membership.peers(), cx),
+            Command::Resign => {
+                siblings.prepare_handover(cx);
+                siblings.election.set_candidacy(|own| own.stands = false, membership.peers(), cx)
+            }
             Command::Stand => election.set_candidacy(|own| own.stands = true, membership.peers(), cx),
             Command::Admit { id, admission } => membership.members.admit(id, admission, cx),
             Command::SetKeyring(keyring) => self.set_keyring(keyring, cx),
@@ -324,10 +333,9 @@ impl Subsystems {
                 Ok(Answer::Done)
             }
             Command::Respond { query, response } => queries.respond(query, response, membership.peers(), cx),
-            Command::Lock(name) => {
-                quorum.must_take_locks(membership.peers(), cx)?;
-                siblings.locks_mut(cx).lock(name, membership.peers(), cx)
-            }
+            Command::Lock(name) => siblings.lock(&name, cx.config.election.lock_ttl(), membership.peers(), cx),
+            Command::LockFor { name, ttl } => siblings.lock(&name, ttl, membership.peers(), cx),
+            Command::NewCluster => siblings.declare_new_cluster(membership.peers(), cx),
             Command::ListLocks { from, skip } => {
                 quorum.rosters.must_grant_leases()?;
                 Ok(siblings.locks_mut(cx).list(from, skip, membership.peers(), cx))
@@ -352,7 +360,7 @@ impl Subsystems {
             Slot::Ballot => siblings.election.on_stored(serial, self.membership.peers(), cx),
             Slot::Map | Slot::Roster | Slot::Life => siblings.quorum.rosters.on_stored(slot, serial, cx),
             Slot::Kv | Slot::KvRecent | Slot::KvLatest => siblings.kv.on_stored(slot, serial, cx),
-            Slot::Epoch | Slot::Members => {}
+            Slot::Epoch | Slot::Members | Slot::Locks => {}
         }
     }
 
@@ -547,6 +555,11 @@ impl Subsystems {
                     kv.on_member_gone(id);
                     queries.on_member_gone(id, cx);
                 }
+                Signal::MemberBack => {
+                    broadcast.on_member_back(cx);
+                    store.on_member_back(cx);
+                    kv.on_member_back(cx);
+                }
                 Signal::MemberExpired(id) => {
                     broadcast.on_member_expired(id, membership.peers(), cx);
                     store.on_member_expired(id);
@@ -570,6 +583,7 @@ impl Subsystems {
                             quorum.rosters.disk.await_map(write);
                         }
                     }
+                    siblings.locks_mut(cx).lose_all(cx);
                 }
                 Signal::Candidacy(candidacy) => membership.members.set_candidacy(candidacy, cx),
                 Signal::GivesUpVote(gives_up) => membership.members.set_gives_up_vote(gives_up, cx),

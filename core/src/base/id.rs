@@ -256,6 +256,9 @@ pub enum Slot {
     /// The ids and addresses of some members, which the node contacts after a restart in addition to its
     /// seeds (rule B25).
     Members,
+    /// The summary of the held locks, which a sole voter writes when it leaves. It lets the next start skip the
+    /// start-up wait, and is valid only once. **Do not restore it from a backup.**
+    Locks,
 }
 
 impl Slot {
@@ -271,6 +274,7 @@ impl Slot {
         Self::KvRecent,
         Self::KvLatest,
         Self::Members,
+        Self::Locks,
     ];
 
     /// Returns the file name that bruit's drivers use for this slot. Those files contain a header before the
@@ -288,6 +292,7 @@ impl Slot {
             Self::KvRecent => "kv-recent.slot",
             Self::KvLatest => "kv-latest.slot",
             Self::Members => "members.slot",
+            Self::Locks => "locks.slot",
         }
     }
 }

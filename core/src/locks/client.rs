@@ -14,12 +14,34 @@ use crate::wire::{LockEntry, LockOp};
 pub(super) struct LockRequest {
     /// When the program has asked for the name.
     requested_at: Time,
+    pub(super) ttl: Duration,
     /// `None` once it has given the name up, until the leader has confirmed that.
     pub(super) state: Option<LockState>,
     /// Until when it holds the name, has time to stop its work, or repeats its unlock.
     pub(super) until: Time,
-    /// When the latest question was sent that was answered.
-    pub(super) answered: Time,
+    /// When the request was last sent to the current leader, and when the latest one was sent that it answered.
+    pub(super) asked: Option<Time>,
+    pub(super) answered: Option<Time>,
+    /// The lock that the application has released. Until it is confirmed, the leader hears of nothing else.
+    pub(super) released: Option<Released>,
+}
+
+/// A released lock that the process still claims. If the leader has failed meanwhile, only this claim tells its
+/// successor that the name is free. A release cannot, because the old leader may have counted it (rule E24).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Released {
+    requested_at: Time,
+    ttl: Duration,
+    token: u64,
+    /// When the lock expires. It must not be claimed afterwards.
+    pub(super) until: Time,
+}
+
+/// Whether a request must be sent, or may be sent early together with others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Urgency {
+    Now,
+    Soon,
 }
 
 /// The effect of a response on a lock request.
@@ -33,19 +55,51 @@ pub(super) enum ResponseOutcome {
     Lost(LockState),
     /// The leader knows that the name was given up.
     Over,
+    /// The released lock is confirmed, and the release or the next request must be sent.
+    Confirmed,
 }
 
 impl LockRequest {
     /// Creates a lock request whose time is after `last`, the latest request time in this process.
-    pub(super) fn new(last: &mut Time, now: Time) -> Self {
+    pub(super) fn new(last: &mut Time, ttl: Duration, now: Time) -> Self {
         *last = now.max(*last + Duration::from_nanos(1));
         let state = Some(LockState::Waiting { holder: None });
-        Self { requested_at: *last, state, until: Time::MAX, answered: Time::ZERO }
+        Self { requested_at: *last, ttl, state, until: Time::MAX, asked: None, answered: None, released: None }
+    }
+
+    /// Returns the lock that must be confirmed if the application ends this request now.
+    pub(super) fn to_confirm(self, now: Time) -> Option<Released> {
+        let Self { requested_at, ttl, until, .. } = self;
+        self.token(now).map(|token| Released { requested_at, ttl, token, until }).or(self.released)
     }
 
     /// Gives the name up, and goes on saying so until this time.
     pub(super) const fn give_up(&mut self, until: Time) {
         (self.state, self.until) = (None, until);
+        self.ask_again();
+    }
+
+    /// Makes the request due immediately.
+    pub(super) const fn ask_again(&mut self) {
+        (self.asked, self.answered) = (None, None);
+    }
+
+    /// The TTL of the lock that the next [`entry`](Self::entry) is about.
+    pub(super) fn entry_ttl(&self) -> Duration {
+        self.released.map_or(self.ttl, |released| released.ttl)
+    }
+
+    /// When the request must be sent next: a sixth of the TTL after a response, or sooner without one. With
+    /// `Urgency::Soon`, the time from which it may join other requests.
+    pub(super) fn due(&self, urgency: Urgency) -> Time {
+        let period = self.entry_ttl() / if urgency == Urgency::Soon { 2 } else { 1 };
+        let after = |time: Option<Time>, wait| time.map_or(Time::ZERO, |time| time + wait);
+        if self.is_stopping() { Time::MAX } else { after(self.answered, period / 6).max(after(self.asked, period / 15)) }
+    }
+
+    /// When the state next changes without a response.
+    pub(super) fn ends(&self) -> Time {
+        self.released.map_or(self.until, |released| released.until.min(self.until))
     }
 
     /// Stops holding the lock without releasing it, so that the work has until this time to stop.
@@ -67,6 +121,9 @@ impl LockRequest {
 
     /// What the leader is told.
     pub(super) fn entry<'a>(&self, name: &'a str, now: Time) -> LockEntry<'a> {
+        if let Some(Released { requested_at, token, .. }) = self.released.filter(|released| now < released.until) {
+            return LockEntry { says: LockOp::Holds, wish: requested_at.as_nanos(), number: token, age: 0, name };
+        }
         let (says, number) = match (self.token(now), self.state) {
             (Some(token), _) => (LockOp::Holds, token),
             (None, Some(LockState::Waiting { .. })) => (LockOp::Waits, 0),
@@ -84,12 +141,20 @@ impl LockRequest {
         lasts: Duration,
         now: Time,
     ) -> ResponseOutcome {
+        if let Some(released) = self.released {
+            if released.requested_at.as_nanos() != entry.wish {
+                return ResponseOutcome::Nothing;
+            }
+            self.released = None;
+            return ResponseOutcome::Confirmed;
+        }
         if self.requested_at.as_nanos() != entry.wish {
             return ResponseOutcome::Nothing;
         }
-        let is_first = self.answered == Time::ZERO;
-        self.answered = self.answered.max(sent);
-        let (until, token) = (sent + lasts, entry.number);
+        let is_first = self.answered.is_none();
+        self.answered = self.answered.max(Some(sent));
+        // A leader of an earlier release ignores the TTL, but its successor reserves the lock only for the TTL.
+        let (until, token) = (sent + lasts.min(self.ttl), entry.number);
         let state = match (self.state, entry.says) {
             (Some(LockState::Waiting { .. }), LockOp::Waits) => {
                 LockState::Waiting { holder: Some(NodeId(token)).filter(|id| *id != NodeId::NOBODY) }

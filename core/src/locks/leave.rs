@@ -3,11 +3,14 @@
 //! A leave reports each held lock as lost, and releases it when the application unlocks it or its time to
 //! stop has passed. The leave is announced afterwards, because members ignore a member that has left.
 
+use alloc::string::String;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{LockState, Locks, Timer, notify_lost, reserve};
+use super::counters::Reservation;
+use super::{LockState, Locks, Timer, notify_lost};
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::Peers;
@@ -55,23 +58,29 @@ impl Locks {
 
     /// Withdraws all waiting requests, and reports all held locks as lost.
     fn abandon_all(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.lose_all(cx);
         let repeats_until = self.repeats_unlock_until(cx);
+        self.own.values_mut().filter(|own| !own.is_stopping()).for_each(|own| own.give_up(repeats_until));
+        let names: Vec<String> = self.own.keys().cloned().collect();
+        self.ask(&names, peers, cx);
+    }
+
+    /// Reports all held locks as lost, and claims none of them again. A node that changes to a different cluster
+    /// of the same name needs this too, because that cluster's summary does not count its locks (rule E24).
+    pub(crate) fn lose_all(&mut self, cx: &mut Ctx<'_>) {
         for (name, own) in &mut self.own {
-            match own.state {
-                Some(LockState::Held { token }) => {
-                    notify_lost(name, token, cx);
-                    own.stop(token, cx.now + cx.config.election.lease);
-                }
-                Some(LockState::Lost { .. }) => {}
-                Some(LockState::Waiting { .. }) | None => own.give_up(repeats_until),
+            own.released = None;
+            if let Some(LockState::Held { token }) = own.state {
+                notify_lost(name, token, cx);
+                own.stop(token, cx.now + own.ttl / 3);
+                self.deadlines.arm_by(Timer::End, own.ends(), cx.now);
             }
         }
-        self.ask(|_, _| true, peers, cx);
     }
 
     /// Until when an unlock that is sent now waits for its confirmation. A leave waits only briefly.
     pub(super) fn repeats_unlock_until(&self, cx: &Ctx<'_>) -> Time {
         let settings = &cx.config.election;
-        cx.now + if self.is_leaving() { settings.lease / 10 } else { reserve(settings) }
+        cx.now + if self.is_leaving() { settings.lease / 10 } else { Reservation::longest(settings).lasts }
     }
 }

@@ -46,7 +46,27 @@ impl<'a> View<'a> {
     /// release without lock support never responds.
     #[must_use]
     pub fn is_answered(self, name: &str) -> bool {
-        self.locks.own.get(name).is_some_and(|own| own.answered != Time::ZERO)
+        self.locks.own.get(name).is_some_and(|own| own.answered.is_some())
+    }
+
+    /// Returns the time to live (TTL) of this node's request for a lock.
+    #[must_use]
+    pub fn ttl(self, name: &str) -> Option<Duration> {
+        self.locks.own.get(name).map(|own| own.ttl)
+    }
+
+    /// Returns the longest time for which the leader may still hold back a free lock, because an earlier leader may
+    /// have granted it. This is the reason if the leader has [responded](Self::is_answered) without a holder.
+    #[must_use]
+    pub fn failover_wait(self, now: Time) -> Duration {
+        self.locks.inherited_until.since(now)
+    }
+
+    /// Returns the locks that the application has released, and that the node is still confirming with the leader.
+    /// See [`Command::Unlock`](crate::Command::Unlock).
+    pub fn releasing(self) -> impl Iterator<Item = &'a str> {
+        let releasing = self.locks.own.iter().filter(|(_, own)| own.released.is_some() && own.state.is_none());
+        releasing.map(|(name, _)| name.as_str())
     }
 
     /// Returns the locks that this node holds or is waiting for.

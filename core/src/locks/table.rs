@@ -1,5 +1,5 @@
-//! Leader side of locks: the holder and the waiters of each lock. The table is kept only in memory; a new
-//! leader rebuilds it from the holders.
+//! The leader's table: the holder and the waiters of each lock. It is kept only in memory. A new leader rebuilds it
+//! from the claims of the holders, and learns from the voters' summary which claims to wait for.
 
 use alloc::borrow::ToOwned as _;
 use alloc::collections::BTreeMap;
@@ -10,13 +10,15 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::counters::{Counters, Reservation};
 use crate::base::id::{NodeId, hash64};
 use crate::base::limits::{LOCK_PLACES_MAX, LOCK_TOKENS, LOCKS_MAX};
 use crate::base::time::Time;
-use crate::wire::{LockEntry, LockOp};
+use crate::config::ElectionConfig;
+use crate::wire::{LockEntry, LockOp, LockSummary};
 
 /// A requesting process, and the send time of its request on its own clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Requester {
     pub(super) id: NodeId,
     pub(super) boot: u64,
@@ -33,6 +35,8 @@ pub(super) struct QueueEntry {
     /// Since when it has wanted the name, and until when the place is reserved.
     since: Time,
     until: Time,
+    /// The reservation for the TTL of the request.
+    reservation: Reservation,
     /// How often the process has said that it waits since it was granted the lock.
     unacknowledged: u8,
     /// How many grants it has missed, and the time before which it gets no other one (rule E23).
@@ -49,15 +53,17 @@ pub(super) struct Limits {
     pub(super) tokens: u64,
     /// How often a grant is confirmed again to a process that does not acknowledge it.
     pub(super) confirmations: u8,
+    /// The number of counters in the summary. It must be the same on all voters.
+    pub(super) counters: u16,
 }
 
 impl Limits {
-    pub(super) const TINY: Self = Self { names: 3, entries: 6, tokens: 100, confirmations: 3 };
+    pub(super) const TINY: Self = Self { names: 3, entries: 6, tokens: 100, confirmations: 3, counters: 2 };
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { names: LOCKS_MAX, entries: LOCK_PLACES_MAX, tokens: LOCK_TOKENS, confirmations: 8 }
+        Self { names: LOCKS_MAX, entries: LOCK_PLACES_MAX, tokens: LOCK_TOKENS, confirmations: 8, counters: LockSummary::COUNTERS }
     }
 }
 
@@ -70,6 +76,9 @@ const SKIP_DOUBLINGS_MAX: u8 = 4;
 struct LockQueue {
     /// Whether a holder has claimed the name from this leader, so that nobody else holds it unknown to it.
     is_known: bool,
+    /// The counter of the name, and the reservation in leases with which it is counted there, or 0.
+    counter: u16,
+    leases: u8,
     places: Vec<QueueEntry>,
 }
 
@@ -81,13 +90,31 @@ pub(super) struct LockTable {
     pub(super) limits: Limits,
     /// The greatest token of a lock.
     token: u64,
-    /// From this time on all locks of former leaders have ended.
-    known_from: Time,
+    pub(super) counters: Counters,
+    /// Whether a claim has freed other names, so that all queues must be checked.
+    pub(super) has_freed: bool,
+    /// For how long an unlock is remembered: the longest reservation.
+    remembers: Duration,
     lines: BTreeMap<String, LockQueue>,
     len: usize,
     /// Recent unlocks by the hash of the name, the member and its boot: the time of the withdrawn request,
     /// and until when the unlock is remembered. A request that its unlock has overtaken is ignored (rule E20).
     withdrawn: BTreeMap<(u64, NodeId, u64), (u64, Time)>,
+}
+
+impl LockQueue {
+    fn new(name: &str, limits: Limits) -> Self {
+        let counter = hash64(name.as_bytes()) % u64::from(limits.counters);
+        Self { counter: u16::try_from(counter).expect("it is below a u16"), ..Self::default() }
+    }
+
+    /// Counts the name in the summary if `is_used`. The reservation never shrinks while the name is counted, so
+    /// that waiters which come and go cannot keep the holder's renewals pending.
+    fn count(&mut self, name: &str, is_used: bool, counters: &mut Counters, now: Time) {
+        let longest = self.places.iter().map(|place| place.reservation.leases).fold(self.leases, u8::max);
+        let leases = if is_used { longest } else { 0 };
+        counters.recount(name, self.counter, [core::mem::replace(&mut self.leases, leases), leases], now);
+    }
 }
 
 impl QueueEntry {
@@ -102,7 +129,8 @@ impl QueueEntry {
     }
 
     /// Handles a repeated request, which was sent at `sent` and claims the lock if `token` is not 0.
-    fn renew(&mut self, sent: u64, token: u64, limits: Limits, reserve: Duration, now: Time) {
+    fn renew(&mut self, sent: u64, token: u64, limits: Limits, now: Time) {
+        let reserve = self.reservation.lasts;
         if token != 0 {
             (self.unacknowledged, self.missed, self.skipped_until) = (0, 0, Time::ZERO);
         } else if self.token != 0 && sent > self.asker.sent && !self.is_unconfirmed(limits) {
@@ -127,10 +155,15 @@ impl QueueEntry {
 }
 
 impl LockTable {
-    /// Resets the table for a new lease. Locks granted by an earlier leader last for at most `reserve`.
-    pub(super) fn begin(&mut self, lease: u64, reserve: Duration, now: Time) {
-        *self =
-            Self { lease, token: lease, known_from: now + reserve, limits: self.limits, ..Self::default() };
+    /// Resets the table for a new lease, which has inherited this summary.
+    pub(super) fn begin(&mut self, lease: u64, inherited: Option<&LockSummary>, settings: &ElectionConfig, now: Time) {
+        let (counters, remembers) = (Counters::inherit(inherited, settings, now), Reservation::longest(settings).lasts);
+        *self = Self { lease, token: lease, counters, remembers, limits: self.limits, ..Self::default() };
+    }
+
+    /// Empties the table, because the lease has ended.
+    pub(super) fn end(&mut self) {
+        *self = Self { limits: self.limits, ..Self::default() };
     }
 
     /// Whether there is no room for one more that waits. Claims have as much room again: who is refused one loses its lock.
@@ -149,10 +182,10 @@ impl LockTable {
         &mut self,
         asker: Requester,
         entry: LockEntry<'a>,
-        reserve: Duration,
+        reservation: Reservation,
         now: Time,
     ) -> Option<LockEntry<'a>> {
-        if self.is_withdrawn(asker, entry, now + reserve) {
+        if self.is_withdrawn(asker, entry, now + self.remembers) {
             return None;
         }
         let is_full = self.is_full();
@@ -160,7 +193,7 @@ impl LockTable {
         if !self.lines.contains_key(entry.name) && !has_room {
             return None;
         }
-        let line = self.lines.entry(entry.name.to_owned()).or_default();
+        let line = self.lines.entry(entry.name.to_owned()).or_insert_with(|| LockQueue::new(entry.name, self.limits));
         let before = line.places.len();
         if let Some(at) = line.places.iter().position(|place| place.is_of(asker)) {
             let requested_at = line.places[at].requested_at;
@@ -172,12 +205,12 @@ impl LockTable {
             }
         }
         let since = now - Duration::from_nanos(asker.sent.saturating_sub(entry.wish));
-        let (is_held, until) = (line.places.iter().any(|place| place.token != 0), now + reserve);
+        let (is_held, until) = (line.places.iter().any(|place| place.token != 0), now + reservation.lasts);
         let token = if entry.says == LockOp::Holds { entry.number } else { 0 };
         match line.places.iter_mut().find(|place| place.is_of(asker)) {
             _ if entry.says == LockOp::Nothing => {}
             Some(own) if token == 0 || own.token == token => {
-                own.renew(asker.sent, token, self.limits, reserve, now)
+                own.renew(asker.sent, token, self.limits, now)
             }
             // Somebody else has it, or there is no room.
             _ if token != 0 && is_held || !has_room => {}
@@ -190,11 +223,14 @@ impl LockTable {
                     token,
                     since,
                     until,
+                    reservation,
                     unacknowledged: 0,
                     missed: 0,
                     skipped_until,
                 });
-                line.is_known |= token != 0;
+                if token != 0 && !core::mem::replace(&mut line.is_known, true) {
+                    self.has_freed |= self.counters.on_first_claim(line.counter);
+                }
             }
         }
         self.len = self.len + line.places.len() - before;
@@ -231,7 +267,8 @@ impl LockTable {
         LockEntry { says, number, ..entry }
     }
 
-    /// Gives a free name to the live member that has waited longest, and forgets places that have ended (rule E19).
+    /// Forgets expired entries of a name, and counts the name if it is held or can be granted. Once the voters
+    /// have that count, it grants a free name to the live member that has waited longest (rules E19 and E24).
     pub(super) fn grant(
         &mut self,
         name: &str,
@@ -239,24 +276,39 @@ impl LockTable {
         now: Time,
     ) -> Option<QueueEntry> {
         let has_used_lease = self.has_used_lease();
-        let (line, is_settled) = (self.lines.get_mut(name)?, now >= self.known_from);
+        let line = self.lines.get_mut(name)?;
+        let is_settled = !self.counters.may_be_held(line.counter, now);
         let before = line.places.len();
         line.places.retain_mut(|place| place.survives(self.limits, now));
         self.len -= before - line.places.len();
+        let is_held = line.places.iter().any(|place| place.token != 0);
+        let is_free = (is_settled || line.is_known) && !is_held && !has_used_lease;
+        let may_win = |(_, place): &(usize, &QueueEntry)| is_free && place.skipped_until <= now && is_live(place.asker.id);
+        let next = line.places.iter().enumerate().filter(may_win).min_by_key(|(_, place)| place.since);
+        let next = next.map(|(at, _)| at);
+        line.count(name, is_held || next.is_some(), &mut self.counters, now);
         if line.places.is_empty() && (is_settled || !line.is_known) {
             self.lines.remove(name);
             return None;
         }
-        let is_free = (is_settled || line.is_known) && line.places.iter().all(|place| place.token == 0);
-        if !is_free || has_used_lease {
-            return None;
-        }
-        let waiting =
-            line.places.iter_mut().filter(|place| place.skipped_until <= now && is_live(place.asker.id));
-        let next = waiting.min_by_key(|place| place.since)?;
+        let next = &mut line.places[next.filter(|_| !self.counters.is_pending(name))?];
         self.token += 1;
         next.token = self.token;
         Some(*next)
+    }
+
+    /// The processes in the queue of a name, each with the time of its lock request.
+    pub(super) fn queued(&self, name: &str) -> impl Iterator<Item = (Requester, u64)> {
+        self.lines.get(name).into_iter().flat_map(|line| &line.places).map(|place| (place.asker, place.requested_at))
+    }
+
+    /// Stops counting the names that wait for the voters and have no holder. The lease must end afterwards.
+    pub(super) fn cancel_pending_grants(&mut self, now: Time) {
+        for (name, line) in &mut self.lines {
+            if line.places.iter().all(|place| place.token == 0) {
+                line.count(name, false, &mut self.counters, now);
+            }
+        }
     }
 
     /// Until when a name is reserved for its holder.
@@ -301,6 +353,10 @@ impl LockTable {
     pub(super) fn check(&self) {
         let len: usize = self.lines.values().map(|line| line.places.len()).sum();
         assert_eq!(self.len, len, "places are counted");
+        let counted = self.lines.values().filter(|line| line.leases != 0).count();
+        assert_eq!(self.counters.counted(), counted, "the summary counts each name once");
+        let is_counted = |line: &LockQueue| line.leases != 0 || line.places.iter().all(|place| place.token == 0);
+        assert!(self.lines.values().all(is_counted), "the summary counts every held lock");
         assert!(self.lease != 0 || self.lines.is_empty(), "only a leader has places");
     }
 }

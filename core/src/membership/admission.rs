@@ -32,6 +32,9 @@ impl Members {
         if entry.state() == MemberState::Left && before != MemberState::Left {
             cx.signals.push(Signal::MemberLeft(id));
         }
+        if before == MemberState::Down && entry.is_live() {
+            cx.signals.push(Signal::MemberBack);
+        }
         if before.is_live() && !entry.is_live() {
             self.sync.forget(id);
             cx.signals.push(Signal::MemberGone(id));

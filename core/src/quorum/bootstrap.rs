@@ -120,7 +120,9 @@ impl Quorum {
         let inputs = Some((peers.version(), peers.may_publish().is_ok()));
         if core::mem::replace(&mut bootstrap.inputs, inputs) != inputs {
             if self.creator(&bootstrap.ids, peers) == Creator::Me {
-                let due = cx.now + cx.config.membership.probe_interval * STABLE_PERIODS;
+                // In a new cluster no roster can be in transit, and with all voters running the creator is certain.
+                let is_certain = self.is_new_cluster && bootstrap.ids.iter().all(|id| self.runs(*id, peers));
+                let due = cx.now + cx.config.membership.probe_interval * if is_certain { 0 } else { STABLE_PERIODS };
                 self.deadlines.arm_by(Timer::FirstRoster, due, cx.now);
             } else {
                 self.deadlines.cancel(Timer::FirstRoster);
@@ -135,7 +137,7 @@ impl Quorum {
             // If the change is rejected, the wait starts again.
             drop(self.rosters.change(RosterChange::Replace(bootstrap.roster.clone()), None, peers, cx));
         }
-        bootstrap.inputs = None;
+        (bootstrap.inputs, self.is_new_cluster) = (None, false);
         self.bootstrap = Some(bootstrap);
     }
 

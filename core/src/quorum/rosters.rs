@@ -62,6 +62,8 @@ pub(crate) enum RosterEvent {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Rosters {
     pub(crate) own: LocalRoster,
+    /// Whether an earlier process has stored a roster.
+    pub(crate) is_restored: bool,
     /// The roster that the local record advertises.
     named: RosterRef,
     pub(crate) news: Option<RosterEvent>,
@@ -99,6 +101,7 @@ impl Rosters {
         let own = LocalRoster::new(boot.id, slot(Slot::Roster), &lives);
         let own = own.ok_or(ConfigError::Restored { slot: Slot::Roster })?;
         Ok(Self {
+            is_restored: own.roster.is_some(),
             named: own.held,
             news: own.roster.as_ref().map(|_| RosterEvent::Heard),
             has_changed: false,

@@ -20,6 +20,9 @@ const YOUTH_PERIODS: u32 = 10;
 /// `mismatch_since` starts the exchange.
 const DIFFERING_MAX: usize = 1_024;
 
+/// The number of probe intervals after the return of a member in which every difference starts an exchange.
+const EAGER_PERIODS: u32 = 5;
+
 /// The reconciliation of one table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Sync {
@@ -39,6 +42,8 @@ pub(crate) struct Sync {
     found: bool,
     /// The time of the next exchange, as long as exchanges find something.
     due: Option<Time>,
+    /// Until this time every difference starts an exchange, because a member has returned.
+    eager_until: Time,
 }
 
 impl Sync {
@@ -53,6 +58,7 @@ impl Sync {
             settled: false,
             found: false,
             due: None,
+            eager_until: Time::ZERO,
         }
     }
 
@@ -60,6 +66,12 @@ impl Sync {
     pub(crate) fn start(&mut self, cx: &Ctx<'_>) {
         self.young_until = cx.now + cx.config.membership.probe_interval * YOUTH_PERIODS;
         self.settled = false;
+    }
+
+    /// Starts an exchange at every difference for a few seconds, because a partition may have healed (rule B26).
+    /// Otherwise each probe from this node's own side would restart the wait for a lasting difference.
+    pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
+        self.eager_until = cx.now + cx.config.membership.probe_interval * EAGER_PERIODS;
     }
 
     /// Cancels the next exchange, because the node has stopped.
@@ -115,7 +127,7 @@ impl Sync {
         self.settled |= cx.now >= self.young_until;
         let waited = cx.now.since(self.note_difference(sender, cx.now).min(all_since));
         // A first difference says nothing yet, whatever that time is.
-        if cx.now < self.young_until || !waited.is_zero() && waited > spread_time() {
+        if cx.now < self.young_until.max(self.eager_until) || !waited.is_zero() && waited > spread_time() {
             self.compare_with(tree, partner, cx);
         }
     }

@@ -4,16 +4,19 @@
 //! take a dozen reads from the other subsystems, each a possible cache miss. The results are therefore stored
 //! together, and stay valid until one of these subsystems is modified.
 
+use core::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
-use crate::api::boot::Boot;
+use crate::api::boot::{Boot, Phase};
+use crate::api::command::Answer;
 use crate::base::deadlines::soonest;
 use crate::base::time::Time;
 use crate::broadcast::Broadcast;
 use crate::config::{Config, ElectionMode};
 use crate::context::Ctx;
 use crate::election::Election;
-use crate::error::ConfigError;
+use crate::error::{ConfigError, Rejected};
 use crate::kv::Kv;
 use crate::locks::Locks;
 use crate::membership::Peers;
@@ -21,7 +24,7 @@ use crate::query::Queries;
 use crate::quorum::Quorum;
 use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Partner, TABLES};
 use crate::store::Store;
-use crate::wire::{KvSummary, Message};
+use crate::wire::{KvSummary, LeaseTrailer, Message};
 
 /// The subsystems above membership.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -175,7 +178,10 @@ impl UpperLayers {
             Message::Queries(message) => self.queries.on_message(from, message, peers, cx),
             Message::Scuttle(message) => self.store.on_message(from, message, peers, cx),
             Message::Quorum(message) => self.quorum.on_message(from, message, peers, cx),
-            Message::Election(message) => self.election.on_message(from, message, peers, cx),
+            Message::Election(message) => {
+                self.election.on_message(from, message, LeaseTrailer::default(), peers, cx)
+            }
+            Message::WithSummary(message, trailer) => self.election.on_message(from, message, *trailer, peers, cx),
             Message::Locks(message) => self.locks_mut(cx).on_message(from, message, peers, cx),
             Message::Swim(_) | Message::Forwarding(_) | Message::Unknown { .. } => {}
         }
@@ -222,13 +228,57 @@ impl UpperLayers {
         self.election.leads(cx.config, cx.now).filter(|_| cx.config.election.mode == ElectionMode::Lease)
     }
 
-    /// Passes the current leader to the locks, if they need it.
-    pub(super) fn follow_leader(&mut self, is_needed: bool, peers: Peers<'_>, cx: &Ctx<'_>) {
+    pub(super) fn lock(
+        &mut self,
+        name: &str,
+        ttl: Duration,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        self.quorum.must_take_locks(peers, cx)?;
+        self.locks_mut(cx).lock(name, ttl, peers, cx)
+    }
+
+    /// Passes the current leader to the locks, if they need it. On the leader, it also passes the summary of the
+    /// locks to the election, and the voters' acknowledgement back (rule E24).
+    pub(super) fn follow_leader(&mut self, is_needed: bool, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let lease = self.lease(cx);
         if is_needed || lease.is_some() || !self.locks.is_idle() {
             let leader = self.election.leader(peers, cx);
-            self.locks.follow(lease, leader, peers, cx);
+            self.locks.follow(lease, || self.election.take_inherited(), cx);
+            self.locks.follow_leader(leader, peers, cx);
         }
+        // A sole voter acknowledges immediately, and its grants can change the summary again.
+        while lease.is_some() {
+            self.pass_summary(cx);
+            let version = self.election.publish_summary(peers, cx);
+            if !self.locks_mut(cx).on_acknowledged(version, peers, cx) {
+                break;
+            }
+        }
+    }
+
+    fn pass_summary(&mut self, cx: &mut Ctx<'_>) {
+        if let Some((version, summary)) = self.locks_mut(cx).take_summary(cx) {
+            self.election.set_summary(version, &summary);
+        }
+    }
+
+    /// Makes the summary exact before the lease is released, so that the successor blocks no free name.
+    pub(super) fn prepare_handover(&mut self, cx: &mut Ctx<'_>) {
+        self.locks_mut(cx).cancel_pending_grants(cx.now);
+        self.pass_summary(cx);
+    }
+
+    /// Skips the waits that protect against earlier processes of this cluster (rule E25).
+    pub(super) fn declare_new_cluster(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> Result<Answer, Rejected> {
+        if peers.phase() != Phase::Idle || self.quorum.rosters.is_restored || self.election.has_ballot() {
+            return Err(Rejected::NotNew);
+        }
+        self.election.declare_new_cluster(cx.now);
+        self.quorum.is_new_cluster = true;
+        self.kv.is_new_cluster = true;
+        Ok(Answer::Done)
     }
 
     pub(super) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {

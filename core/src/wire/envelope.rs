@@ -219,6 +219,15 @@ impl<'a> Messages<'a> {
         messages.filter(|(tag, _)| Kind::Alive.tag() == Some(*tag)).map(|(_, body)| body)
     }
 
+    /// Returns the next message like `next`, but keeps the lock summary of an election message.
+    #[inline]
+    pub fn next_whole(&mut self) -> Option<Result<Message<'a>, DecodeError>> {
+        let mut reader = self.reader;
+        let message = self.next()?;
+        let Ok(message @ Message::Election(_)) = message else { return Some(message) };
+        Some(reader.message().map(|(_, body)| message.with_trailer(body)))
+    }
+
     /// The probe of a settled group, if it is all there is.
     #[inline]
     pub(crate) fn lone_probe(&self) -> Option<LoneProbe> {

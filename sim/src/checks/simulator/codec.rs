@@ -15,9 +15,9 @@ pub(crate) struct Codec {
 impl Codec {
     fn round_trip(&mut self, bytes: &[u8]) -> Result<(), String> {
         let header = wire::describe(bytes).map_err(|error| error.to_string())?.header;
-        let datagram = wire::open(bytes, header.cluster).map_err(|error| error.to_string())?;
+        let mut datagram = wire::open(bytes, header.cluster).map_err(|error| error.to_string())?;
         self.messages.clear();
-        for message in datagram.messages {
+        while let Some(message) = datagram.messages.next_whole() {
             match message {
                 Ok(Message::Unknown { tag }) => {
                     return Err(format!("sent a message with unknown tag {tag}"));

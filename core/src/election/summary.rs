@@ -1,0 +1,176 @@
+//! How the summary of the held locks passes from a leader through the voters to its successor (rule E24).
+//!
+//! ```text
+//! lock table ─► `Publisher` ── renewal ─► `Keeper` of each voter ── vote on Prepare ─► `Promises` ─► next lock table
+//! ```
+//!
+//! A voter has either no summary, or one that is at least as recent as each renewal that it has granted. A
+//! successor that gets a summary from every voter of its majority therefore knows all locks that may be held.
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+
+use super::acceptor::{Ask, Owner};
+use crate::base::id::NodeId;
+use crate::wire::{LeaseTrailer, LockSummary, Step};
+
+/// The summary that a voter stores.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Keeper {
+    /// The owner and the round of the lease that the summary belongs to, and the ticket of its latest request.
+    lease: Option<(Owner, u64)>,
+    ticket: u64,
+    /// Changes at each reset. A request that echoes it was sent after the reset, by a process that was leading.
+    cookie: u64,
+    /// The encoded summary; empty if there is none.
+    summary: Vec<u8>,
+}
+
+impl Keeper {
+    /// Creates a voter without a summary. `random` must differ between processes.
+    pub(super) const fn new(random: u64) -> Self {
+        Self { lease: None, ticket: 0, cookie: random >> 2 | 1 << 63, summary: Vec::new() }
+    }
+
+    /// Drops the summary, and ignores the summaries of all requests that were sent until now.
+    pub(super) fn reset(&mut self) {
+        self.lease = None;
+        self.cookie += 1;
+        self.summary.clear();
+    }
+
+    /// Stores a summary that is known without a leader. The first accepted request replaces it.
+    pub(super) fn assume(&mut self, summary: Vec<u8>) {
+        self.reset();
+        self.summary = summary;
+    }
+
+    pub(super) fn summary(&self) -> &[u8] {
+        &self.summary
+    }
+
+    /// Handles a request. `is_accepted` is true if the voter has granted it, or abstains after its start.
+    pub(super) fn on_request(&mut self, owner: Owner, ask: Ask, is_accepted: bool, trailer: LeaseTrailer<'_>) {
+        let is_same_lease = self.lease == Some((owner, ask.round));
+        let is_fresh = trailer.cookie == self.cookie && trailer.summary.len() <= LockSummary::BYTES_MAX;
+        match ask.step {
+            Step::Propose if is_accepted && !is_same_lease => {
+                self.reset();
+                (self.lease, self.ticket) = (Some((owner, ask.round)), ask.ticket);
+            }
+            _ if !is_same_lease || ask.ticket <= self.ticket => {}
+            Step::Propose if is_accepted => self.store(ask.ticket, if is_fresh { trailer.summary } else { &[] }),
+            // No lock depends on a release, so one without a summary changes nothing.
+            Step::Release if is_fresh => self.store(ask.ticket, trailer.summary),
+            Step::PreVote | Step::Prepare | Step::Propose | Step::Release => {}
+        }
+    }
+
+    fn store(&mut self, ticket: u64, summary: &[u8]) {
+        self.ticket = ticket;
+        self.summary.clear();
+        self.summary.extend_from_slice(summary);
+    }
+
+    /// The trailer of the vote on a request, if it needs one.
+    pub(super) fn trailer(&self, step: Step, is_granted: bool) -> Option<LeaseTrailer<'_>> {
+        match step {
+            Step::Prepare if is_granted => Some(LeaseTrailer { cookie: 0, summary: &self.summary }),
+            Step::Propose => Some(LeaseTrailer { cookie: self.cookie, summary: &[] }),
+            Step::PreVote | Step::Prepare | Step::Release => None,
+        }
+    }
+}
+
+/// The summaries in the votes that have granted one Prepare.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Promises {
+    ticket: u64,
+    /// The maximum of the summaries, or `None` if a voter has none.
+    merged: Option<LockSummary>,
+}
+
+impl Promises {
+    pub(super) fn add(&mut self, ticket: u64, summary: &[u8]) {
+        if self.ticket != ticket {
+            *self = Self { ticket, merged: Some(LockSummary::default()) };
+        }
+        match (&mut self.merged, LockSummary::decode(summary)) {
+            (Some(merged), Some(summary)) => merged.merge(&summary),
+            (merged, _) => *merged = None,
+        }
+    }
+
+    /// Returns what the next lease inherits. Without a summary, any lock may be held.
+    pub(super) const fn take(&mut self) -> Option<LockSummary> {
+        self.merged.take()
+    }
+}
+
+/// The summary that a leader sends with its renewals. Each lease starts with a new publisher.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Publisher {
+    /// The encoded summary, which is empty while the leader does not know all locks, and its version.
+    summary: Vec<u8>,
+    version: u64,
+    cookies: SmallVec<[(NodeId, u64); 4]>,
+    /// Whether the summary or a cookie has changed since the last renewal was sent.
+    has_changed: bool,
+    /// The ticket and the version of the renewal that waits for its majority.
+    in_flight: Option<(u64, u64)>,
+    /// The greatest version that a majority has granted.
+    acknowledged: u64,
+}
+
+impl Publisher {
+    pub(super) fn set(&mut self, version: u64, summary: Vec<u8>) {
+        self.has_changed |= (self.version, &self.summary) != (version, &summary);
+        (self.version, self.summary) = (version, summary);
+    }
+
+    /// Notes the cookie in a vote. An outdated one is harmless: the voter then stores no summary, and sends its
+    /// cookie again.
+    pub(super) fn on_cookie(&mut self, voter: NodeId, cookie: u64) {
+        if cookie != 0 && !self.cookies.contains(&(voter, cookie)) {
+            self.cookies.retain(|(id, _)| *id != voter);
+            self.cookies.push((voter, cookie));
+            self.has_changed |= !self.summary.is_empty();
+        }
+    }
+
+    /// Whether a renewal must be sent now. Only one is in flight, because each discards the votes for the last.
+    pub(super) const fn is_due(&self) -> bool {
+        self.has_changed && self.in_flight.is_none()
+    }
+
+    pub(super) const fn on_sent(&mut self, ticket: u64) {
+        (self.in_flight, self.has_changed) = (Some((ticket, self.version)), false);
+    }
+
+    /// Handles the majority for the request with this ticket.
+    pub(super) fn on_granted(&mut self, ticket: u64) {
+        if let Some((_, version)) = self.in_flight.take_if(|(sent, _)| *sent == ticket) {
+            self.acknowledged = version;
+        }
+    }
+
+    /// Forgets the cookies and the renewal in flight, because the voters have changed.
+    pub(super) fn on_new_voters(&mut self) {
+        self.cookies.clear();
+        (self.in_flight, self.has_changed) = (None, !self.summary.is_empty());
+    }
+
+    pub(super) const fn acknowledged(&self) -> u64 {
+        self.acknowledged
+    }
+
+    pub(super) fn summary(&self) -> &[u8] {
+        &self.summary
+    }
+
+    pub(super) fn cookie(&self, voter: NodeId) -> u64 {
+        self.cookies.iter().find(|(id, _)| *id == voter).map_or(0, |(_, cookie)| *cookie)
+    }
+}

@@ -1,0 +1,164 @@
+//! The leader's counts of the locks that may be held, from which it makes the summary for the voters (rule E24).
+//!
+//! Names are counted by their hash. A collision can delay a grant, but cannot cause a wrong one.
+
+use alloc::borrow::ToOwned as _;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::time::Time;
+use crate::config::ElectionConfig;
+use crate::wire::{Counter, LockSummary};
+
+/// The longest reservation, in leases.
+const LEASES_MAX: u8 = 4;
+
+/// How long the leader reserves a lock after each request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Reservation {
+    /// The duration on the leader's clock. It covers the TTL and the time to stop, on the worst two clocks.
+    pub(super) lasts: Duration,
+    /// The duration rounded up to whole leases, for the summary.
+    pub(super) leases: u8,
+}
+
+impl Reservation {
+    /// Returns the reservation for a TTL. A TTL above the default is cut to it, as in the leader's response.
+    pub(super) fn for_ttl(ttl: Duration, settings: &ElectionConfig) -> Self {
+        let ttl = ttl.min(settings.lock_ttl());
+        let nominal = ttl + ttl / 3;
+        let leases = (1..LEASES_MAX).find(|leases| nominal <= settings.lease * u32::from(*leases));
+        Self { lasts: with_drift(nominal, settings), leases: leases.unwrap_or(LEASES_MAX) }
+    }
+
+    /// The reservation of a lock with the default TTL. No lock is reserved for longer.
+    pub(super) fn longest(settings: &ElectionConfig) -> Self {
+        Self::for_ttl(settings.lock_ttl(), settings)
+    }
+}
+
+fn with_drift(nominal: Duration, settings: &ElectionConfig) -> Duration {
+    ElectionConfig { lease: nominal, ..settings.clone() }.grant()
+}
+
+fn of_leases(leases: u8, settings: &ElectionConfig) -> Duration {
+    with_drift(settings.lease * leases.into(), settings)
+}
+
+/// Locks of earlier leaders that no holder has claimed yet, and the time by which all of them have expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Unclaimed {
+    count: u8,
+    until: Time,
+}
+
+/// The counts of one lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Counters {
+    /// Until this time any lock may be held, because the lease has inherited no summary.
+    unknown_until: Option<Time>,
+    unclaimed: BTreeMap<u16, Unclaimed>,
+    /// The number of locks that this leader counts, by counter and reservation in leases.
+    counted: BTreeMap<(u16, u8), u32>,
+    /// The locks that must be neither granted nor renewed before a majority has this version of the summary.
+    pending: BTreeMap<String, u64>,
+    /// Increases whenever a lock is counted, or counted for longer.
+    version: u64,
+    has_changed: bool,
+}
+
+impl Counters {
+    pub(super) fn inherit(summary: Option<&LockSummary>, settings: &ElectionConfig, now: Time) -> Self {
+        let unclaimed = |(index, Counter { count, leases })| {
+            (index, Unclaimed { count, until: now + of_leases(leases, settings) })
+        };
+        let mut counters = Self { has_changed: true, ..Self::default() };
+        match summary {
+            Some(summary) => counters.unclaimed.extend(summary.counters().map(unclaimed)),
+            None => counters.unknown_until = Some(now + of_leases(LEASES_MAX, settings)),
+        }
+        counters
+    }
+
+    fn is_unknown(&self, now: Time) -> bool {
+        self.unknown_until.is_some_and(|until| now < until)
+    }
+
+    /// Whether a lock of an earlier leader may be held under a name of this counter.
+    pub(super) fn may_be_held(&self, index: u16, now: Time) -> bool {
+        self.is_unknown(now) || self.unclaimed.get(&index).is_some_and(|locks| now < locks.until)
+    }
+
+    /// Handles the first claim of a name. Returns whether that frees the other names of its counter.
+    pub(super) fn on_first_claim(&mut self, index: u16) -> bool {
+        let Some(locks) = self.unclaimed.get_mut(&index).filter(|locks| locks.count < Counter::MANY) else {
+            return false;
+        };
+        locks.count -= 1;
+        self.has_changed = true;
+        locks.count == 0 && self.unclaimed.remove(&index).is_some()
+    }
+
+    /// Changes the reservation, in leases, with which a name is counted. 0 means that it is not counted.
+    pub(super) fn recount(&mut self, name: &str, index: u16, [before, after]: [u8; 2], now: Time) {
+        if before == after {
+            return;
+        }
+        self.has_changed = true;
+        if let Some(count) = self.counted.remove(&(index, before)).filter(|count| *count > 1) {
+            self.counted.insert((index, before), count - 1);
+        }
+        if after == 0 {
+            self.pending.remove(name);
+            return;
+        }
+        *self.counted.entry((index, after)).or_default() += 1;
+        // A leader that has inherited no summary has sent none, so a successor would wait for every lock.
+        if !self.is_unknown(now) {
+            self.version += 1;
+            self.pending.insert(name.to_owned(), self.version);
+        }
+    }
+
+    pub(super) fn is_pending(&self, name: &str) -> bool {
+        self.pending.contains_key(name)
+    }
+
+    /// Removes and returns the pending names that this version of the summary counts.
+    pub(super) fn take_pending(&mut self, version: u64) -> Vec<String> {
+        let names = self.pending.iter().filter(|(_, needed)| **needed <= version).map(|(name, _)| name.clone());
+        let names: Vec<String> = names.collect();
+        names.iter().for_each(|name| _ = self.pending.remove(name));
+        names
+    }
+
+    /// Forgets inherited locks that have expired. The remaining times of the others change the summary.
+    pub(super) fn expire(&mut self, now: Time) {
+        let has_ended = self.unknown_until.take_if(|until| *until <= now).is_some();
+        self.has_changed |= has_ended || !self.unclaimed.is_empty();
+        self.unclaimed.retain(|_, locks| now < locks.until);
+    }
+
+    /// Returns the summary and its version if it may have changed, and all locks are known.
+    pub(super) fn take_summary(&mut self, settings: &ElectionConfig, now: Time) -> Option<(u64, LockSummary)> {
+        if self.is_unknown(now) || !core::mem::take(&mut self.has_changed) {
+            return None;
+        }
+        let mut summary = LockSummary::default();
+        self.counted.iter().for_each(|((index, leases), count)| summary.add(*index, *count, *leases));
+        let ends = [1, 2, 3].map(|leases| now + of_leases(leases, settings));
+        for (index, Unclaimed { count, until }) in self.unclaimed.iter().filter(|(_, locks)| now < locks.until) {
+            let leases = (1..).zip(ends).find_map(|(leases, end)| (*until <= end).then_some(leases));
+            summary.add(*index, (*count).into(), leases.unwrap_or(LEASES_MAX));
+        }
+        Some((self.version, summary))
+    }
+
+    pub(super) fn counted(&self) -> usize {
+        self.counted.values().map(|count| *count as usize).sum()
+    }
+}

@@ -1,0 +1,176 @@
+//! The summary of the held locks, which lease messages carry after their fields (rule E24).
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::codec::Put as _;
+use super::sizes::MESSAGE_BYTES;
+
+/// The format that lists the index and the value of each counter that is not zero.
+const SPARSE: u8 = 1;
+/// The format that lists the values of all counters.
+const DENSE: u8 = 2;
+const SPARSE_ENTRY_BYTES: usize = 3;
+
+/// The bytes after the fields of a lease message. Earlier releases ignore them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LeaseTrailer<'a> {
+    /// In a vote, the voter's current cookie. In a request, the last cookie from that voter, or 0.
+    pub cookie: u64,
+    /// An encoded summary, or no bytes if the sender has none.
+    pub summary: &'a [u8],
+}
+
+impl<'a> LeaseTrailer<'a> {
+    pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let (cookie, summary) = bytes.split_first_chunk()?;
+        Some(Self { cookie: u64::from_le_bytes(*cookie), summary })
+    }
+
+    /// Appends the message that `encode` writes, and extends it by this trailer.
+    pub(super) fn encode_after(&self, encode: impl FnOnce(&mut Vec<u8>), out: &mut Vec<u8>) {
+        let start = out.len();
+        encode(out);
+        out.put_u64(self.cookie);
+        out.put(self.summary);
+        let len = u16::try_from(out.len() - start - MESSAGE_BYTES).expect("a summary fits in a datagram");
+        out[start + 1..start + MESSAGE_BYTES].copy_from_slice(&len.to_le_bytes());
+    }
+}
+
+impl fmt::Display for LeaseTrailer<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(summary) = LockSummary::decode(self.summary) else { return Ok(()) };
+        write!(f, ", locks: {}", summary.0.values().map(|counter| u32::from(counter.count)).sum::<u32>())
+    }
+}
+
+/// The locks whose names have one hash.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Counter {
+    /// The number of locks that may be held, up to [`MANY`](Self::MANY).
+    pub(crate) count: u8,
+    /// Their longest reservation, rounded up to 1 to 4 leases.
+    pub(crate) leases: u8,
+}
+
+impl Counter {
+    /// A count that stands for this or any greater number, and is therefore never decremented.
+    pub(crate) const MANY: u8 = 63;
+
+    const fn byte(self) -> u8 {
+        (self.leases - 1) << 6 | self.count
+    }
+
+    const fn of(byte: u8) -> Self {
+        Self { count: byte & Self::MANY, leases: (byte >> 6) + 1 }
+    }
+}
+
+/// The counters that are not zero, by their index.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct LockSummary(BTreeMap<u16, Counter>);
+
+impl LockSummary {
+    pub(crate) const COUNTERS: u16 = 1_024;
+    pub(crate) const BYTES_MAX: usize = 1 + Self::COUNTERS as usize;
+
+    pub(crate) fn counters(&self) -> impl Iterator<Item = (u16, Counter)> {
+        self.0.iter().map(|(index, counter)| (*index, *counter))
+    }
+
+    /// Counts further locks, which are reserved for at most `leases`.
+    pub(crate) fn add(&mut self, index: u16, count: u32, leases: u8) {
+        let counter = self.0.entry(index).or_default();
+        let sum = u8::try_from(count).map_or(u8::MAX, |count| count.saturating_add(counter.count));
+        *counter = Counter { count: sum.min(Counter::MANY), leases: counter.leases.max(leases) };
+    }
+
+    /// Raises each counter to that of another summary.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        for (index, Counter { count, leases }) in other.counters() {
+            let own = self.0.entry(index).or_default();
+            *own = Counter { count: own.count.max(count), leases: own.leases.max(leases) };
+        }
+    }
+
+    /// Returns the shorter of the two encodings.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        if self.0.len() * SPARSE_ENTRY_BYTES < usize::from(Self::COUNTERS) {
+            let mut bytes = Vec::from([SPARSE]);
+            for (index, counter) in self.counters() {
+                bytes.put_u16(index);
+                bytes.put_u8(counter.byte());
+            }
+            return bytes;
+        }
+        let values = (0..Self::COUNTERS).map(|index| self.0.get(&index).map_or(0, |counter| counter.byte()));
+        [DENSE].into_iter().chain(values).collect()
+    }
+
+    /// Returns `None` for no bytes, an unknown format or an invalid encoding. All mean that nothing is known.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut summary = Self::default();
+        let mut add = |index: u16, byte: u8| {
+            let Counter { count, leases } = Counter::of(byte);
+            if count > 0 {
+                summary.add(index, count.into(), leases);
+            }
+            (index < Self::COUNTERS).then_some(())
+        };
+        match bytes {
+            [SPARSE, entries @ ..] if entries.len().is_multiple_of(SPARSE_ENTRY_BYTES) => {
+                let mut entries = entries.chunks_exact(SPARSE_ENTRY_BYTES);
+                entries.try_for_each(|entry| add(u16::from_le_bytes([entry[0], entry[1]]), entry[2]))?;
+            }
+            [DENSE, values @ ..] if bytes.len() == Self::BYTES_MAX => {
+                (0..).zip(values).try_for_each(|(index, byte)| add(index, *byte))?;
+            }
+            _ => return None,
+        }
+        Some(summary)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::wire::{Election, LeaseVote, Message, forwardable};
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+        #[test]
+        fn decoding_inverts_encoding(locks in prop::collection::vec((0..1_024_u16, 1..99_u32, 1..=4_u8), 0..800)) {
+            let mut summary = LockSummary::default();
+            locks.into_iter().for_each(|(index, count, leases)| summary.add(index, count, leases));
+            let bytes = summary.encode();
+            prop_assert!(bytes.len() <= LockSummary::BYTES_MAX);
+            prop_assert_eq!(LockSummary::decode(&bytes), Some(summary));
+        }
+    }
+
+    #[test]
+    fn an_invalid_summary_is_no_summary() {
+        for bytes in [&[][..], &[9], &[SPARSE, 0], &[SPARSE, 0, 4, 1], &[DENSE, 1]] {
+            assert_eq!(LockSummary::decode(bytes), None, "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn an_empty_summary_adds_nine_bytes_that_earlier_decoders_ignore() {
+        let vote = Election::LeaseVote(LeaseVote { ticket: 1, granted: true, promised: 2, wait: 0 });
+        let summary = LockSummary::default().encode();
+        let whole = Message::WithSummary(vote, LeaseTrailer { cookie: 7, summary: &summary });
+        let (mut plain, mut bytes) = (Vec::new(), Vec::new());
+        Message::Election(vote).encode(&mut plain);
+        whole.encode(&mut bytes);
+        assert_eq!(bytes.len(), plain.len() + 9);
+        assert_eq!(Message::decode(bytes[0], &bytes[MESSAGE_BYTES..]), Ok(Message::Election(vote)));
+        assert_eq!(forwardable(&bytes), Some(whole));
+    }
+}
