@@ -17,6 +17,7 @@
 //! | Run a job on one member at a time | [`Bruit::lock`] |
 //! | Encrypt traffic and rotate keys | [`Builder::keyring`], [`Bruit::rotate_keys`] |
 //! | Keep state across restarts | [`Builder::state_dir`] |
+//! | Use another transport, or test without a network | [`Builder::socket`], [`MemoryNetwork`] |
 //! | Serve a readiness probe or metrics | [`Bruit::read`], [`Node::readiness`], [`Bruit::stats`] |
 //! | Shut down gracefully | [`Bruit::leave`], [`Bruit::leave_permanently`] |
 //!

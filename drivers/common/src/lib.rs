@@ -11,6 +11,7 @@
 //! | [`log`] | logs notices through `tracing` |
 //! | [`Readers`] | fans notices out to several readers |
 //! | [`Runtime`] | replaces time, randomness, DNS and sockets, for example in a simulation |
+//! | [`Socket`], [`MemoryNetwork`] | a custom transport, and an in-memory one for tests |
 //! | [`Messages`] | the delivered broadcasts of one topic |
 //! | [`Responses`] | the responses to one query |
 //! | [`View`] | a snapshot of all members, for readers that need no history |
@@ -34,6 +35,7 @@ pub mod journal;
 mod keyring;
 mod lock;
 pub mod log;
+mod memory;
 mod messages;
 mod names;
 mod notices;
@@ -62,6 +64,7 @@ pub use error::{JoinError, RotateError, StartError, ValueError};
 pub use follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
 pub use journal::{Journal, JournalError, JournalSettings};
 pub use keyring::{KeyFile, KeyFileError, Keys, Retire};
+pub use memory::MemoryNetwork;
 pub use messages::{Message, Messages};
 #[doc(hidden)]
 pub use names::split_list;

@@ -49,30 +49,49 @@ pub trait Runtime: fmt::Debug + Send + Sync + 'static {
     fn bind(&self, addr: SocketAddr) -> Waiting<'_, Arc<dyn Socket>>;
 }
 
-/// A datagram socket of a [`Runtime`]. A node uses one socket to send and receive.
+/// A custom transport for a node's datagrams. Pass it to a driver's `Builder::socket`, or return it from a
+/// [`Runtime`].
+///
+/// The transport may lose, delay, duplicate and reorder datagrams, but must keep their boundaries. Over a
+/// stream, such as TCP, send each datagram as one frame, and drop it if the peer's queue is full. The example
+/// `tcp` of `bruit-tokio` does so.
+///
+/// No method may block. Several threads may send concurrently. The node drops the socket after it has stopped
+/// and all its handles are dropped.
+#[doc(alias = "transport")]
 pub trait Socket: fmt::Debug + Send + Sync + 'static {
-    /// Returns the bound address.
+    /// Returns the address to which peers send. The node reads it once, when it starts.
+    ///
+    /// The node uses only peers of the same address family, or of both families if the IP address is `[::]`.
     ///
     /// # Errors
     ///
     /// Fails if the socket has no address.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 
-    /// Sends a datagram without blocking.
+    /// Sends a datagram of at most `Config::mtu` bytes without blocking, and returns its length.
     ///
     /// # Errors
     ///
-    /// Fails if the datagram cannot be sent. The node treats this as packet loss.
+    /// Fails if the datagram cannot be sent. The node treats this as packet loss, and counts it in
+    /// `DriverStats::send_errors`.
     fn try_send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize>;
 
-    /// Receives a datagram without blocking.
+    /// Receives a datagram without blocking, and returns its length and its sender. The buffer holds 64 KiB.
+    ///
+    /// **The sender must be the address at which the peer receives**, because the node replies to it. The
+    /// source port of an accepted TCP connection is not that address.
     ///
     /// # Errors
     ///
     /// Returns [`WouldBlock`](io::ErrorKind::WouldBlock) if no datagram is available.
     fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
-    /// Waits until a datagram may have arrived.
+    /// Waits until a datagram may have arrived. An error stops the node.
+    ///
+    /// The future must complete if a datagram has arrived since the last `WouldBlock`, even if that was before
+    /// this call. The node may drop the future at any time. The blocking driver polls it on the node's
+    /// thread, outside any async runtime.
     fn readable(&self) -> Waiting<'_, ()>;
 }
 

@@ -18,6 +18,7 @@
 //! An implementation adds a `WakeUp`, an event loop and the handle's waiting methods. The loop sleeps until a
 //! datagram arrives, `Turn::sleep` elapses or `WakeUp::wake_loop` is called.
 
+mod custom;
 mod gso;
 mod handle;
 mod lock;
@@ -75,9 +76,11 @@ pub mod exports {
     pub use crate::follow::{KvUpdate, StoreUpdate};
     pub use crate::journal::JournalSettings;
     pub use crate::keyring::{KeyFile, Retire};
+    pub use crate::memory::MemoryNetwork;
     pub use crate::messages::Message;
     pub use crate::notices::{DriverNotice, RecvError};
     pub use crate::responses::{QueryEnd, Response};
+    pub use crate::runtime::{Socket, Waiting};
     pub use crate::sources::Source;
     pub use crate::trouble::Trouble;
     pub use crate::udp::{Direction, DriverStats, Interface, LeftForGood, Status, Traced};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bruit_core::Config;
 use bruit_driver::udp::{Opened, Setup, Turn, accept_runs};
-use bruit_driver::{Keys, Runtime, StartError};
+use bruit_driver::{Keys, Runtime, Socket, StartError};
 use tokio::net::UdpSocket;
 
 use crate::event_loop::{EventLoop, Receivers};
@@ -23,6 +23,7 @@ pub struct Builder {
     voters: Option<Vec<String>>,
     gso: Option<bool>,
     runtime: Option<Arc<dyn Runtime>>,
+    socket: Option<Arc<dyn Socket>>,
 }
 
 /// # Creating a node
@@ -64,15 +65,18 @@ impl Bruit {
 }
 
 impl Builder {
-    bruit_driver::builder_methods!(keys, voters, gso, runtime);
+    bruit_driver::builder_methods!(keys, voters, gso, runtime, socket);
     bruit_driver::voters_method!();
     bruit_driver::gso_method!();
+    bruit_driver::socket_method!();
 
     /// Runs the node in a custom [`Runtime`], such as a simulation, instead of on the operating system.
     ///
     /// [`use_runtime`](crate::use_runtime) sets the runtime for all nodes that a thread starts. The state
     /// directory, journal, key file and peers file still use the real file system and separate threads, so
     /// runs that use them are not deterministic.
+    ///
+    /// A [custom socket](Self::socket) takes precedence over the runtime's sockets.
     pub fn runtime(mut self, runtime: Arc<dyn Runtime>) -> Self {
         self.runtime = Some(runtime);
         self
@@ -93,7 +97,8 @@ impl Builder {
         self.start_at(BindTarget::Addr(addr.to_string())).await
     }
 
-    /// Binds a free port on all interfaces and spawns the node's task.
+    /// Binds a free port on all interfaces, unless there is a [custom socket](Self::socket), and spawns the
+    /// node's task.
     ///
     /// # Errors
     ///
@@ -123,10 +128,21 @@ impl Builder {
     }
 
     async fn start_at(self, place: BindTarget) -> Result<(Bruit, Notices), StartError> {
-        let Self { setup, keys, voters, gso, runtime } = self;
-        if let Some(runtime) = runtime.or_else(runtime::of_thread) {
+        let Self { setup, keys, voters, gso, runtime, socket } = self;
+        let runtime = runtime.or_else(runtime::of_thread);
+        if let Some(socket) = socket {
+            let (receivers, is_simulated) = (Receivers::Custom(Arc::clone(&socket)), runtime.is_some());
+            let addr = match place {
+                BindTarget::Addr(addr) => addr,
+                BindTarget::Port(port) => format!("0.0.0.0:{port}"),
+            };
+            let create =
+                move || Ok(setup.open_custom(socket, &addr, runtime)?.with_keys(keys)?.with_voters(voters));
+            return run(if is_simulated { create()? } else { open(create).await? }, receivers);
+        }
+        if let Some(runtime) = runtime {
             let (opened, socket) = runtime::open(setup, place, runtime).await?;
-            return run(opened.with_keys(keys)?.with_voters(voters), Receivers::Runtime(socket));
+            return run(opened.with_keys(keys)?.with_voters(voters), Receivers::Custom(socket));
         }
         let mut opened = open(move || {
             let opened = match place {

@@ -25,7 +25,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 #[derive(Debug)]
 pub(crate) enum Receivers {
     System(Vec<UdpSocket>),
-    Runtime(Arc<dyn Socket>),
+    Custom(Arc<dyn Socket>),
 }
 
 #[derive(Debug)]
@@ -55,22 +55,26 @@ impl EventLoop {
                 Sockets::Drained => {
                     let timeout = self.turn.sleep().unwrap_or(SLEEP_MAX).min(SLEEP_MAX);
                     sleep.as_mut().reset(Instant::now() + timeout);
-                    if self.wait(sleep.as_mut()).await.is_err() {
-                        self.turn.shared().count_receive_error();
-                        break; // The runtime is shutting down.
+                    if let Err(error) = self.wait(sleep.as_mut()).await {
+                        // A custom socket has failed, or the runtime is shutting down.
+                        match self.sockets {
+                            Receivers::Custom(_) => self.turn.shared().on_socket_failure(&error),
+                            Receivers::System(_) => self.turn.shared().count_receive_error(),
+                        }
+                        break;
                     }
                 }
             }
             sockets = match &self.sockets {
                 Receivers::System(sockets) => self.turn.read_runs(sockets, try_receive),
-                Receivers::Runtime(socket) => {
+                Receivers::Custom(socket) => {
                     self.turn.read(slice::from_ref(socket), |socket, buffer| socket.try_recv_from(buffer))
                 }
             };
             self.turn.tick_if_due();
         }
         let writes = self.turn.shared().stop_node();
-        if let Receivers::Runtime(_) = self.sockets {
+        if self.turn.shared().lock().runtime().is_some() {
             // A thread would end at another time in each run.
             return drop(writes);
         }
@@ -83,7 +87,7 @@ impl EventLoop {
     async fn wait(&self, mut sleep: Pin<&mut Sleep>) -> io::Result<()> {
         let mut woken = pin!(self.turn.shared().wake_up().woken());
         let mut readable =
-            if let Receivers::Runtime(socket) = &self.sockets { Some(socket.readable()) } else { None };
+            if let Receivers::Custom(socket) = &self.sockets { Some(socket.readable()) } else { None };
         poll_fn(|cx| {
             let mut awake = woken.as_mut().poll(cx).is_ready() || sleep.as_mut().poll(cx).is_ready();
             match (&self.sockets, &mut readable) {
@@ -92,8 +96,8 @@ impl EventLoop {
                         awake |= is_ready(socket.poll_recv_ready(cx))?;
                     }
                 }
-                (Receivers::Runtime(_), Some(readable)) => awake |= is_ready(readable.as_mut().poll(cx))?,
-                (Receivers::Runtime(_), None) => {}
+                (Receivers::Custom(_), Some(readable)) => awake |= is_ready(readable.as_mut().poll(cx))?,
+                (Receivers::Custom(_), None) => {}
             }
             if awake { Poll::Ready(Ok(())) } else { Poll::Pending }
         })

@@ -54,6 +54,8 @@
 //! [`Bruit::leave`] leaves the cluster gracefully. If you drop the last handle without leaving, the other
 //! members treat the node as crashed.
 //!
+//! [`Builder::socket`] replaces UDP with your own transport, or with a [`MemoryNetwork`] in tests.
+//!
 //! The driver contains no protocol logic. It adds DNS resolution and a peers file (both refreshed while the
 //! node runs), a state directory, a journal and counters of operating system errors.
 //!
@@ -83,8 +85,8 @@ mod views;
 mod wake;
 mod watch;
 
+pub use bruit_driver::Runtime;
 pub use bruit_driver::udp::exports::*;
-pub use bruit_driver::{Runtime, Socket, Waiting};
 pub use builder::Builder;
 pub use follow::{Follow, KvWatch};
 pub use handle::Bruit;

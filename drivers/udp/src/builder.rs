@@ -1,17 +1,18 @@
 //! The start of a node, with its builder for more settings than a name and an address.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::thread;
 
 use bruit_core::Config;
 use bruit_driver::udp::{Opened, Setup, Turn, accept_runs};
-use bruit_driver::{Keys, Notices, StartError};
+use bruit_driver::{Keys, Notices, Socket, StartError};
 use mio::net::UdpSocket;
 use mio::{Interest, Poll, Token, Waker};
 
-use crate::event_loop::EventLoop;
+use crate::event_loop::{EventLoop, Receivers};
 use crate::handle::Bruit;
-use crate::wake::ThreadWakeUp;
+use crate::wake::{PollWaker, ThreadWakeUp};
 
 /// The token of the waker. The token of a socket is its index.
 const WAKER: Token = Token(usize::MAX);
@@ -24,6 +25,7 @@ pub struct Builder {
     keys: Option<Keys>,
     voters: Option<Vec<String>>,
     gso: Option<bool>,
+    socket: Option<Arc<dyn Socket>>,
 }
 
 /// # Creating a node
@@ -60,9 +62,10 @@ impl Bruit {
 }
 
 impl Builder {
-    bruit_driver::builder_methods!(keys, voters, gso);
+    bruit_driver::builder_methods!(keys, voters, gso, socket);
     bruit_driver::voters_method!();
     bruit_driver::gso_method!();
+    bruit_driver::socket_method!();
 
     /// Binds `addr` (`host:port`; port 0 picks a free port) and spawns the node's thread. The node sends
     /// nothing until you call [`Bruit::join`] or [`Bruit::start`].
@@ -76,15 +79,15 @@ impl Builder {
         reason = "callers pass an address or a string, without a reference"
     )]
     pub fn start(self, addr: impl ToString) -> Result<(Bruit, Notices), StartError> {
-        run(self
-            .setup
-            .open(&addr.to_string())?
-            .with_keys(self.keys)?
-            .with_voters(self.voters)
-            .with_gso(self.gso))
+        let opened = match self.socket.clone() {
+            Some(socket) => self.setup.open_custom(socket, &addr.to_string(), None)?,
+            None => self.setup.open(&addr.to_string())?,
+        };
+        run(opened.with_keys(self.keys)?.with_voters(self.voters).with_gso(self.gso), self.socket)
     }
 
-    /// Binds a free port on all interfaces and spawns the node's thread.
+    /// Binds a free port on all interfaces, unless there is a [custom socket](Self::socket), and spawns the
+    /// node's thread.
     ///
     /// # Errors
     ///
@@ -102,11 +105,15 @@ impl Builder {
     ///
     /// See [`start`](Self::start).
     pub fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
-        run(self.setup.open_on_port(port)?.with_keys(self.keys)?.with_voters(self.voters).with_gso(self.gso))
+        if self.socket.is_some() {
+            return self.start(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
+        }
+        let opened = self.setup.open_on_port(port)?;
+        run(opened.with_keys(self.keys)?.with_voters(self.voters).with_gso(self.gso), None)
     }
 }
 
-fn run(mut opened: Opened) -> Result<(Bruit, Notices), StartError> {
+fn run(mut opened: Opened, custom: Option<Arc<dyn Socket>>) -> Result<(Bruit, Notices), StartError> {
     let poll = Poll::new().map_err(|source| StartError::system("create a poller", source))?;
     let waker =
         Waker::new(poll.registry(), WAKER).map_err(|source| StartError::system("create a waker", source))?;
@@ -117,6 +124,11 @@ fn run(mut opened: Opened) -> Result<(Bruit, Notices), StartError> {
             .register(socket, Token(i), Interest::READABLE)
             .map_err(|source| StartError::system("watch the socket", source))?;
     }
+    let waker = Arc::new(PollWaker(waker));
+    let sockets = match custom {
+        Some(socket) => Receivers::Custom(socket, Arc::clone(&waker).into()),
+        None => Receivers::System(sockets),
+    };
     let (shared, notices) = opened.run(ThreadWakeUp::new(waker))?;
     let event_loop = EventLoop::new(Turn::new(Arc::clone(&shared)), sockets, poll);
     let thread = thread::Builder::new()

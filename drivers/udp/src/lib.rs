@@ -44,6 +44,8 @@
 //! [`Bruit::leave`] leaves the cluster gracefully. If you drop the last handle without leaving, the other
 //! members treat the node as crashed.
 //!
+//! [`Builder::socket`] replaces UDP with your own transport, or with a [`MemoryNetwork`] in tests.
+//!
 //! The driver contains no protocol logic. It adds DNS resolution and a peers file (both refreshed while the
 //! node runs), a state directory, a journal and counters of operating system errors.
 #![forbid(unsafe_code)]

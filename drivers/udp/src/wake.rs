@@ -1,32 +1,47 @@
 //! Wakes the loop's thread, and lets callers on other threads wait for the node.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Condvar, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
+use std::task::Wake;
 use std::time::{Duration, Instant};
 
 use bruit_driver::Driver;
 use bruit_driver::udp::{Shared, WakeUp};
 use mio::Waker;
 
+/// Interrupts the loop's poller. A poller can have only one waker, which the handles and a custom socket share.
+#[derive(Debug)]
+pub(crate) struct PollWaker(pub(crate) Waker);
+
+impl Wake for PollWaker {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        // It fails only when the loop has ended, and then there is nothing to wake.
+        let _ = self.0.wake();
+    }
+}
+
 /// Wakes the loop by its poller, and callers by a condition variable.
 #[derive(Debug)]
 pub(crate) struct ThreadWakeUp {
-    waker: Waker,
+    waker: Arc<PollWaker>,
     changed: Condvar,
     /// The callers that wait, counted with the mutex held. To wake nobody would cost a system call.
     callers: AtomicUsize,
 }
 
 impl ThreadWakeUp {
-    pub(crate) const fn new(waker: Waker) -> Self {
+    pub(crate) const fn new(waker: Arc<PollWaker>) -> Self {
         Self { waker, changed: Condvar::new(), callers: AtomicUsize::new(0) }
     }
 }
 
 impl WakeUp for ThreadWakeUp {
     fn wake_loop(&self) {
-        // It fails only when the loop has ended, and then there is nothing to wake.
-        let _ = self.waker.wake();
+        self.waker.wake_by_ref();
     }
 
     fn wake_callers(&self, _: &Driver) {

@@ -37,6 +37,11 @@ impl Multicast {
         if !self.group.ip().is_multicast() || self.group.port() == 0 {
             return Err(invalid("a group needs a multicast address and a port"));
         }
+        if !own.is_of_system() {
+            let text = "a custom socket does not support multicast; join through seed addresses instead, \
+                        and do not name a group in `Builder::multicast` or `broadcast.first`";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, text));
+        }
         if !own.reaches(self.group) {
             return Err(invalid("the node is bound to an address of the other family"));
         }

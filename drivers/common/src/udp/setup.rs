@@ -76,11 +76,11 @@ impl Setup {
     /// # Errors
     /// See [`open`](Self::open). A custom runtime does not support multicast.
     pub fn open_in(self, runtime: Arc<dyn Runtime>, socket: Arc<dyn Socket>) -> Result<Opened, StartError> {
-        let socket = NodeSocket::of_runtime(socket);
+        let socket = NodeSocket::custom(socket);
         self.open_on(socket.map_err(|source| StartError::system("use the socket", source))?, Some(runtime))
     }
 
-    fn open_on(
+    pub(super) fn open_on(
         mut self,
         mut socket: NodeSocket,
         runtime: Option<Arc<dyn Runtime>>,
@@ -91,7 +91,7 @@ impl Setup {
             addr.set_port(bound.port());
         }
         let mut receivers = Vec::new();
-        if runtime.is_none() {
+        if socket.is_of_system() {
             receivers
                 .push(socket.receiver().map_err(|source| StartError::system("clone the socket", source))?);
         }

@@ -366,6 +366,12 @@ impl<W: WakeUp> Shared<W> {
         self.receive_errors.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Counts and logs the error with which waiting for a datagram has failed. The loop must then exit.
+    pub fn on_socket_failure(&self, error: &io::Error) {
+        self.count_receive_error();
+        tracing::error!(target: "bruit::network", %error, "the socket has failed, so the node stops");
+    }
+
     /// The driver's counters.
     pub fn stats(&self) -> DriverStats {
         DriverStats {

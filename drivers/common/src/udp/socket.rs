@@ -23,7 +23,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 enum Transport {
     System(UdpSocket),
-    Runtime(Arc<dyn Socket>),
+    Custom(Arc<dyn Socket>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,12 +73,16 @@ impl NodeSocket {
         self.uses_gso = false;
     }
 
-    /// A socket of a runtime.
-    pub(crate) fn of_runtime(socket: Arc<dyn Socket>) -> io::Result<Self> {
+    /// Wraps the socket of an application or of a runtime.
+    pub(crate) fn custom(socket: Arc<dyn Socket>) -> io::Result<Self> {
         let local = plain(socket.local_addr()?);
-        let family = if local.is_ipv4() { Family::V4 } else { Family::V6 };
+        let family = match local {
+            SocketAddr::V4(_) => Family::V4,
+            SocketAddr::V6(v6) if v6.ip().is_unspecified() => Family::Both,
+            SocketAddr::V6(_) => Family::V6,
+        };
         Ok(Self {
-            socket: Transport::Runtime(socket),
+            socket: Transport::Custom(socket),
             local,
             family,
             link: 0,
@@ -91,8 +95,8 @@ impl NodeSocket {
     fn system(&self) -> io::Result<&UdpSocket> {
         match &self.socket {
             Transport::System(socket) => Ok(socket),
-            Transport::Runtime(_) => {
-                Err(io::Error::new(io::ErrorKind::Unsupported, "not supported by a custom runtime's socket"))
+            Transport::Custom(_) => {
+                Err(io::Error::new(io::ErrorKind::Unsupported, "not supported by a custom socket"))
             }
         }
     }
@@ -219,10 +223,9 @@ impl NodeSocket {
     }
 
     pub(crate) fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
-        let to = self.receiver_of(to);
         match &self.socket {
-            Transport::System(socket) => socket.send_to(bytes, to),
-            Transport::Runtime(socket) => socket.try_send_to(bytes, to),
+            Transport::System(socket) => socket.send_to(bytes, self.receiver_of(to)),
+            Transport::Custom(socket) => socket.try_send_to(bytes, to),
         }
         .map(drop)
     }

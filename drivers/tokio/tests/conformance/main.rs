@@ -11,6 +11,8 @@ mod network;
 mod readers;
 mod restart;
 mod support;
+mod tcp;
+mod transport;
 
 /// Defines one test for each scenario and each cluster. A scenario takes the kinds of three nodes.
 macro_rules! conformance {
@@ -66,6 +68,10 @@ conformance! {
     network::members_over_ipv6,
     network::a_member_joins_through_a_service_address_that_leads_back_to_it,
     network::what_arrives_at_a_new_port_reaches_the_node,
+    transport::a_memory_network_partitions_and_heals,
+    transport::a_custom_socket_keeps_names_keys_and_the_state_directory,
+    transport::a_custom_socket_refuses_multicast_and_other_addresses,
+    transport::a_custom_socket_wakes_an_idle_node_and_stops_it_by_failing,
     multicast::a_group_is_received_and_the_answer_goes_to_the_senders_own_address,
     multicast::a_group_over_ipv6,
     multicast::a_group_on_the_nodes_own_port_needs_no_second_socket,

@@ -11,7 +11,7 @@ use bruit_tokio::core::wire::Kind as MessageKind;
 use bruit_tokio::{
     Answer, Broadcast, BroadcastConfig, Command, Config, DriverNotice, DriverStats, ElectionMode, Interface,
     JoinError, JournalSettings, LeftForGood, Member, MemberChange, Message, MessageId, NodeId, Notice, Query,
-    QueryEnd, RecvError, Rejected, Response, Source, StartError, Stats, Status, Traced, View,
+    QueryEnd, RecvError, Rejected, Response, Socket, Source, StartError, Stats, Status, Traced, View,
 };
 use tokio::runtime;
 use tokio::sync::oneshot;
@@ -40,6 +40,7 @@ pub(crate) struct Options {
     pub(crate) broadcast: Option<BroadcastConfig>,
     pub(crate) election: Option<ElectionMode>,
     pub(crate) keys: Option<Keys>,
+    pub(crate) socket: Option<Arc<dyn Socket>>,
     /// The names of the voters, and the length of their lease.
     pub(crate) voters: Option<(Vec<&'static str>, Duration)>,
 }
@@ -82,6 +83,9 @@ macro_rules! builder {
             Some(Keys::File(path)) => builder = builder.keyring(path),
             Some(Keys::Given(keyring)) => builder = builder.keys(keyring),
             None => {}
+        }
+        if let Some(socket) = $options.socket {
+            builder = builder.socket(socket);
         }
         if let Some(max) = $options.notices_max {
             builder = builder.notices_max(max);
@@ -374,7 +378,7 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    fn start(mut builder: runtime::Builder) -> Self {
+    pub(crate) fn start(mut builder: runtime::Builder) -> Self {
         let runtime = builder.worker_threads(2).enable_all().build().expect("a runtime");
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();

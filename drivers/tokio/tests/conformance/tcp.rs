@@ -1,0 +1,153 @@
+//! The transport of the example `tcp`: a cluster of both drivers runs over it, and its limits hold.
+
+#[path = "../../examples/tcp/socket.rs"]
+mod socket;
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bruit_tokio::{MemberChange, Notice, Socket};
+use tokio::runtime;
+
+use self::socket::{Limits, TcpTransport};
+use crate::support::{Host, Kind, Options, SOON, until, wait, wait_change};
+use crate::transport::{has, join_all, put, start_on};
+
+const SHORT: Duration = Duration::from_millis(50);
+/// Longer than a test waits, so that this timeout cannot make a test pass.
+const NEVER: Duration = Duration::from_secs(3_600);
+
+fn host() -> Host {
+    Host::start(runtime::Builder::new_current_thread())
+}
+
+fn transport(host: &Host, port: u16, limits: Limits) -> io::Result<Arc<dyn Socket>> {
+    host.handle.block_on(async {
+        let listener = tokio::net::TcpListener::bind(("127.0.0.1", port)).await?;
+        Ok(TcpTransport::start(listener, limits)? as Arc<dyn Socket>)
+    })
+}
+
+/// A transport on a free port, and the runtime that it needs.
+fn start(limits: Limits) -> (Arc<dyn Socket>, Host) {
+    let host = host();
+    (transport(&host, 0, limits).expect("bound"), host)
+}
+
+fn patient() -> Limits {
+    Limits { stall: NEVER, idle: NEVER, ..Limits::default() }
+}
+
+fn connect(socket: &dyn Socket, bytes: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(socket.local_addr().expect("an address")).expect("connected");
+    stream.write_all(bytes).expect("written");
+    stream
+}
+
+/// Waits until the other end closes the connection.
+#[track_caller]
+fn assert_closed(mut stream: TcpStream) {
+    stream.set_read_timeout(Some(SOON)).expect("set");
+    let end = stream.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
+    assert!(matches!(end, Ok(_) | Err(ErrorKind::ConnectionReset)), "{end:?}");
+}
+
+/// A listener that never reads.
+fn silent_peer() -> (TcpListener, SocketAddr) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
+    let addr = listener.local_addr().expect("an address");
+    (listener, addr)
+}
+
+const GREETING: &[u8] = b"\0\x15bruit-tcp/1 0.0.0.0:7";
+
+#[test]
+fn a_cluster_over_tcp_broadcasts_replicates_and_survives_a_crash() {
+    let host = host();
+    let start = |kind, name, socket| start_on(kind, name, socket, Options::default());
+    let nodes = [(Kind::Udp, "a"), (Kind::TokioOne, "b"), (Kind::TokioMany, "c")]
+        .map(|(kind, name)| start(kind, name, transport(&host, 0, Limits::default()).expect("bound")));
+    join_all(&nodes);
+    let [mut a, mut b, mut c] = nodes;
+
+    let large: Vec<u8> = (0..=250).cycle().take(64 * 1_024).collect();
+    a.broadcast("large", large.clone()).expect("accepted");
+    for node in [&mut a, &mut b, &mut c] {
+        wait(
+            node,
+            "the broadcast",
+            |notice| matches!(notice, Notice::Delivered { payload, .. } if **payload == *large),
+        );
+    }
+    put(&b, "colour", "red");
+    until("the write replicates", || has(&a, "colour", "red") && has(&c, "colour", "red"));
+
+    let (id, port) = (c.id(), c.local_addr().port());
+    c.stop();
+    drop(c);
+    wait_change(&mut a, id, MemberChange::Down);
+    wait_change(&mut b, id, MemberChange::Down);
+    put(&a, "colour", "blue");
+    let c = start(Kind::Udp, "c", transport(&host, port, Limits::default()).expect("the port is free again"));
+    c.join([a.local_addr()]).expect("joins");
+    until("the restarted member catches up", || has(&c, "colour", "blue"));
+    until("all are members again", || [&a, &b, &c].iter().all(|node| node.status().members == 3));
+}
+
+#[test]
+fn the_sender_is_the_listening_address_and_connections_above_the_limit_are_closed() {
+    let (socket, _host) = start(Limits { connections: 1, ..patient() });
+    let _first = connect(&*socket, &[GREETING, b"\0\x02hi"].concat());
+    let from = SocketAddr::from(([127, 0, 0, 1], 7));
+    until("the frame arrives", || {
+        socket.try_recv_from(&mut [0; 8]).is_ok_and(|received| received == (2, from))
+    });
+    assert_closed(connect(&*socket, b""));
+
+    let (first, second) = (silent_peer(), silent_peer());
+    assert!(socket.try_send_to(b"x", first.1).is_ok());
+    assert!(socket.try_send_to(b"x", second.1).is_err());
+    drop(first.0.accept().expect("connected"));
+    until("a closed connection frees its slot", || socket.try_send_to(b"x", second.1).is_ok());
+}
+
+#[test]
+fn a_bad_greeting_or_an_oversized_frame_closes_the_connection() {
+    let (socket, _host) = start(patient());
+    assert_closed(connect(&*socket, b"\0\x05hello"));
+    assert_closed(connect(&*socket, &[GREETING, &4_097_u16.to_be_bytes()].concat()));
+    assert!(socket.try_send_to(&[0; 4_097], socket.local_addr().expect("an address")).is_err());
+}
+
+#[test]
+fn stalled_and_idle_connections_are_closed() {
+    let (socket, _host) = start(Limits { stall: SHORT, ..patient() });
+    assert_closed(connect(&*socket, b""));
+    assert_closed(connect(&*socket, &[GREETING, b"\0\x02h"].concat()));
+
+    let (socket, _host) = start(Limits { stall: SHORT, idle: SHORT, ..patient() });
+    assert_closed(connect(&*socket, GREETING));
+
+    let ((socket, _host), (peer, addr)) = (start(Limits { idle: SHORT, ..patient() }), silent_peer());
+    socket.try_send_to(b"x", addr).expect("queued");
+    assert_closed(peer.accept().expect("connected").0);
+}
+
+#[test]
+fn a_peer_that_does_not_read_fills_its_queue_and_is_reconnected() {
+    let (socket, _host) = start(Limits { queue: 4, frame_bytes: 60_000, stall: SHORT, ..patient() });
+    let (peer, addr) = silent_peer();
+    peer.set_nonblocking(true).expect("set");
+    let (started, mut connections, mut dropped) = (Instant::now(), Vec::new(), 0);
+    while connections.len() < 2 || dropped == 0 {
+        assert!(started.elapsed() < SOON, "{} connections, {dropped} dropped", connections.len());
+        if let Err(error) = socket.try_send_to(&vec![0; 60_000], addr) {
+            assert_eq!(error.kind(), ErrorKind::WouldBlock);
+            dropped += 1;
+            std::thread::yield_now();
+        }
+        connections.extend(peer.accept());
+    }
+}
