@@ -16,6 +16,7 @@ documents! {
     PageEmbedding: "../docs/embedding.md",
     PageSimulator: "../docs/simulator.md",
     PageSimulatorReference: "../docs/simulator-reference.md",
+    PageFuzzing: "../docs/fuzzing.md",
     PageBroadcast: "../docs/broadcast.md",
     PageStore: "../docs/store.md",
     PageLeaderAndLocks: "../docs/leader-and-locks.md",

@@ -44,7 +44,7 @@ fn the_program_of_the_readme_is_the_example() {
 fn fragments_of_the_documents_stand_in_a_source() {
     let (mut documents, mut sources) = (vec![root().join("README.md")], Vec::new());
     collect(&root().join("docs"), "md", &mut documents);
-    for folder in ["core", "docs", "drivers", "sim", "tests"] {
+    for folder in ["core", "docs", "drivers", "fuzz", "sim", "tests"] {
         collect(&root().join(folder), "rs", &mut sources);
     }
     let sources: Vec<String> = sources.iter().map(|path| read(path)).collect();
