@@ -22,8 +22,8 @@ const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// Pass one of its sockets to each `Builder::socket`. Members of both drivers can share a network, and clones
 /// refer to the same network. Nothing reaches the operating system's network, so tests need no free ports.
 ///
-/// Members still use the real clock and real threads or tasks, so runs are not deterministic. For virtual time
-/// and reproducible runs, use `bruit-sim`.
+/// Members still use the real clock and real threads or tasks, so runs are not deterministic. For virtual
+/// time and reproducible runs, use `bruit-sim`.
 ///
 /// Datagrams arrive immediately and in order. A socket queues up to 4,096 datagrams and 1 MiB. Further
 /// datagrams are dropped, and the sender counts them in `DriverStats::send_errors`. Datagrams to an unbound

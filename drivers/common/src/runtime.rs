@@ -89,8 +89,8 @@ pub trait Socket: fmt::Debug + Send + Sync + 'static {
 
     /// Waits until a datagram may have arrived. An error stops the node.
     ///
-    /// The future must complete if a datagram has arrived since the last `WouldBlock`, even if that was before
-    /// this call. The node may drop the future at any time. The blocking driver polls it on the node's
+    /// The future must complete if a datagram has arrived since the last `WouldBlock`, even if that was
+    /// before this call. The node may drop the future at any time. The blocking driver polls it on the node's
     /// thread, outside any async runtime.
     fn readable(&self) -> Waiting<'_, ()>;
 }

@@ -9,7 +9,7 @@ use bruit_driver::Driver;
 use bruit_driver::udp::{Shared, WakeUp};
 use mio::Waker;
 
-/// Interrupts the loop's poller. A poller can have only one waker, which the handles and a custom socket share.
+/// Interrupts the loop's poller. A poller has only one waker, which the handles and a custom socket share.
 #[derive(Debug)]
 pub(crate) struct PollWaker(pub(crate) Waker);
 

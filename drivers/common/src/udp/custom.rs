@@ -17,7 +17,7 @@ impl Setup {
     ///
     /// # Errors
     ///
-    /// See [`open`](Self::open). Also fails if the socket has a different address, or multicast is configured.
+    /// See [`open`](Self::open). Also fails if the socket has another address, or multicast is configured.
     pub fn open_custom(
         self,
         socket: Arc<dyn Socket>,
@@ -56,7 +56,7 @@ fn covers(requested: SocketAddr, local: SocketAddr) -> bool {
 macro_rules! socket_method {
     () => {
         /// Sends and receives through this socket instead of UDP: your own transport, or a socket of a
-        /// [`MemoryNetwork`](crate::MemoryNetwork). [`Socket`](crate::Socket) states what a transport must do.
+        /// [`MemoryNetwork`](crate::MemoryNetwork). [`Socket`](crate::Socket) states the requirements.
         ///
         /// The clock, randomness, DNS, the state directory and the key file work as usual. Each node needs
         /// its own socket, and all members of a cluster must use the same kind of transport.

@@ -157,8 +157,8 @@ async fn send(
     let connect = async {
         let stream = TcpStream::connect(to).await?;
         stream.set_nodelay(true)?;
-        // Small writes succeed even during a partition. Without this timeout, TCP's retransmission backoff can
-        // keep the connection silent for minutes after the partition has healed.
+        // Small writes succeed even during a partition. Without this timeout, TCP's retransmission backoff
+        // can keep the connection silent for minutes after the partition has healed.
         #[cfg(target_os = "linux")]
         socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(limits.stall))?;
         secure_outgoing(stream, to).await
