@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bruit_tokio::{Bruit, Config, Notice, Runtime, Socket, Time, Waiting, use_runtime};
+use bruit_tokio::{Bruit, Config, MemoryNetwork, Notice, Runtime, Socket, Time, Waiting, use_runtime};
 
 const HOSTS: [&str; 4] = ["one", "two", "three", "four"];
 const PORT: u16 = 7_000;
@@ -135,4 +135,20 @@ fn an_application_runs_unchanged_and_equal_seeds_give_equal_runs() {
     }
     assert_eq!(log, run(1));
     assert_ne!(log, run(2), "the seed decides something");
+}
+
+#[test]
+fn a_custom_socket_replaces_the_runtimes_socket_and_keeps_its_clock() -> turmoil::Result {
+    let _runtime = use_runtime(Arc::new(Simulated { seed: AtomicU64::new(1) }));
+    let mut sim = turmoil::Builder::new().simulation_duration(Duration::from_secs(60)).build();
+    sim.client("host", async {
+        let socket = MemoryNetwork::new().socket();
+        let builder = Bruit::builder("a", Config::lan("memory")).socket(Arc::clone(&socket));
+        let (bruit, _notices) = builder.start_anywhere().await?;
+        assert_eq!(bruit.local_addr(), socket.local_addr()?);
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        assert!(bruit.clock().now() >= Time::ZERO + Duration::from_secs(9));
+        Ok(())
+    });
+    sim.run()
 }
