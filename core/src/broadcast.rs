@@ -393,7 +393,7 @@ impl Broadcast {
     /// Starts the broadcast when the node starts or rejoins.
     pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.stopped = false;
-        self.log.join(cx.now);
+        self.log.join(cx.now, &cx.config.broadcast);
         let (machines, tools) = &mut self.parts(peers, cx);
         machines.repair.start(tools);
         self.log.write(cx);

@@ -32,7 +32,7 @@ use super::by_member::ByMember;
 use crate::base::id::{Incarnation, MessageId, NodeId, hash64};
 use crate::base::limits::ABSENT_MAX;
 use crate::base::time::Time;
-use crate::config::{History, Order, PersistSeen};
+use crate::config::{BroadcastConfig, History, Order, PersistSeen};
 use crate::context::Ctx;
 use crate::wire::{Payload, Run, State};
 use cache::{Cache, Cached, Fresh, Handle};
@@ -76,8 +76,8 @@ pub(super) struct Log {
 /// The last two epochs of one origin (rule C1).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Origin {
-    /// The epochs, in ascending order.
-    epochs: SmallVec<[Epoch; 2]>,
+    /// The epochs, in ascending order. Only an origin that has restarted has two.
+    epochs: SmallVec<[Epoch; 1]>,
     /// The bytes that the payloads take in the cache.
     bytes: usize,
 }
@@ -144,11 +144,11 @@ impl Log {
 
     /// Notes that this node joins now. What was restored from the disk counts as known since then, because the disk tells no
     /// ages.
-    pub(super) fn join(&mut self, now: Time) {
+    pub(super) fn join(&mut self, now: Time, settings: &BroadcastConfig) {
         self.joined = now;
         self.stood_still = Duration::ZERO;
         for epoch in self.origins.values_mut().flat_map(|known| &mut known.epochs) {
-            epoch.ages.note(epoch.seen.top(), Duration::ZERO, now);
+            epoch.ages.note(epoch.seen.top(), Duration::ZERO, now, settings);
         }
     }
 
@@ -309,7 +309,7 @@ impl Log {
             known.early = known.early.max(top.min(known.seen.top()));
         }
         if top <= known.seen.top() {
-            known.ages.note(top, age, cx.now);
+            known.ages.note(top, age, cx.now, &cx.config.broadcast);
         }
         if news {
             self.events.push_back(Event::News(origin));
@@ -373,7 +373,7 @@ impl Log {
             Take::New => {}
         }
         known.received = known.received.max(seq);
-        known.ages.note(seq, age, cx.now);
+        known.ages.note(seq, age, cx.now, &cx.config.broadcast);
         if news {
             self.events.push_back(Event::News(origin));
         }
@@ -394,7 +394,7 @@ impl Log {
         {
             known.seen.take(seq);
             known.received = seq;
-            known.ages.note(seq, Duration::ZERO, cx.now);
+            known.ages.note(seq, Duration::ZERO, cx.now, &cx.config.broadcast);
         }
         self.events.push_back(Event::News(origin));
         let payload = Payload::Broadcast(id);

@@ -337,6 +337,11 @@ impl Queue {
             }
             if self.has_for(to) {
                 turn = turn.or(Some(to));
+            } else if cx.config.broadcast.is_compact()
+                && let Some(idle) = self.peers.get_mut(to)
+            {
+                idle.answers.shrink_to_fit();
+                idle.transmissions.shrink_to_fit();
             }
         }
         self.turn = turn.unwrap_or(self.turn);

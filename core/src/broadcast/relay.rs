@@ -66,6 +66,8 @@ const OPEN_MAX: usize = 3 * ERRANDS_MAX;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The time for which a forward task is remembered, to answer repeated questions.
 const KEPT: Duration = Duration::from_secs(10);
+/// With a small cache, finished forward tasks are forgotten early to stay within this number of tasks.
+const KEPT_COMPACT_MAX: usize = 16;
 /// The time after which the end of a forward task is told again.
 const AGAIN: Duration = Duration::from_millis(3);
 
@@ -328,7 +330,7 @@ impl Relay {
             let progress = task.progress();
             return tools.queue.answer(key.0, key.1, progress, tools.cx.now);
         }
-        self.forget_ended(tools.cx.now);
+        self.forget_ended(tools);
         let me = tools.log.me();
         let writes_first = tools.settings().persist_seen == PersistSeen::BeforeDelivery;
         let Some(cached) = tools.log.cache.get_mut(handle) else { return };
@@ -562,9 +564,10 @@ impl Relay {
 
     /// Forgets the forward tasks that ended long ago.
     #[inline]
-    fn forget_ended(&mut self, now: Time) {
+    fn forget_ended(&mut self, tools: &BroadcastCtx<'_, '_>) {
+        let most = if tools.settings().is_compact() { KEPT_COMPACT_MAX } else { ERRANDS_MAX };
         while let Some((at, place)) = self.ended.front().copied()
-            && (now.since(at) >= KEPT || self.tasks.len() >= ERRANDS_MAX)
+            && (tools.cx.now.since(at) >= KEPT || self.tasks.len() >= most)
         {
             self.ended.pop_front();
             let giver = self.tasks.remove(place).and_then(|task| task.giver);
@@ -600,7 +603,7 @@ impl Relay {
             self.on_late(tag, tools);
         }
         self.start_waiting(false, tools);
-        self.forget_ended(now);
+        self.forget_ended(tools);
         let next = self.children.next();
         let again = self.again.front().map(|(at, _, _)| *at);
         if let Some(next) = crate::base::deadlines::soonest(next, again) {

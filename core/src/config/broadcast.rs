@@ -139,13 +139,17 @@ pub struct BroadcastConfig {
     /// Raise it in larger clusters if a message may survive in only a few caches. Lower values report losses
     /// sooner, but may be wrong.
     pub lost_peers: u8,
-    /// The size in bytes of the payload cache that serves repair requests. 256 KiB to 1 GiB.
+    /// The size in bytes of the payload cache that serves repair requests. 4 KiB to 1 GiB, and at least three
+    /// times `payload_bytes_max`.
     ///
     /// When the cache is full, it evicts the oldest payload of the sender that uses the most space (rule C5).
     /// Store updates in transit have a separate budget of the same size.
     ///
     /// Default 4 MiB (untuned). The cache limits how much can be recovered after a partition, so set it to
     /// the broadcast rate times the longest partition that must lose nothing. Every member needs this memory.
+    ///
+    /// Below 256 KiB, as in [`Config::small`](crate::Config::small), the node also keeps fewer finished relay
+    /// tasks and arrival times, and frees idle send queues.
     pub cache_bytes_max: u32,
     /// The maximum bytes of this node's broadcasts that may be queued or in flight. 1 to half of
     /// `cache_bytes_max`.
@@ -388,6 +392,11 @@ impl BroadcastConfig {
         }
     }
 
+    /// Whether the cache is so small that the bookkeeping around it must be small too (rule C5).
+    pub(crate) const fn is_compact(&self) -> bool {
+        self.cache_bytes_max < 256 << 10
+    }
+
     /// Whether what arrives may be followed by as much at once.
     pub(crate) const fn follows_receivers(&self) -> bool {
         self.rate_bytes_max == u32::MAX
@@ -435,10 +444,12 @@ impl BroadcastConfig {
         }
         at_most("broadcast.batch", self.batch, "one second", ms(1_000))?;
         let payload_limit = (FRAGMENTS_MAX * FRAGMENT_BYTES - TOPIC_BYTES_MAX - 64) as u64;
+        // A pending message, with its topic and its cache entry, must fit in half of the cache.
+        let cache_min = (3 * u64::from(self.payload_bytes_max)).max(4 << 10);
         let numbers = [
             ("broadcast.lost_peers", u64::from(self.lost_peers), 1, 255),
             ("broadcast.payload_bytes_max", self.payload_bytes_max.into(), 1, payload_limit),
-            ("broadcast.cache_bytes_max", self.cache_bytes_max.into(), 256 << 10, 1 << 30),
+            ("broadcast.cache_bytes_max", self.cache_bytes_max.into(), cache_min, 1 << 30),
             (
                 "broadcast.pending_bytes_max",
                 self.pending_bytes_max.into(),

@@ -59,6 +59,8 @@ impl Ranges {
             }
             (true, false) => self.all[place - 1].1 = last,
             (false, true) => self.all[place].0 = first,
+            // Most lists never have a second range, and `insert` would allocate room for four.
+            (false, false) if self.all.capacity() == 0 => self.all = alloc::vec![(first, last)],
             (false, false) => self.all.insert(place, (first, last)),
         }
     }
