@@ -181,7 +181,12 @@ impl<T> Slab<T> {
             // A few things take no whole page.
             self.pages.push(if self.len == 1 { Vec::new() } else { Vec::with_capacity(PAGE) });
         }
-        self.pages[(self.len - 1) / PAGE].push(Some(thing));
+        let page = &mut self.pages[(self.len - 1) / PAGE];
+        if page.len() >= PAGE / 2 && page.len() == page.capacity() {
+            // Doubling would waste a tenth of the heap of `Config::small`.
+            page.reserve_exact(PAGE / 4);
+        }
+        page.push(Some(thing));
         u32::try_from(self.len - 1).expect("fewer than 2³² things")
     }
 

@@ -117,7 +117,7 @@ impl Broadcast {
                     Payload::StoreWrite(_) => self.arrived.push_back((from.id, handle)),
                 }
                 self.run_errand(from, id, errand, Some(handle), peers, cx);
-                self.log.shrink(cx.config.broadcast.cache_bytes_max as usize);
+                self.log.evict(&cx.config.broadcast);
             }
             InsertResult::Known => {
                 cx.stats.broadcasts_duplicate += 1;
@@ -275,6 +275,6 @@ impl Broadcast {
     pub(crate) fn on_stored(&mut self, serial: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.log.on_stored(serial, cx);
         self.settle(peers, cx);
-        self.log.shrink(cx.config.broadcast.cache_bytes_max as usize);
+        self.log.evict(&cx.config.broadcast);
     }
 }

@@ -528,9 +528,20 @@ impl Log {
         self.write_ahead(cx);
     }
 
+    /// Evicts broadcasts until they fit in the cache (rule C5).
+    pub(super) fn evict(&mut self, settings: &BroadcastConfig) {
+        let most = settings.cache_bytes_max as usize;
+        // A small cache may have less than one message per origin, so fair shares would evict the newest ones.
+        while settings.is_compact()
+            && self.cache.bytes() > most
+            && self.cache.oldest_spare_origin().is_some_and(|origin| self.drop_oldest(origin))
+        {}
+        self.shrink(most);
+    }
+
     /// Evicts broadcasts until they take at most `most` bytes. Undelivered messages stay, and so do this
     /// node's messages during their first phase.
-    pub(super) fn shrink(&mut self, most: usize) {
+    fn shrink(&mut self, most: usize) {
         while self.cache.bytes() > most {
             let (largest, others) = self.largest;
             let bytes = self.origins.get(largest).map_or(0, |known| known.bytes);

@@ -338,10 +338,9 @@ impl Queue {
             if self.has_for(to) {
                 turn = turn.or(Some(to));
             } else if cx.config.broadcast.is_compact()
-                && let Some(idle) = self.peers.get_mut(to)
+                && self.peers.get(to).is_some_and(|idle| idle.unbatched_until <= cx.now)
             {
-                idle.answers.shrink_to_fit();
-                idle.transmissions.shrink_to_fit();
+                self.forget(to, cache);
             }
         }
         self.turn = turn.unwrap_or(self.turn);

@@ -56,7 +56,7 @@ impl Broadcast {
         self.start(id, handle, first, message.report, peers, cx);
         self.log.cache.release(handle);
         self.settle(peers, cx);
-        self.log.shrink(cx.config.broadcast.cache_bytes_max as usize);
+        self.log.evict(&cx.config.broadcast);
         Ok(id)
     }
 

@@ -148,8 +148,9 @@ pub struct BroadcastConfig {
     /// Default 4 MiB (untuned). The cache limits how much can be recovered after a partition, so set it to
     /// the broadcast rate times the longest partition that must lose nothing. Every member needs this memory.
     ///
-    /// Below 256 KiB, as in [`Config::small`](crate::Config::small), the node also keeps fewer finished relay
-    /// tasks and arrival times, and frees idle send queues.
+    /// Below 256 KiB, as in [`Config::small`](crate::Config::small), the cache evicts the oldest payload of
+    /// any origin. The node then also keeps fewer finished relay tasks and arrival times, and frees idle send
+    /// queues.
     pub cache_bytes_max: u32,
     /// The maximum bytes of this node's broadcasts that may be queued or in flight. 1 to half of
     /// `cache_bytes_max`.

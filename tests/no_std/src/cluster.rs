@@ -42,6 +42,7 @@ struct Member {
     node: Node,
     out: Outbox,
     heap: Heap,
+    wake: Option<Time>,
     /// The number of delivered broadcasts whose origin is a survivor.
     delivered: usize,
 }
@@ -112,7 +113,7 @@ impl Cluster {
                 self.handle(to, &|| Event::Datagram { from: virtual_addr(from as u64), bytes: &bytes });
             }
             for index in 0..self.members.len() {
-                if self.members[index].node.next_wake().is_some_and(|wake| wake <= self.now) {
+                if self.members[index].wake.is_some_and(|wake| wake <= self.now) {
                     self.handle(index, &|| Event::Tick);
                 }
             }
@@ -127,18 +128,19 @@ impl Cluster {
             let seed = [number.to_le_bytes()[0]; 32];
             let boot = Boot::new(NodeId(number + 1), format!("n{number}"), virtual_addr(number), 1, seed);
             let node = Node::new(boot, config.clone(), self.now).expect("the settings are valid");
-            self.members.push(Member { node, out: Outbox::new(), heap: Heap::EMPTY, delivered: 0 });
+            self.members.push(Member { node, out: Outbox::new(), heap: Heap::EMPTY, wake: None, delivered: 0 });
         });
         self.members[index].heap = heap;
     }
 
     /// The event is built under the meter, because the node frees it.
     fn handle<'a>(&mut self, index: usize, event: &dyn Fn() -> Event<'a>) {
-        let Some(Member { node, out, heap, delivered }) = self.members.get_mut(index) else { return };
+        let Some(Member { node, out, heap, wake, delivered }) = self.members.get_mut(index) else { return };
         (self.meter)(heap, &mut || {
             out.clear();
             node.handle_into(event(), self.now, out);
         });
+        *wake = node.next_wake();
         for action in out.iter() {
             match action {
                 Action::Send { to, bytes } => {

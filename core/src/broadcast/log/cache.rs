@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::base::collections::Slab;
+use crate::base::id::NodeId;
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
 use crate::broadcast::read::Pending;
@@ -334,6 +335,15 @@ impl Cache {
             let cached = self.slab.get(next?)?;
             next = cached.older;
             Some(cached)
+        })
+    }
+
+    /// The origin of the first delivered broadcast that may be evicted.
+    pub(super) fn oldest_spare_origin(&self) -> Option<NodeId> {
+        let first = self.slab.get(self.oldest?);
+        core::iter::successors(first, |cached| self.slab.get(cached.newer?)).find_map(|cached| match cached.id {
+            Payload::Broadcast(id) if cached.holds == 0 => Some(id.origin),
+            Payload::Broadcast(_) | Payload::StoreWrite(_) => None,
         })
     }
 
