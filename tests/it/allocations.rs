@@ -1,44 +1,57 @@
-//! A settled node allocates nothing: a counting allocator observes the ticks and datagrams of a settled cluster.
+//! A counting allocator shows that a settled node allocates nothing, and that `Config::small` bounds the heap.
+
+#[path = "../no_std/src/cluster.rs"]
+mod workload;
 
 use core::alloc::{GlobalAlloc, Layout};
 use core::cell::Cell;
 use std::alloc::System;
 
-use bruit_core::{Action, Event, Node, NodeId, Outbox, Time, virtual_addr};
+use bruit_core::{Action, Config, Event, Node, NodeId, Outbox, Time, virtual_addr};
 
 use crate::support::lan;
+use workload::{Cluster, Heap};
 
 /// The allocator of the system, which counts the allocations of the present thread.
 struct Counting;
 
 thread_local! {
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
+    static HEAP: Cell<Heap> = const { Cell::new(Heap::EMPTY) };
 }
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-fn count() {
+fn count(bytes: usize) {
     // A thread that is ending has no counter any more.
     let _ = ALLOCATIONS.try_with(|count| count.set(count.get() + 1));
+    let _ = HEAP.try_with(|heap| heap.set(heap.get().plus(bytes.cast_signed())));
+}
+
+fn count_freed(bytes: usize) {
+    let _ = HEAP.try_with(|heap| heap.set(heap.get().plus(-bytes.cast_signed())));
 }
 
 #[expect(unsafe_code, reason = "an allocator is unsafe; this one only counts, and calls that of the system")]
 // SAFETY: every call goes unchanged to the allocator of the system.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        count();
+        count(layout.size());
         // SAFETY: the caller's promises are the system allocator's.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        count_freed(layout.size());
         // SAFETY: the pointer came from the system's allocator.
         unsafe { System.dealloc(pointer, layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        count();
+        // An allocator that copies needs both blocks for a moment.
+        count(size);
+        count_freed(layout.size());
         // SAFETY: the pointer came from the system's allocator.
         unsafe { System.realloc(pointer, layout, size) }
     }
@@ -112,4 +125,36 @@ fn a_settled_cluster_allocates_nothing() {
     assert!(nodes.iter().all(|node| node.member_count() == 8));
     let allocations = run(&mut nodes, &mut wire, &mut out, Time::from_secs(1_120));
     assert_eq!(allocations, 0, "a thousand settled seconds");
+}
+
+/// The heap that `Config::small` documents.
+const SMALL_HEAP: isize = 64_000;
+
+/// Runs the workload, which checks the deliveries, and returns the peak heap of a node.
+fn heap_peak(config: &Config, seconds: usize, payload_bytes: usize) -> isize {
+    let mut cluster = Cluster::new(config, None, |heap, work| {
+        HEAP.set(*heap);
+        work();
+        *heap = HEAP.get();
+    });
+    cluster.broadcast(seconds, &vec![7; payload_bytes]);
+    cluster.heap_peak()
+}
+
+#[test]
+fn the_small_preset_delivers_broadcasts_within_its_heap() {
+    let peak = heap_peak(&Config::small("test"), 4, 64);
+    assert!(peak < SMALL_HEAP, "{peak} bytes");
+}
+
+#[test]
+#[ignore = "long"]
+fn the_small_preset_stays_within_its_heap_for_longer_and_lan_does_not() {
+    for (seconds, payload_bytes) in [(40, 64), (12, 0)] {
+        let peak = heap_peak(&Config::small("test"), seconds, payload_bytes);
+        assert!(peak < SMALL_HEAP, "{peak} bytes with payloads of {payload_bytes}");
+    }
+    assert!(heap_peak(&Config::lan("test"), 4, 64) > SMALL_HEAP);
+    // The largest payloads need a little more heap, but are delivered too.
+    heap_peak(&Config::small("test"), 8, 256);
 }

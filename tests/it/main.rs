@@ -1,5 +1,7 @@
 //! The scenario tests of bruit.
 
+extern crate alloc;
+
 mod allocations;
 mod broadcast;
 mod checkpoints;

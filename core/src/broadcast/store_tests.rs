@@ -9,7 +9,7 @@ use crate::config::Config;
 use crate::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
-/// Three members with the smallest cache.
+/// Three members with a cache of 256 KiB.
 fn cluster() -> (Lan, Config) {
     let mut config = Config::lan("test");
     config.broadcast.cache_bytes_max = 256 << 10;

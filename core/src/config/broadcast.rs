@@ -150,7 +150,7 @@ pub struct BroadcastConfig {
     ///
     /// Below 256 KiB, as in [`Config::small`](crate::Config::small), the cache evicts the oldest payload of
     /// any origin. The node then also keeps fewer finished relay tasks and arrival times, and frees idle send
-    /// queues.
+    /// queues and spare [`Outbox`](crate::Outbox) capacity.
     pub cache_bytes_max: u32,
     /// The maximum bytes of this node's broadcasts that may be queued or in flight. 1 to half of
     /// `cache_bytes_max`.

@@ -11,6 +11,7 @@ use core::ops::Range;
 use crate::api::action::{Action, Member, MemberChange, Notice};
 use crate::api::command::Answer;
 use crate::base::id::{Incarnation, MemberState, MessageId, NodeId, Slot};
+use crate::base::limits::MTU_MIN;
 use crate::error::Rejected;
 use crate::wire::{Record, RecordParts};
 
@@ -93,6 +94,14 @@ impl Outbox {
     pub fn clear(&mut self) {
         self.entries.clear();
         self.arena.clear();
+    }
+
+    /// Frees the memory that an earlier burst, such as a join, has left beyond what most calls need.
+    pub(crate) fn shrink(&mut self) {
+        if self.is_empty() {
+            self.entries.shrink_to(16);
+            self.arena.shrink_to(2 * usize::from(MTU_MIN));
+        }
     }
 
     /// Returns whether the outbox is empty.

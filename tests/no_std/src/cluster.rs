@@ -128,7 +128,13 @@ impl Cluster {
             let seed = [number.to_le_bytes()[0]; 32];
             let boot = Boot::new(NodeId(number + 1), format!("n{number}"), virtual_addr(number), 1, seed);
             let node = Node::new(boot, config.clone(), self.now).expect("the settings are valid");
-            self.members.push(Member { node, out: Outbox::new(), heap: Heap::EMPTY, wake: None, delivered: 0 });
+            self.members.push(Member {
+                node,
+                out: Outbox::new(),
+                heap: Heap::EMPTY,
+                wake: None,
+                delivered: 0,
+            });
         });
         self.members[index].heap = heap;
     }

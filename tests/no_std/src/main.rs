@@ -123,7 +123,8 @@ fn measure() {
     cluster.broadcast(120, &[7; 64]);
     report("broadcasts", &cluster);
 
-    cluster.command(0, || Command::ChangeRoster(RosterChange::Replace(Roster::of_voters(["n0", "n1", "n2"]))));
+    cluster
+        .command(0, || Command::ChangeRoster(RosterChange::Replace(Roster::of_voters(["n0", "n1", "n2"]))));
     cluster.command(1, || Command::Kv(vec![Write::put("key", "value")]));
     cluster.run(Duration::from_secs(10));
     cluster.command(0, || Command::Lock("job".into()));

@@ -341,9 +341,11 @@ impl Cache {
     /// The origin of the first delivered broadcast that may be evicted.
     pub(super) fn oldest_spare_origin(&self) -> Option<NodeId> {
         let first = self.slab.get(self.oldest?);
-        core::iter::successors(first, |cached| self.slab.get(cached.newer?)).find_map(|cached| match cached.id {
-            Payload::Broadcast(id) if cached.holds == 0 => Some(id.origin),
-            Payload::Broadcast(_) | Payload::StoreWrite(_) => None,
+        core::iter::successors(first, |cached| self.slab.get(cached.newer?)).find_map(|cached| {
+            match cached.id {
+                Payload::Broadcast(id) if cached.holds == 0 => Some(id.origin),
+                Payload::Broadcast(_) | Payload::StoreWrite(_) => None,
+            }
         })
     }
 
