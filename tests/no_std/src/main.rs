@@ -120,7 +120,7 @@ fn measure() {
     let mut cluster = Cluster::new(&config, keyring.map(bruit_core::Keyring::of).as_ref(), meter);
     report("start and join", &cluster);
 
-    cluster.broadcast(120, &[7; 64]);
+    cluster.broadcast(60, &[7; 64]);
     report("broadcasts", &cluster);
 
     cluster
