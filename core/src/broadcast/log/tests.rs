@@ -235,7 +235,7 @@ fn a_message_that_was_missing_before_a_restart_is_asked_for_after_it() {
     let bytes = harness.log.encode_seen(Order::Arrival);
     let mut again = Log::new(ME, 8);
     assert_eq!(again.decode_seen(&bytes), Some(()));
-    again.join(Time::from_secs(5));
+    again.join(Time::from_secs(5), &BroadcastConfig::relay());
     let missing = |after: u64| -> Vec<(u64, u64)> {
         again.missing_for(OTHER, 1, Duration::from_secs(1), Time::from_secs(5 + after)).collect()
     };
