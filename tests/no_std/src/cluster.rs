@@ -15,6 +15,8 @@ use bruit_core::{Keyring, virtual_addr};
 pub const MEMBERS: usize = 32;
 /// The members that do not crash.
 pub const SURVIVORS: usize = MEMBERS - 1;
+/// The name of the last member, which crashes.
+const CRASHES: &str = "n31";
 const LATENCY: Duration = Duration::from_millis(2);
 const LOSS_PERCENT: u64 = 5;
 
@@ -126,7 +128,8 @@ impl Cluster {
         let (number, mut heap) = (index as u64, Heap::EMPTY);
         (self.meter)(&mut heap, &mut || {
             let seed = [number.to_le_bytes()[0]; 32];
-            let boot = Boot::new(NodeId(number + 1), format!("n{number}"), virtual_addr(number), 1, seed);
+            let name = format!("n{number}");
+            let boot = Boot::new(NodeId::from_name(&name), name, virtual_addr(number), 1, seed);
             let node = Node::new(boot, config.clone(), self.now).expect("the settings are valid");
             self.members.push(Member {
                 node,
@@ -157,7 +160,7 @@ impl Cluster {
                     }
                 }
                 Action::Notify(Notice::Delivered { id, .. }) => {
-                    *delivered += usize::from(id.origin != NodeId(MEMBERS as u64));
+                    *delivered += usize::from(id.origin != NodeId::from_name(CRASHES));
                 }
                 _ => {}
             }
