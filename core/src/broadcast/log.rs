@@ -32,7 +32,7 @@ use super::by_member::ByMember;
 use crate::base::id::{Incarnation, MessageId, NodeId, hash64};
 use crate::base::limits::ABSENT_MAX;
 use crate::base::time::Time;
-use crate::config::{History, Order, PersistSeen};
+use crate::config::{BroadcastConfig, History, Order, PersistSeen};
 use crate::context::Ctx;
 use crate::wire::{Payload, Run, State};
 use cache::{Cache, Cached, Fresh, Handle};
@@ -76,8 +76,8 @@ pub(super) struct Log {
 /// The last two epochs of one origin (rule C1).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Origin {
-    /// The epochs, in ascending order.
-    epochs: SmallVec<[Epoch; 2]>,
+    /// The epochs, in ascending order. Only an origin that has restarted has two.
+    epochs: SmallVec<[Epoch; 1]>,
     /// The bytes that the payloads take in the cache.
     bytes: usize,
 }
@@ -144,11 +144,11 @@ impl Log {
 
     /// Notes that this node joins now. What was restored from the disk counts as known since then, because the disk tells no
     /// ages.
-    pub(super) fn join(&mut self, now: Time) {
+    pub(super) fn join(&mut self, now: Time, settings: &BroadcastConfig) {
         self.joined = now;
         self.stood_still = Duration::ZERO;
         for epoch in self.origins.values_mut().flat_map(|known| &mut known.epochs) {
-            epoch.ages.note(epoch.seen.top(), Duration::ZERO, now);
+            epoch.ages.note(epoch.seen.top(), Duration::ZERO, now, settings);
         }
     }
 
@@ -309,7 +309,7 @@ impl Log {
             known.early = known.early.max(top.min(known.seen.top()));
         }
         if top <= known.seen.top() {
-            known.ages.note(top, age, cx.now);
+            known.ages.note(top, age, cx.now, &cx.config.broadcast);
         }
         if news {
             self.events.push_back(Event::News(origin));
@@ -373,7 +373,7 @@ impl Log {
             Take::New => {}
         }
         known.received = known.received.max(seq);
-        known.ages.note(seq, age, cx.now);
+        known.ages.note(seq, age, cx.now, &cx.config.broadcast);
         if news {
             self.events.push_back(Event::News(origin));
         }
@@ -394,7 +394,7 @@ impl Log {
         {
             known.seen.take(seq);
             known.received = seq;
-            known.ages.note(seq, Duration::ZERO, cx.now);
+            known.ages.note(seq, Duration::ZERO, cx.now, &cx.config.broadcast);
         }
         self.events.push_back(Event::News(origin));
         let payload = Payload::Broadcast(id);
@@ -528,9 +528,20 @@ impl Log {
         self.write_ahead(cx);
     }
 
+    /// Evicts broadcasts until they fit in the cache (rule C5).
+    pub(super) fn evict(&mut self, settings: &BroadcastConfig) {
+        let most = settings.cache_bytes_max as usize;
+        // A small cache may have less than one message per origin, so fair shares would evict the newest ones.
+        while settings.is_compact()
+            && self.cache.bytes() > most
+            && self.cache.oldest_spare_origin().is_some_and(|origin| self.drop_oldest(origin))
+        {}
+        self.shrink(most);
+    }
+
     /// Evicts broadcasts until they take at most `most` bytes. Undelivered messages stay, and so do this
     /// node's messages during their first phase.
-    pub(super) fn shrink(&mut self, most: usize) {
+    fn shrink(&mut self, most: usize) {
         while self.cache.bytes() > most {
             let (largest, others) = self.largest;
             let bytes = self.origins.get(largest).map_or(0, |known| known.bytes);
