@@ -6,13 +6,19 @@
 //!                                                      └── sent again until then, or until the deadline
 //! ```
 //!
-//! Files: `outgoing` (a query of this node, and who has responded), `incoming` (a query that waits for the response of this node).
+//! A direct query goes to named members instead of being broadcast, and is answered in the same way (rule C15).
+//!
+//! Files: `direct` (sending and deduplicating direct queries), `request` (what a direct query retransmits),
+//! `outgoing` (a query of this node, and who has responded), `incoming` (a query that waits for the response of this node).
 
+mod direct;
 mod incoming;
 mod outgoing;
+mod request;
 #[cfg(test)]
 mod tests;
 
+use alloc::collections::BTreeMap;
 use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -37,6 +43,7 @@ use crate::error::{Field, Rejected};
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
 use crate::wire::{self, QueryPayload, Response, ResponseBody};
+use direct::SlotTable;
 use incoming::IncomingQuery;
 use outgoing::{OutgoingQuery, Taken};
 
@@ -51,6 +58,8 @@ enum Timer {
     Respond,
     /// The time of an own query has passed.
     End,
+    /// A direct query must be retransmitted.
+    Retry,
 }
 
 /// The queries of one node: those that it asks, and those that it is asked.
@@ -62,6 +71,10 @@ pub(crate) struct Queries {
     /// The epoch and the number of the latest own query.
     latest: (u64, u64),
     open: Vec<IncomingQuery>,
+    /// The number of direct queries that this process has started.
+    started: u64,
+    /// The latest direct queries of each requester.
+    seen: BTreeMap<NodeId, SlotTable>,
     deadlines: Deadlines<Timer>,
     rng: Rng,
 }
@@ -74,6 +87,8 @@ impl Queries {
             asked_max: QUERIES_MAX,
             latest: (0, 0),
             open: Vec::new(),
+            started: 0,
+            seen: BTreeMap::new(),
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Queries),
         }
@@ -95,6 +110,13 @@ impl Queries {
 
     /// Checks a query, and returns the payload of the broadcast that asks it.
     pub(crate) fn question(&self, query: &Query) -> Result<Vec<u8>, Rejected> {
+        let tags = self.validate(query)?;
+        let within = u32::try_from(query.within.as_millis()).expect("an hour");
+        Ok(QueryPayload::encode(within, &query.name, &query.zone, &tags, &query.payload))
+    }
+
+    /// Checks a query against the limits, and returns its encoded tags.
+    fn validate(&self, query: &Query) -> Result<Vec<u8>, Rejected> {
         let Query { name, payload, zone, tags, within } = query;
         at_most(Field::QueryName, name.len(), QUERY_NAME_BYTES_MAX)?;
         at_most(Field::Query, payload.len(), QUERY_BYTES_MAX)?;
@@ -110,8 +132,7 @@ impl Queries {
         if len > self.asked_max {
             return Err(Rejected::TooMany { what: Field::Queries, len, max: self.asked_max });
         }
-        let within = u32::try_from(within.as_millis()).expect("an hour");
-        Ok(QueryPayload::encode(within, name, zone, &tags, payload))
+        Ok(tags)
     }
 
     /// Collects the responses to a query that was just sent.
@@ -138,7 +159,7 @@ impl Queries {
             Ok(question) => question,
             Err(error) => return cx.stats.count_undecodable(error),
         };
-        if !peers.is_in_group() || !peers.has(question.zone, &question.tags) {
+        if id.is_direct() || !peers.is_in_group() || !peers.has(question.zone, &question.tags) {
             return;
         }
         let whole = Duration::from_millis(question.within.into()).min(QUERY_TIME_MAX);
@@ -148,8 +169,9 @@ impl Queries {
             return;
         }
         // A process that has started again waits for nothing that the former one has asked.
-        self.open.retain(|open| open.id.origin != id.origin || open.id.epoch >= id.epoch);
-        let of_asker = self.open.iter().filter(|open| open.id.origin == id.origin).count();
+        let is_of_asker = |open: &IncomingQuery| open.id.origin == id.origin && !open.id.is_direct();
+        self.open.retain(|open| !is_of_asker(open) || open.id.epoch >= id.epoch);
+        let of_asker = self.open.iter().filter(|open| is_of_asker(open)).count();
         if of_asker >= QUERIES_MAX || self.open.len() >= QUESTIONS_MAX {
             cx.stats.queries_refused += 1;
             return;
@@ -191,7 +213,10 @@ impl Queries {
             cx.stats.dropped_stopped += 1;
             return;
         }
-        let wire::Queries::Response(Response { epoch, seq, says }) = *message;
+        let Response { epoch, seq, says } = match message {
+            wire::Queries::Response(response) => *response,
+            wire::Queries::DirectQuery(query) => return self.on_direct(from.id, query, peers, cx),
+        };
         match says {
             ResponseBody::This(bytes) => {
                 self.on_response(from, (epoch, seq), Reply::This(bytes.to_vec()), peers, cx)
@@ -218,7 +243,8 @@ impl Queries {
         cx: &mut Ctx<'_>,
     ) {
         let id = MessageId { origin: self.me, epoch, seq };
-        if peers.receiver(from.id).is_none() || (epoch, seq) > self.latest {
+        let is_asked = if id.is_direct() { self.has_started(id, peers) } else { (epoch, seq) <= self.latest };
+        if peers.receiver(from.id).is_none() || !is_asked {
             cx.stats.responses_unasked += 1;
             return;
         }
@@ -235,6 +261,7 @@ impl Queries {
                 self.arm(cx);
             }
             Some(Taken::Repeated) => cx.stats.responses_repeated += 1,
+            Some(Taken::Unasked) => cx.stats.responses_unasked += 1,
             None => cx.stats.responses_late += 1,
         }
     }
@@ -252,6 +279,7 @@ impl Queries {
             match timer {
                 Timer::Respond => self.send_due(peers, cx),
                 Timer::End => self.end_where(|asked| asked.ends <= cx.now, cx.out),
+                Timer::Retry => self.send_direct(peers, cx),
             }
             self.arm(cx);
         }
@@ -301,7 +329,8 @@ impl Queries {
     fn arm(&mut self, cx: &Ctx<'_>) {
         let respond = self.open.iter().map(IncomingQuery::next_wake).min();
         let end = self.asked.iter().map(|asked| asked.ends).min();
-        for (timer, at) in [(Timer::Respond, respond), (Timer::End, end)] {
+        let retry = self.asked.iter().filter_map(OutgoingQuery::next_retry).min();
+        for (timer, at) in [(Timer::Respond, respond), (Timer::End, end), (Timer::Retry, retry)] {
             match at {
                 Some(at) => self.deadlines.arm(timer, at, cx.now),
                 None => self.deadlines.cancel(timer),

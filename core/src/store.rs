@@ -59,7 +59,7 @@ use pulls::Pulls;
 use replica::{ApplyResult, Replica};
 
 pub use crate::base::changes::{Cursor, Resync};
-pub use read::{Change, Holding, Maps, Snapshot, Usage, Value};
+pub use read::{Change, Holding, Maps, Revision, Snapshot, Usage, Value};
 
 /// The bytes of segments that answer one pull, shared by the maps that it names.
 const SERVED_BYTES: usize = 48 * 1_024;
@@ -108,6 +108,8 @@ pub(crate) struct Store {
     frontiers: Comparison,
     pulls: Pulls,
     changes: Changes<(NodeId, Key)>,
+    /// Whether a map may have become current or ceased to be, which needs a notice even if no key has changed.
+    has_new_epoch: bool,
     keeps_left: bool,
     /// Segments that the broadcast is to bring to others.
     parcels: VecDeque<StorePayload>,
@@ -127,6 +129,7 @@ impl Store {
             frontiers: Comparison::new(FRONTIERS),
             pulls: Pulls::default(),
             changes: Changes::new(rng.next_u64()),
+            has_new_epoch: false,
             keeps_left: config.store.keep_left,
             parcels: VecDeque::new(),
             deadlines: Deadlines::new(),
@@ -160,12 +163,13 @@ impl Store {
 
     /// Whether something has changed of which the application was not told.
     pub(crate) fn has_changes(&self) -> bool {
-        self.changes.has_untold()
+        self.changes.has_untold() || self.has_new_epoch
     }
 
     /// Tells the application that something has changed, once in a call.
     pub(crate) fn tell_changes(&mut self, cx: &mut Ctx<'_>) {
         self.changes.tell();
+        self.has_new_epoch = false;
         cx.out.notify(Notice::StoreChanged);
     }
 
@@ -264,8 +268,9 @@ impl Store {
                 self.pulls.on_part(owner, from, cx);
             }
         }
-        if let Some(map) = self.maps.get(&owner).map(|replica| &replica.map) {
-            self.pulls.on_version(owner, (map.epoch, map.version));
+        if let Some(replica) = self.maps.get_mut(&owner) {
+            replica.note_writer(peers.process(owner));
+            self.pulls.on_version(owner, (replica.map.epoch, replica.map.version));
         }
         if was_asked && !self.pulls.has(owner) {
             // What one member has missed, others may have missed as well: it takes part in the comparison at once, and the next
@@ -292,7 +297,9 @@ impl Store {
             cx.stats.count_misbehavior(Misbehavior::Oversized);
             return ApplyResult::Known;
         }
+        let before = replica.map.epoch;
         let taken = replica.take(epoch, segment, came, cx.now);
+        self.has_new_epoch |= replica.map.epoch != before;
         if let ApplyResult::Complete(changed) = &taken {
             self.on_changed(owner, changed, cx);
         }
@@ -376,6 +383,8 @@ impl Store {
     /// Compares a member's map again, because the member has moved to a new epoch.
     pub(crate) fn on_member_epoch(&mut self, id: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) {
         let Some(replica) = self.maps.get_mut(&id).filter(|_| id != self.me) else { return };
+        replica.note_writer(peers.process(id));
+        self.has_new_epoch = true;
         if peers.writes_in(id).is_some_and(|epoch| epoch > replica.map.epoch)
             && replica.former_until.is_none()
         {

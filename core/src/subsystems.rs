@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
-use crate::api::command::{Answer, Command};
+use crate::api::command::{Answer, Command, Unchanged};
 use crate::base::deadlines::soonest;
 use crate::base::id::Slot;
 use crate::base::rng::{Rng, Stream};
@@ -298,8 +298,10 @@ impl Subsystems {
             }
             Command::RemovePeer(id) => membership.members.remove_peer(id, cx),
             Command::Broadcast(message) => broadcast.submit(&message, membership.peers(), cx),
-            Command::Write(writes) => store.write(&writes, membership.peers(), cx),
-            Command::Kv(writes) => kv.write(&writes, membership.peers(), cx),
+            Command::Write(writes) => store.write(&writes, Unchanged::Write, membership.peers(), cx),
+            Command::WriteIfChanged(writes) => store.write(&writes, Unchanged::Skip, membership.peers(), cx),
+            Command::Kv(writes) => kv.write(&writes, Unchanged::Write, membership.peers(), cx),
+            Command::KvIfChanged(writes) => kv.write(&writes, Unchanged::Skip, membership.peers(), cx),
             Command::ChangeRoster(change) => {
                 let token = election.leads(cx.config, cx.now);
                 quorum.rosters.change(change, token, membership.peers(), cx)
@@ -322,6 +324,9 @@ impl Subsystems {
             Command::ExpectMembers { within } => {
                 membership.expect_members(within, cx);
                 Ok(Answer::Done)
+            }
+            Command::QueryTo { members, query } => {
+                queries.ask_direct(&members, query, membership.peers(), cx)
             }
             Command::Respond { query, response } => queries.respond(query, response, membership.peers(), cx),
             Command::Lock(name) => {

@@ -52,7 +52,7 @@ use messages::Messages;
 use quorum::{Lives, MajorityOnly, RosterNotices, Votes};
 use seal::{KeyMismatch, KeyringConvergence, ReplaySafety, Sealed, Secret};
 use simulator::{Bookkeeping, Causality, Codec, Conservation, SendRate, Silence};
-use store::{Copies, MapValidity, Watched};
+use store::{Copies, CurrentMaps, MapValidity, Watched};
 use world::World;
 
 pub use audit::Audit;
@@ -68,7 +68,7 @@ type BoxedCheck = Box<dyn for<'a> Check<CheckContext<'a>>>;
 
 /// All checks in the order in which they run. Those of the simulator come first, because an error of the simulator
 /// explains every other violation.
-const TABLE: [Row; 58] = [
+const TABLE: [Row; 59] = [
     ("CS2", "every datagram is accounted for", new::<Conservation>),
     ("CS3", "no datagram arrives too early", new::<Causality>),
     ("CS5", "a stopped process does nothing", new::<Silence>),
@@ -110,6 +110,7 @@ const TABLE: [Row; 58] = [
     ("CK6", "KV watchers miss no change", new::<KvWatched>),
     ("CK7", "KV writes reach the disk in time", new::<Durability>),
     ("CK8", "KV writes replicate under load", new::<WriteProgress>),
+    ("CK9", "no map of a previous process is current", new::<CurrentMaps>),
     ("CQ1", "quorum state matches the votes", new::<Votes>),
     ("CQ2", "only a majority has a quorum", new::<MajorityOnly>),
     ("CQ3", "a stale disk affects no other member", new::<Lives>),

@@ -272,3 +272,24 @@ fn a_snapshot_of_a_dead_process_goes_on() -> Checked {
     }
     Ok(())
 }
+
+// Rule B14.
+#[test]
+fn the_third_quick_restart_at_a_new_address_is_damped_unless_damping_is_off() -> Checked {
+    for (probation_returns, expected) in [(3, [false, false, true]), (0, [false; 3])] {
+        let mut config = bruit_core::Config::local("test");
+        config.membership.probation_returns = probation_returns;
+        let mut lan = Lan::configured(1, 4, &config)?;
+        let mut process = OLD;
+        for (restart, is_damped) in (0..).zip(expected) {
+            lan.sim.apply(Op::Clone { node: process, clock: WallClock::default() })?;
+            lan.sim.apply(Op::Crash { node: process })?;
+            process = Index(NEW.0 + restart);
+            lan.until(secs(30), |cluster| runs(cluster, process))?;
+            lan.sim.run_for(secs(1))?;
+            let probation = lan.node(0).probation(ID);
+            assert_eq!((probation.is_some(), all_show(lan.sim.cluster(), process)), (is_damped, !is_damped));
+        }
+    }
+    Ok(())
+}

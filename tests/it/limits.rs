@@ -64,6 +64,7 @@ const COVERAGE: &[(&str, Coverage)] = &[
     ("QUERY_NAME_BYTES_MAX", Test("a_command_field_above_its_limit_is_refused")),
     ("QUERY_BYTES_MAX", Test("what_is_too_long_or_too_much_is_refused")),
     ("QUERY_TIME_MAX", Test("what_is_too_long_or_too_much_is_refused")),
+    ("QUERY_MEMBERS_MAX", Test("unknown_members_too_many_members_and_long_direct_queries_are_rejected")),
     ("QUERIES_MAX", Sweep("limit_queries")),
     ("QUERIES_MAX", Test("queries_of_others_above_the_limits_are_ignored_and_counted")),
     ("QUESTIONS_MAX", Test("queries_of_others_above_the_limits_are_ignored_and_counted")),

@@ -197,8 +197,21 @@ pub struct MessageId {
     /// The sender's [epoch](Incarnation) when it sent the broadcast. Each restart uses a new epoch, so ids
     /// are not reused (rule A1).
     pub epoch: u64,
-    /// The sequence number within the epoch. It starts at 1 and has no gaps.
+    /// The sequence number within the epoch. It starts at 1 and has no gaps. Queries to named members are
+    /// numbered separately, from 2⁶³.
     pub seq: u64,
+}
+
+impl MessageId {
+    /// The lowest sequence number of a direct query.
+    pub(crate) const DIRECT: u64 = 1 << 63;
+
+    /// Returns whether this is the id of a query to named members, which is not a broadcast.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_direct(self) -> bool {
+        self.seq >= Self::DIRECT
+    }
 }
 
 impl fmt::Display for MessageId {

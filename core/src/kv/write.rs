@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Kv;
 use super::entry::{Entry, LAST_END, STAMP_END};
 use crate::api::boot::EPOCH_CREDIBLE;
-use crate::api::command::{Answer, Expect, Write};
+use crate::api::command::{Answer, Expect, Unchanged, Write};
 use crate::base::collections::one_by_one;
 use crate::base::id::Version;
 use crate::base::key::Key;
@@ -56,6 +56,7 @@ impl Kv {
     pub(crate) fn write(
         &mut self,
         writes: &[Write],
+        unchanged: Unchanged,
         peers: Peers<'_>,
         cx: &Ctx<'_>,
     ) -> Result<Answer, Rejected> {
@@ -68,7 +69,13 @@ impl Kv {
             return Err(Rejected::Incomplete);
         }
         let value_of = |key: &str| self.table.get(key).filter(|entry| entry.value(cx.now).is_some());
-        let last = Write::last_of_each(writes, |key| value_of(key).map(Entry::version))?;
+        let mut last = Write::last_of_each(writes, |key| value_of(key).map(Entry::version))?;
+        if unchanged == Unchanged::Skip {
+            last.retain(|_, write| !self.is_repeated(write, cx.now));
+            if last.is_empty() {
+                return Ok(Answer::Kv { version: self.first_version(writes), replaced: 0 });
+            }
+        }
         Write::must_fit(last.values().copied())?;
         let replaced = last.keys().filter(|key| value_of(key).is_some()).count();
         // Who may lack keys does not know what it replaces.
@@ -94,9 +101,22 @@ impl Kv {
         }
         self.has_written = true;
         self.arm_entries(cx);
+        Ok(Answer::Kv { version: self.first_version(writes), replaced })
+    }
+
+    fn first_version(&self, writes: &[Write]) -> Version {
         let first = writes.first().and_then(|write| self.table.get(&write.key));
-        let version = first.map_or(Version { epoch: 0, number: 0 }, Entry::version);
-        Ok(Answer::Kv { version, replaced })
+        first.map_or(Version { epoch: 0, number: 0 }, Entry::version)
+    }
+
+    /// Returns whether a write would change nothing. During the initial sync, and for an entry that only the
+    /// disk has confirmed, the local replica may be stale, so the write counts as a change.
+    fn is_repeated(&self, write: &Write, now: Time) -> bool {
+        let entry = self.table.get(&write.key);
+        let current = entry.and_then(|entry| Some((entry.value(now)?, entry.until)));
+        self.completeness.is_complete()
+            && !entry.is_some_and(|entry| entry.is_restored)
+            && write.repeats(current)
     }
 
     fn must_have_room(&self, entries: &BTreeMap<Key, Entry>, max: usize) -> Result<(), Rejected> {

@@ -44,13 +44,20 @@ impl IncomingQuery {
             return None;
         }
         *next = now + pause.saturating_mul(1 << (*sent).min(12));
-        *sent += 1;
+        *sent = sent.saturating_add(1);
         Some(response)
     }
 
     /// Whether the response was sent at least once.
     pub(super) const fn is_sent(&self) -> bool {
         matches!(self.stage, Stage::Responds { sent: 1.., .. })
+    }
+
+    /// Makes a response that was already sent due again, because the requester still lacks it.
+    pub(super) const fn resend(&mut self, now: Time) {
+        if let Stage::Responds { next, sent: 1.., .. } = &mut self.stage {
+            *next = now;
+        }
     }
 
     /// When there is something to do for it.

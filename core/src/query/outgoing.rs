@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::request::Request;
 use crate::api::action::Notice;
 use crate::base::collections::one_by_one;
 use crate::base::id::{MessageId, NodeId};
@@ -26,6 +27,8 @@ enum Progress {
 pub(super) enum Taken {
     New,
     Repeated,
+    /// The direct query was not sent to that member.
+    Unasked,
 }
 
 /// A query that this node has sent and that is awaiting responses.
@@ -35,6 +38,8 @@ pub(super) struct OutgoingQuery {
     /// No response counts from this time on.
     pub(super) ends: Time,
     members: BTreeMap<NodeId, Progress>,
+    /// What a direct query retransmits.
+    pub(super) request: Option<Request>,
 }
 
 impl OutgoingQuery {
@@ -47,18 +52,30 @@ impl OutgoingQuery {
     ) -> Self {
         let progress = |is_able| if is_able { Progress::Awaited } else { Progress::Unable };
         let members = one_by_one(members.map(|(id, is_able)| (id, progress(is_able))));
-        let mut asked = Self { id, ends, members };
+        let mut asked = Self { id, ends, members, request: None };
         asked.end_if_complete(now);
         asked
     }
 
     /// Notes the response of a member, also of one that has joined since.
     pub(super) fn take(&mut self, from: NodeId, now: Time) -> Taken {
+        if self.request.as_ref().is_some_and(|request| !request.is_for(from)) {
+            return Taken::Unasked;
+        }
         if self.members.insert(from, Progress::Responded) == Some(Progress::Responded) {
             return Taken::Repeated;
         }
         self.end_if_complete(now);
         Taken::New
+    }
+
+    pub(super) fn awaits(&self, id: NodeId) -> bool {
+        self.members.get(&id) == Some(&Progress::Awaited)
+    }
+
+    /// Returns the time of the next transmission of a direct query, unless the query ends first.
+    pub(super) fn next_retry(&self) -> Option<Time> {
+        self.request.as_ref().map(|request| request.next).filter(|next| *next < self.ends)
     }
 
     pub(super) fn on_gone(&mut self, id: NodeId, now: Time) {

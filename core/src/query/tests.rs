@@ -19,6 +19,8 @@ use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
 use crate::wire::{self, Header, Kind, Message, Response, ResponseBody, cluster_tag, compose};
 
+mod direct;
+
 /// Some nodes that have met.
 fn lan(n: u64) -> Lan {
     let mut lan = Lan::new(n);

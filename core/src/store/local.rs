@@ -10,7 +10,7 @@ use super::entries::Entry;
 use super::map::Map;
 use super::replica::Replica;
 use super::{STAMP_END, Store, Timer};
-use crate::api::command::{Answer, Write};
+use crate::api::command::{Answer, Unchanged, Write};
 use crate::base::id::{Slot, Version};
 use crate::base::key::{ENTRY_BYTES, Key};
 use crate::base::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
@@ -68,6 +68,7 @@ impl Store {
     pub(crate) fn write(
         &mut self,
         writes: &[Write],
+        unchanged: Unchanged,
         peers: Peers<'_>,
         cx: &Ctx<'_>,
     ) -> Result<Answer, Rejected> {
@@ -79,6 +80,12 @@ impl Store {
         let mut last = Write::last_of_each(writes, version)?;
         // Nothing changes if there is nothing to delete.
         last.retain(|key, write| write.value.is_some() || live(key).is_some());
+        if unchanged == Unchanged::Skip {
+            // A restored value is rewritten, or it would be deleted with a disk of another cluster (rule E17).
+            let written = |key: &str| live(key).filter(|entry| entry.version > own.restored);
+            let current = |key: &str| written(key).and_then(|entry| Some((entry.live(cx.now)?, entry.ends)));
+            last.retain(|key, write| write.value.is_none() || !write.repeats(current(key)));
+        }
         let replaced = last.keys().filter_map(|key| Some(map.get(key)?.bytes(key.as_bytes())));
         let after = map.bytes() + Write::must_fit(last.values().copied())? - replaced.sum::<usize>();
         Write::must_have_room(map.bytes(), after, cx.config.store.quota_bytes as usize)?;

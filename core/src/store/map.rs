@@ -125,6 +125,11 @@ impl Map {
         self.ends.first().map(|(at, _)| *at)
     }
 
+    /// Returns the number of values with a TTL that have not expired.
+    pub(super) fn expiring(&self) -> usize {
+        self.ends.len()
+    }
+
     /// Removes and returns a key whose value has ended. Its entry stays: the owner deletes it (rule D5).
     pub(super) fn pop_ended(&mut self, now: Time) -> Option<Key> {
         if self.next_end()? > now {

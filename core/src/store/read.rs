@@ -99,6 +99,14 @@ impl Change<'_> {
     }
 }
 
+/// Identifies the contents of a member's [current map](Maps::current). Equal revisions mean equal keys and values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Revision {
+    version: Version,
+    /// An expiry does not change the version of a replica (rule D5).
+    expiring: usize,
+}
+
 /// A point-in-time copy of all member maps.
 pub type Snapshot = BTreeMap<NodeId, BTreeMap<String, Value<'static>>>;
 
@@ -187,6 +195,37 @@ impl<'a> Maps<'a> {
         self.replica(owner).into_iter().flat_map(move |replica| {
             replica.map.range(prefix).filter_map(move |(key, entry)| self.value(owner, replica, key, entry))
         })
+    }
+
+    /// Like [`map`](Self::map), but returns only what the member's current process has published.
+    ///
+    /// After a restart, the other methods return the previous process's map until the new map arrives. This
+    /// method returns nothing in that time, so its result always belongs to the [`boot`](crate::Member::boot)
+    /// that the view shows (rule D17). Values that the new process restored from its disk count as published
+    /// by it.
+    ///
+    /// Read it again after [`Notice::Member`](crate::Notice::Member) and
+    /// [`Notice::StoreChanged`](crate::Notice::StoreChanged).
+    pub fn current(self, owner: NodeId, prefix: &str) -> impl Iterator<Item = Value<'a>> {
+        self.current_replica(owner).into_iter().flat_map(move |_| self.map(owner, prefix))
+    }
+
+    /// Returns the revision of a member's [`current`](Self::current) map, or `None` if there is no such map.
+    /// Compare revisions to avoid copying a map that has not changed.
+    #[must_use]
+    pub fn current_revision(self, owner: NodeId) -> Option<Revision> {
+        let map = &self.current_replica(owner)?.map;
+        Some(Revision {
+            version: Version { epoch: map.epoch, number: map.version },
+            expiring: map.expiring(),
+        })
+    }
+
+    fn current_replica(self, owner: NodeId) -> Option<&'a Replica> {
+        let replica = self.replica(owner)?;
+        let is_current =
+            owner == self.store.me || replica.is_written_by(self.membership.peers().process(owner)?);
+        is_current.then_some(replica)
     }
 
     /// Returns all members' values whose keys start with `prefix`, ordered by member and key.

@@ -31,6 +31,8 @@ pub(super) struct Replica {
     early: VecDeque<Early>,
     /// The map is of a former process of its owner, and is dropped at this time unless a new one has come.
     pub(super) former_until: Option<Time>,
+    /// An epoch of the map, and the boot number of the process that used that epoch.
+    writer: Option<(u64, u64)>,
 }
 
 /// Entries that are not visible yet.
@@ -71,7 +73,21 @@ pub(super) enum ApplyResult {
 
 impl Replica {
     pub(super) const fn new(map: Map) -> Self {
-        Self { map, incoming: None, early: VecDeque::new(), former_until: None }
+        Self { map, incoming: None, early: VecDeque::new(), former_until: None, writer: None }
+    }
+
+    /// Remembers which process wrote the map, if that is the owner's latest `process`: its epoch and boot number.
+    pub(super) fn note_writer(&mut self, process: Option<(u64, u64)>) {
+        let is_of_map = |(epoch, _): (u64, u64)| epoch == self.map.epoch;
+        if process.is_some_and(is_of_map) && !self.writer.is_some_and(is_of_map) {
+            self.writer = process;
+        }
+    }
+
+    /// Returns whether this process published the map, in this epoch or in an earlier one (rule D17).
+    pub(super) fn is_written_by(&self, (epoch, boot): (u64, u64)) -> bool {
+        let writer = self.writer.filter(|(epoch, _)| *epoch == self.map.epoch);
+        writer.map_or(epoch == self.map.epoch, |(_, writer)| writer == boot)
     }
 
     /// The epoch, the floor and the version from which the copy goes on.

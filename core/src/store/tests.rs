@@ -22,6 +22,9 @@ use crate::wire::{
     cluster_tag, compose, encode_item,
 };
 
+mod current;
+mod unchanged;
+
 fn config() -> Config {
     Config::lan("test")
 }

@@ -31,6 +31,7 @@ fn one_of_each() -> Vec<Vec<u8>> {
         gives_up_vote: false,
         keeps_kv: true,
         compares_recent: true,
+        answers_direct: true,
         protocol: (1, 1),
         addr: addr(66),
         name: "n",

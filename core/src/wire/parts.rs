@@ -120,6 +120,7 @@ impl<'a> RecordParts<'a> {
             gives_up_vote: profile.gives_up_vote(),
             keeps_kv: profile.keeps_kv(),
             compares_recent: profile.compares_recent(),
+            answers_direct: profile.answers_direct(),
             protocol: profile.protocol(),
             addr,
             name,

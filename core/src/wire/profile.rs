@@ -92,6 +92,11 @@ impl<'a> Profile<'a> {
         self.keeps_kv()
     }
 
+    /// Returns whether the member responds to direct queries.
+    pub(crate) const fn answers_direct(self) -> bool {
+        self.fixed[18] & ANSWERS_DIRECT != 0
+    }
+
     pub(crate) fn held(self) -> Option<HeldRoster> {
         self.extensions().held
     }
@@ -164,6 +169,7 @@ pub(super) const STANDS: u8 = 1;
 pub(super) const GIVES_UP_VOTE: u8 = 2;
 pub(super) const KEEPS_KV: u8 = 4;
 pub(super) const COMPARES_RECENT: u8 = 8;
+pub(super) const ANSWERS_DIRECT: u8 = 16;
 
 /// The tag of the extension with the token of a leader.
 pub(super) const LEADS: u8 = 1;

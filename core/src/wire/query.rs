@@ -5,6 +5,7 @@ use core::fmt;
 
 use super::codec::{Body, Put, Reader, short, utf8};
 use super::error::DecodeError;
+use crate::base::id::MessageId;
 use crate::base::limits::{QUERY_BYTES_MAX, QUERY_NAME_BYTES_MAX, TAGS_BYTES_MAX, ZONE_BYTES_MAX};
 use crate::base::tags::{Tags, are_tags};
 
@@ -121,5 +122,52 @@ impl<'a> Body<'a> for Response<'a> {
             ResponseBody::Arrived => write!(f, "{name} {epoch}:{seq} (arrived)"),
             ResponseBody::Failed(reason) => write!(f, "{name} {epoch}:{seq} (failed: {reason:?})"),
         }
+    }
+}
+
+/// A query for one process. The requester retransmits it until the [`Response`] arrives (rule C15).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DirectQuery<'a> {
+    /// The requester's epoch when it started the query.
+    pub epoch: u64,
+    /// The number of the query. The highest bit is set, and the lowest four bits are its slot.
+    pub seq: u64,
+    /// The boot number of the process that may run the query.
+    pub boot: u64,
+    /// The remaining timeout, in milliseconds.
+    pub within: u32,
+    /// The number of other members that receive the query.
+    pub others: u8,
+    /// The name of the query.
+    pub name: &'a str,
+    /// The payload. With the name, it has at most `limits::QUERY_BYTES_MAX` bytes.
+    pub payload: &'a [u8],
+}
+
+impl<'a> Body<'a> for DirectQuery<'a> {
+    fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
+        let (epoch, seq, boot) = (body.u64()?, body.u64()?, body.u64()?);
+        let (within, others) = (body.u32()?, body.u8()?);
+        let name = utf8(short(&mut body, QUERY_NAME_BYTES_MAX, "query name")?)?;
+        let len = usize::from(body.u16()?);
+        if seq < MessageId::DIRECT || name.len() + len > QUERY_BYTES_MAX {
+            return Err(DecodeError::Invalid("query"));
+        }
+        Ok(Self { epoch, seq, boot, within, others, name, payload: body.bytes(len)? })
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.put_u64s([self.epoch, self.seq, self.boot]);
+        out.put_u32(self.within);
+        out.put_u8(self.others);
+        out.put_u8(u8::try_from(self.name.len()).expect("the command checks the name"));
+        out.put(self.name.as_bytes());
+        out.put_u16(u16::try_from(self.payload.len()).expect("the command checks the payload"));
+        out.put(self.payload);
+    }
+
+    fn print(&self, kind: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { epoch, seq, name, payload, .. } = self;
+        write!(f, "{kind} {epoch}:{seq} {name:?} ({} bytes)", payload.len())
     }
 }

@@ -8,7 +8,9 @@ use super::codec::{Put, Reader, addr_bytes, short, utf8};
 use super::election::Candidacy;
 use super::error::DecodeError;
 use super::key_ids::KeyIds;
-use super::profile::{CHECKED, COMPARES_RECENT, GIVES_UP_VOTE, HeldRoster, KEEPS_KV, LEADS, Profile, STANDS};
+use super::profile::{
+    ANSWERS_DIRECT, CHECKED, COMPARES_RECENT, GIVES_UP_VOTE, HeldRoster, KEEPS_KV, LEADS, Profile, STANDS,
+};
 use super::sizes::{HELD_BYTES, KEYS_MAX, LEADS_BYTES, PROFILE_FIXED_BYTES, RECORD_FIXED_BYTES};
 use crate::base::id::{Incarnation, NodeId, Rank};
 use crate::base::limits::{
@@ -43,6 +45,8 @@ pub struct RecordFields<'a> {
     pub keeps_kv: bool,
     /// Whether the member compares also what has changed a moment ago with one that has just started (rule D12).
     pub compares_recent: bool,
+    /// Whether the member responds to direct queries (rule C15).
+    pub answers_direct: bool,
     /// The least and the greatest protocol version that the member speaks (rule B5).
     pub protocol: (u8, u8),
     /// The address that datagrams for the member go to.
@@ -85,7 +89,8 @@ impl RecordFields<'_> {
             flag(self.candidacy.stands, STANDS)
                 | flag(self.gives_up_vote, GIVES_UP_VOTE)
                 | flag(self.keeps_kv, KEEPS_KV)
-                | flag(self.compares_recent, COMPARES_RECENT),
+                | flag(self.compares_recent, COMPARES_RECENT)
+                | flag(self.answers_direct, ANSWERS_DIRECT),
         );
         out.put_addr(self.addr);
         put_short(&mut out, self.name.as_bytes());

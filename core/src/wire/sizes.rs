@@ -136,4 +136,7 @@ const LEASE_SUMMARY_BYTES: usize = 1_033;
 const ROSTER_PART_BYTES_MAX: usize = MESSAGE_BYTES + 3 * 4 + FRAGMENT_BYTES;
 const _: () = assert!(FORWARDED_BYTES + LEASE_ASK_BYTES + LEASE_SUMMARY_BYTES <= ROOM_MIN);
 const _: () = assert!(FORWARDED_BYTES + RESPONSE_BYTES_MAX <= ROOM_MIN);
+/// The longest direct query: tag, length, epoch, seq, boot, timeout, count, and name and payload with their lengths.
+const DIRECT_QUERY_BYTES_MAX: usize = MESSAGE_BYTES + 3 * 8 + 4 + 1 + 1 + 2 + QUERY_BYTES_MAX;
+const _: () = assert!(FORWARDED_BYTES + DIRECT_QUERY_BYTES_MAX <= ROOM_MIN);
 const _: () = assert!(FORWARDED_BYTES + ROSTER_PART_BYTES_MAX <= ROOM_MIN);

@@ -35,6 +35,7 @@ fn fields() -> RecordFields<'static> {
         gives_up_vote: false,
         keeps_kv: false,
         compares_recent: false,
+        answers_direct: false,
         protocol: (1, 1),
         addr: "10.0.0.1:7000".parse().expect("an address"),
         name: "web-1",
@@ -212,6 +213,9 @@ fn queries(golden: &mut Golden) {
     golden.is(of(ResponseBody::Nothing), "response 2:3 (nothing)", &format!("44 1100 {QUERY} 01"));
     golden.is(of(ResponseBody::Arrived), "response 2:3 (arrived)", &format!("44 1100 {QUERY} 02"));
     golden.is(of(ResponseBody::Failed("é")), "response 2:3 (failed: \"é\")", &format!("44 1300 {QUERY} 03 c3a9"));
+    let direct = DirectQuery { epoch: 2, seq: 1 << 63, boot: 4, within: 5, others: 6, name: "n", payload: b"hi" };
+    let bytes = "45 2300 0200000000000000 0000000000000080 0400000000000000 05000000 06 016e 0200 6869";
+    golden.is(direct, "direct-query 2:9223372036854775808 \"n\" (2 bytes)", bytes);
 }
 
 #[rustfmt::skip]
@@ -365,6 +369,7 @@ proptest! {
             gives_up_vote,
             keeps_kv,
             compares_recent: keeps_kv,
+            answers_direct: keeps_kv,
             ..fields()
         };
         let bytes = record.encode();

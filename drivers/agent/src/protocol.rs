@@ -125,6 +125,12 @@ pub(crate) enum Request {
     },
     /// Answered by `Asked`, then by every `Answered`; `QueryEnded` is the last.
     Query(AskView),
+    /// Like `Query`, for these members only. It is a separate request because an older agent would ignore a new
+    /// field of `Query`, and query all members.
+    QueryTo {
+        members: Vec<String>,
+        query: AskView,
+    },
     /// Answered by `Listening`, then by every `Queried`, which `Respond` answers; `Ended` is the last.
     Queries {
         name: String,

@@ -8,9 +8,10 @@
 //! | Find other members by address, DNS or multicast | [`Bruit::join`], [`Builder::multicast`] |
 //! | List members and detect failures | [`Bruit::live_members`], [`Bruit::views`], [`Notice::Member`] |
 //! | Send a message to all members | [`Bruit::broadcast`], [`Bruit::messages`] |
-//! | Send a request and collect responses | [`Bruit::query`], [`Bruit::respond`] |
+//! | Send a request and collect responses | [`Bruit::query`], [`Bruit::query_to`], [`Bruit::respond`] |
 //! | Share data that outlives its writer (the **KV store**) | [`Bruit::kv`], [`Kv::put`], [`Kv::watch`] |
 //! | Describe this member (its **member map**) | [`Bruit::put`], [`Bruit::get`], [`Bruit::follow`] |
+//! | Watch the live members with their maps | [`Bruit::live_views`] |
 //! | Expire a value after a TTL | [`Write::ttl`] |
 //! | Detect the minority side of a partition | [`Bruit::quorum_state`] |
 //! | Elect a leader, with failover and fencing tokens | [`Builder::voters`], [`Bruit::token`] |

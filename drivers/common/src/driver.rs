@@ -78,6 +78,8 @@ pub struct Driver {
     log: LogQueue,
     /// The number of changes of members so far.
     view_version: u64,
+    /// The number of change notices for the member maps so far.
+    store_version: u64,
     /// The view that was asked for last.
     view: Option<Arc<View>>,
     /// The time until which the driver's loop sleeps, unless it is woken.
@@ -113,6 +115,7 @@ impl Driver {
             notices_missed: 0,
             log: LogQueue::default(),
             view_version: 0,
+            store_version: 0,
             view: None,
             asleep_until: Time::MAX,
             lock_users: LockUsers::default(),
@@ -234,6 +237,7 @@ impl Driver {
         match &notice {
             Notice::Departed { acknowledged, .. } => self.departed = Some(*acknowledged),
             Notice::Member { .. } => self.view_version += 1,
+            Notice::StoreChanged => self.store_version += 1,
             Notice::Lock { name, state: LockState::Lost { .. } } => self.on_lock_lost(name),
             Notice::Pong { ping, round_trip, .. } => self.end_ping(*ping, Some(*round_trip)),
             Notice::PingFailed { ping, .. } => self.end_ping(*ping, None),
@@ -310,6 +314,10 @@ impl Driver {
     #[must_use]
     pub const fn view_version(&self) -> u64 {
         self.view_version
+    }
+
+    pub(crate) const fn store_version(&self) -> u64 {
+        self.store_version
     }
 
     /// Returns the current view. It is built on demand, once per version.

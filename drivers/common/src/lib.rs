@@ -14,6 +14,7 @@
 //! | [`Messages`] | the delivered broadcasts of one topic |
 //! | [`Responses`] | the responses to one query |
 //! | [`View`] | a snapshot of all members, for readers that need no history |
+//! | [`LiveView`] | a snapshot of the live members with their maps |
 //! | [`Follower`], [`KvFollower`] | a snapshot of the member maps or the KV store, then each change |
 //! | [`KeyFile`] | the file that contains the encryption keys |
 //! | [`Sources`] | periodically resolves host names and reloads the peers file |
@@ -32,6 +33,7 @@ mod error;
 mod follow;
 pub mod journal;
 mod keyring;
+mod live;
 mod lock;
 pub mod log;
 mod messages;
@@ -62,6 +64,9 @@ pub use error::{JoinError, RotateError, StartError, ValueError};
 pub use follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
 pub use journal::{Journal, JournalError, JournalSettings};
 pub use keyring::{KeyFile, KeyFileError, Keys, Retire};
+#[doc(hidden)]
+pub use live::LiveFollower;
+pub use live::{LiveView, MemberMap};
 pub use messages::{Message, Messages};
 #[doc(hidden)]
 pub use names::split_list;

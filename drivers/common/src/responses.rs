@@ -31,7 +31,7 @@ impl Response {
 pub struct QueryEnd {
     /// The queried members that did not respond in time, ordered by id.
     pub silent: Vec<NodeId>,
-    /// The members whose version does not support queries, ordered by id.
+    /// The members whose version does not support this kind of query, ordered by id.
     pub unable: Vec<NodeId>,
 }
 

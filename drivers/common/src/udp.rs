@@ -75,6 +75,7 @@ pub mod exports {
     pub use crate::follow::{KvUpdate, StoreUpdate};
     pub use crate::journal::JournalSettings;
     pub use crate::keyring::{KeyFile, Retire};
+    pub use crate::live::{LiveView, MemberMap};
     pub use crate::messages::Message;
     pub use crate::notices::{DriverNotice, RecvError};
     pub use crate::responses::{QueryEnd, Response};

@@ -1,20 +1,25 @@
 //! The changes of the store, or of the cluster's keys, one after the other.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use bruit_driver::udp::{Shared, Status};
+use bruit_driver::udp::Shared;
 use bruit_driver::{Follower, Follows, KvFollower};
-use tokio::sync::watch::Receiver;
+use futures_core::Stream;
 
-use crate::wake::TaskWakeUp;
+use crate::wake::{StatusChanges, TaskWakeUp};
 
 /// A watch on a key prefix in the member maps: yields the current values, then each change.
 ///
 /// A watch does not keep the node running.
+///
+/// Await the items one at a time, or use this type as a [`Stream`].
 #[derive(Debug)]
 pub struct Follow<F = Follower> {
     shared: Arc<Shared<TaskWakeUp>>,
-    status: Receiver<Status>,
+    status: StatusChanges,
     follower: F,
 }
 
@@ -23,20 +28,24 @@ pub type KvWatch = Follow<KvFollower>;
 
 impl<F: Follows> Follow<F> {
     pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>, prefix: String) -> Self {
-        let status = shared.wake_up().subscribe();
+        let status = StatusChanges::new(shared.wake_up());
         Self { shared, status, follower: F::from_prefix(prefix) }
     }
 
     /// Waits for the next update. Returns `None` if the node has stopped. This method is cancel safe.
     pub async fn next(&mut self) -> Option<F::Update> {
-        loop {
-            // The status changes with every change of the store, and with the stop.
-            let stopped = self.status.borrow_and_update().stopped;
-            let update = self.follower.next_of(self.shared.lock().node());
-            if update.is_some() || stopped {
-                return update;
-            }
-            self.status.changed().await.ok()?;
-        }
+        poll_fn(|cx| self.poll_update(cx)).await
+    }
+
+    fn poll_update(&mut self, cx: &mut Context<'_>) -> Poll<Option<F::Update>> {
+        self.status.poll(cx, || self.follower.next_of(self.shared.lock().node()))
+    }
+}
+
+impl<F: Follows + Unpin> Stream for Follow<F> {
+    type Item = F::Update;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<F::Update>> {
+        self.poll_update(cx)
     }
 }

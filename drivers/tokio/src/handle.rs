@@ -15,7 +15,7 @@ use crate::lock::Lock;
 use crate::messages::Messages;
 use crate::notices::Notices;
 use crate::responses::Responses;
-use crate::views::Views;
+use crate::views::{LiveViews, Views};
 use crate::wake::TaskWakeUp;
 use crate::watch::Watch;
 

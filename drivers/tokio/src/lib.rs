@@ -94,5 +94,5 @@ pub use messages::Messages;
 pub use notices::Notices;
 pub use responses::Responses;
 pub use runtime::{RuntimeGuard, use_runtime};
-pub use views::Views;
+pub use views::{LiveViews, Views};
 pub use watch::Watch;

@@ -1,46 +1,84 @@
 //! The views of a node, one after the other.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use bruit_driver::View;
-use bruit_driver::udp::{Shared, Status};
-use tokio::sync::watch::Receiver;
+use bruit_driver::udp::Shared;
+use bruit_driver::{LiveFollower, LiveView, View};
+use futures_core::Stream;
 
-use crate::wake::TaskWakeUp;
+use crate::wake::{StatusChanges, TaskWakeUp};
 
 /// A subscription to the membership view: yields the current view, then the latest view after each change.
 ///
 /// Changes are coalesced while the reader is busy, so a slow reader skips intermediate views but always sees
 /// the latest one. A subscription does not keep the node running.
+///
+/// Await the items one at a time, or use this type as a [`Stream`].
 #[derive(Debug)]
 pub struct Views {
     shared: Arc<Shared<TaskWakeUp>>,
-    status: Receiver<Status>,
+    status: StatusChanges,
     /// The version of the view that was read last.
     seen: Option<u64>,
 }
 
 impl Views {
     pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>) -> Self {
-        let status = shared.wake_up().subscribe();
+        let status = StatusChanges::new(shared.wake_up());
         Self { shared, status, seen: None }
     }
 
     /// Waits for a new view. Returns `None` once the node has stopped and the last view is read. This method
     /// is cancel safe.
     pub async fn next(&mut self) -> Option<Arc<View>> {
-        loop {
-            // The status changes with every change of a member, and with the stop.
-            let stopped = self.status.borrow_and_update().stopped;
-            let view = self.shared.lock().view_after(self.seen);
-            if let Some(view) = view {
-                self.seen = Some(view.version());
-                return Some(view);
-            }
-            if stopped {
-                return None;
-            }
-            self.status.changed().await.ok()?;
-        }
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl Stream for Views {
+    type Item = Arc<View>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Arc<View>>> {
+        let Self { shared, status, seen } = self.get_mut();
+        status.poll(cx, || shared.lock().view_after(*seen).inspect(|view| *seen = Some(view.version())))
+    }
+}
+
+/// A subscription to the live members with their maps: yields the current state, then the latest state after
+/// each change.
+///
+/// Changes are coalesced while the reader is busy. A change costs one step per member, plus a copy of each map
+/// that has changed. The subscription ends when the node has stopped, and does not keep the node running.
+///
+/// Await the items one at a time, or use this type as a [`Stream`].
+#[derive(Debug)]
+pub struct LiveViews {
+    shared: Arc<Shared<TaskWakeUp>>,
+    status: StatusChanges,
+    follower: LiveFollower,
+}
+
+impl LiveViews {
+    pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>, prefix: String) -> Self {
+        let status = StatusChanges::new(shared.wake_up());
+        Self { shared, status, follower: LiveFollower::new(prefix) }
+    }
+
+    /// Waits for a new snapshot. Returns `None` once the node has stopped and the last snapshot is read. This
+    /// method is cancel safe.
+    pub async fn next(&mut self) -> Option<Arc<LiveView>> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl Stream for LiveViews {
+    type Item = Arc<LiveView>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Arc<LiveView>>> {
+        let Self { shared, status, follower } = self.get_mut();
+        status.poll(cx, || follower.next(&mut shared.lock()))
     }
 }

@@ -12,7 +12,7 @@ use bruit_driver::{Messages, Notices, Responses};
 use crate::follow::Follow;
 use crate::kv::Kv;
 use crate::lock::Lock;
-use crate::views::Views;
+use crate::views::{LiveViews, Views};
 use crate::wake::{ThreadWakeUp, wait};
 
 /// A handle to a running node.

@@ -65,4 +65,4 @@ pub use follow::{Follow, KvWatch};
 pub use handle::Bruit;
 pub use kv::Kv;
 pub use lock::Lock;
-pub use views::Views;
+pub use views::{LiveViews, Views};

@@ -1,10 +1,10 @@
 //! The views of a node, one after the other.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use bruit_driver::View;
 use bruit_driver::udp::Shared;
+use bruit_driver::{LiveFollower, LiveView, View};
 
 use crate::wake::{ThreadWakeUp, wait};
 
@@ -39,6 +39,44 @@ impl Iterator for Views {
     type Item = Arc<View>;
 
     fn next(&mut self) -> Option<Arc<View>> {
+        self.next_within(Duration::MAX)
+    }
+}
+
+/// A subscription to the live members with their maps: yields the current state, then the latest state after
+/// each change.
+///
+/// Changes are coalesced while the reader is busy. A change costs one step per member, plus a copy of each map
+/// that has changed. The subscription ends when the node has stopped, and does not keep the node running.
+#[derive(Debug)]
+pub struct LiveViews {
+    shared: Arc<Shared<ThreadWakeUp>>,
+    follower: LiveFollower,
+}
+
+impl LiveViews {
+    pub(crate) const fn new(shared: Arc<Shared<ThreadWakeUp>>, prefix: String) -> Self {
+        Self { shared, follower: LiveFollower::new(prefix) }
+    }
+
+    /// Waits up to `within` for a new snapshot. Returns `None` on timeout, or if the node has stopped.
+    pub fn next_within(&mut self, within: Duration) -> Option<Arc<LiveView>> {
+        let started = Instant::now();
+        loop {
+            let left = within.saturating_sub(started.elapsed());
+            let mut driver = wait(&self.shared, left, |driver| self.follower.is_behind(driver));
+            let view = self.follower.next(&mut driver);
+            if view.is_some() || driver.is_stopped() || started.elapsed() >= within {
+                return view;
+            }
+        }
+    }
+}
+
+impl Iterator for LiveViews {
+    type Item = Arc<LiveView>;
+
+    fn next(&mut self) -> Option<Arc<LiveView>> {
         self.next_within(Duration::MAX)
     }
 }

@@ -82,6 +82,8 @@ struct Queries {
     open: BTreeMap<MessageId, BTreeSet<NodeId>>,
     /// The latest one that it was asked.
     asked: Option<MessageId>,
+    /// The direct queries that it has run.
+    direct: BTreeSet<MessageId>,
 }
 
 impl Queries {
@@ -96,6 +98,7 @@ impl Queries {
         }
         if let Notice::Query { id, .. } = notice {
             self.asked = Some(*id);
+            assert!(!id.is_direct() || self.direct.insert(*id), "{id} runs twice");
         }
     }
 }
@@ -138,7 +141,22 @@ impl Fuzzed {
     fn query(&mut self, choices: &mut Choices<'_>) {
         let head = self.others[choices.position(self.others.len())];
         let mut body = Vec::new();
-        match choices.byte() % 4 {
+        let variant = choices.byte();
+        match variant % 4 {
+            0 if variant >= 128 => {
+                let members =
+                    (0..choices.byte() % 4).map(|_| NodeId(u64::from(choices.byte() % 5))).collect();
+                let query = Query::new("load", choices.bytes(30));
+                self.give(Event::Command(Command::QueryTo { members, query }));
+                return;
+            }
+            3 if variant >= 128 => {
+                let (epoch, seq) = (head.incarnation.epoch, (1 << 63) + u64::from(choices.byte()));
+                let (boot, within) = (self.node.boot(), u32::from(choices.byte()) * 20);
+                let (others, payload) = (choices.byte(), choices.bytes(30));
+                let query = wire::DirectQuery { epoch, seq, boot, within, others, name: "load", payload };
+                Message::from(query).encode(&mut body);
+            }
             0 => {
                 let within = Duration::from_millis(1 + u64::from(choices.byte()) * 20);
                 let query = Query::new("load", choices.bytes(30)).within(within);

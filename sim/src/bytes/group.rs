@@ -100,6 +100,7 @@ pub(super) fn record_with(
         gives_up_vote,
         keeps_kv: true,
         compares_recent: true,
+        answers_direct: true,
         protocol: (1, 1),
         addr: virtual_addr(header.sender.0),
         name: "other",

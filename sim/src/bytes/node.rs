@@ -180,9 +180,14 @@ fn command(choices: &mut Choices<'_>) -> Command {
     if kind >= 236 {
         let query =
             bruit_core::MessageId { origin: id(choices), epoch: 5, seq: u64::from(choices.byte() % 8) };
-        return if choices.byte() < 128 {
+        let variant = choices.byte();
+        return if variant < 128 {
             let (name, within) = (String::from("load"), Duration::from_millis(choices.word() >> 40));
-            Command::Query(Query::new(name, choices.bytes(1_100)).within(within))
+            let query = Query::new(name, choices.bytes(1_100)).within(within);
+            if variant < 64 {
+                return Command::Query(query);
+            }
+            Command::QueryTo { members: (0..choices.byte() % 70).map(|_| id(choices)).collect(), query }
         } else {
             Command::Respond { query, response: choices.reply(1_100) }
         };

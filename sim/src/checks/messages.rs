@@ -245,7 +245,7 @@ impl Messages {
                 self.asked.insert(node, (broadcast.clone(), None));
             }
             Happening::Answered { node, answer: Ok(Answer::Sent(id)) } => self.accept(at, node, *id, nodes),
-            Happening::Answered { node, answer: Ok(Answer::Querying(id)) } => {
+            Happening::Answered { node, answer: Ok(Answer::Querying(id)) } if !id.is_direct() => {
                 self.last = Some(at);
                 self.queries.insert(*id, self.receivers[node.get()].boot);
             }
@@ -279,7 +279,9 @@ impl Messages {
         match *happening {
             Happening::Answered { node, answer } => {
                 self.asked.remove(&node);
-                if let Ok(Answer::Sent(id) | Answer::Querying(id)) = answer {
+                if let Ok(Answer::Sent(id) | Answer::Querying(id)) = answer
+                    && !id.is_direct()
+                {
                     let sender = &mut self.receivers[node.get()];
                     (sender.issued, sender.lost_disk) = (Some(*id), false);
                 }
@@ -290,7 +292,7 @@ impl Messages {
                 receiver.latest.insert(id.origin, *id);
             }
             // A query takes its place in the order of its origin as a message does.
-            Happening::Notice { node, notice: Notice::Query { id, .. } } => {
+            Happening::Notice { node, notice: Notice::Query { id, .. } } if !id.is_direct() => {
                 self.receivers[node.get()].latest.insert(id.origin, *id);
             }
             Happening::Notice { node, notice: Notice::Lost { origin, epoch, first, last } } => {

@@ -240,6 +240,15 @@ fn describe_command(command: &Command) -> String {
     if let Command::Query(query) = command {
         return format!("query {:?}{}", query.name, describe_payload("", &query.payload));
     }
+    if let Command::QueryTo { members, query } = command {
+        let members: Vec<String> = members.iter().map(ToString::to_string).collect();
+        return format!(
+            "query {:?} to {}{}",
+            query.name,
+            members.join(" "),
+            describe_payload("", &query.payload)
+        );
+    }
     if let Command::Respond { query, .. } = command {
         return format!("respond to {query}");
     }

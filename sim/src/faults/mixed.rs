@@ -58,8 +58,10 @@ fn remove_faults(plan: &mut Plan) {
     let is_migrated = plan.acts.iter().any(|act| matches!(act.op, Op::KeyFile { node: Some(_), .. }));
     plan.acts.retain(|Act { at, op }| {
         use bruit_core::Command::{Lock, Unlock};
-        matches!(op, Op::Broadcast { .. } | Op::Write { .. } | Op::Kv { .. } | Op::Query { .. })
-            || matches!(op, Op::Command { command: Lock(_) | Unlock(_), .. })
+        matches!(
+            op,
+            Op::Broadcast { .. } | Op::Write { .. } | Op::Kv { .. } | Op::Query { .. } | Op::QueryTo { .. }
+        ) || matches!(op, Op::Command { command: Lock(_) | Unlock(_), .. })
             || at.is_zero()
                 && (matches!(op, Op::Roster { .. }) || matches!(op, Op::KeyFile { .. }) && !is_migrated)
     });
@@ -301,6 +303,10 @@ impl Builder {
 
     fn query(&mut self) -> Op {
         let within = self.duration(Duration::from_secs(1), Duration::from_secs(12));
-        Op::Query { node: self.node(), bytes: self.number(24, 200), within }
+        let (node, bytes) = (self.node(), self.number(24, 200));
+        if self.random.chance(500_000) {
+            return Op::Query { node, bytes, within };
+        }
+        Op::QueryTo { node, to: (0..self.number(1, 3)).map(|_| self.node()).collect(), bytes, within }
     }
 }

@@ -94,12 +94,19 @@ impl<P: Process> Sim<P> {
                 self.command(node, Command::Kv(writes))
             }
             // A member of an earlier version has no such command.
-            Op::Query { node, .. } if self.cluster.node(node).is_some_and(|node| !node.kv().is_kept()) => {
+            Op::Query { node, .. } | Op::QueryTo { node, .. }
+                if self.cluster.node(node).is_some_and(|node| !node.kv().is_kept()) =>
+            {
                 Ok(())
             }
             Op::Query { node, bytes, within } => {
                 let payload = self.made_up(node, bytes as usize);
                 self.command(node, Command::Query(Query::new("load", payload).within(within)))
+            }
+            Op::QueryTo { node, to, bytes, within } => {
+                let members = to.into_iter().map(|member| self.cluster.id(member)).collect();
+                let query = Query::new("load", self.made_up(node, bytes as usize)).within(within);
+                self.command(node, Command::QueryTo { members, query })
             }
             Op::Roster { node, voters, others, domains } => {
                 let roster = self.roster(Index(0), voters, others, domains);

@@ -521,6 +521,19 @@ pub enum Op {
         /// How many of the first processes are voters.
         voters: u32,
     },
+    /// Makes a member send a query directly to the named members. Most members respond.
+    QueryTo {
+        /// The requester.
+        node: Index,
+        /// The named members.
+        to: Vec<Index>,
+        /// The length of the generated payload; at least 24 bytes, the size of its header.
+        #[serde(default)]
+        bytes: u32,
+        /// How long the requester waits for responses.
+        #[serde(with = "crate::base::span")]
+        within: Duration,
+    },
 }
 
 const fn first_network() -> u8 {
@@ -677,6 +690,7 @@ impl Op {
             Self::Write { .. } => "write",
             Self::Kv { .. } => "kv",
             Self::Query { .. } => "query",
+            Self::QueryTo { .. } => "query-to",
             Self::Roster { .. } => "roster",
             Self::Voters { .. } => "voters",
             Self::Former { .. } => "former",
@@ -747,6 +761,7 @@ impl Op {
             | Self::Admit { node, peer, .. } => {
                 vec![*node, *peer]
             }
+            Self::QueryTo { node, to, .. } => core::iter::once(node).chain(to).copied().collect(),
             Self::TakeOver { node, former } => vec![*node, *former],
             Self::Replace { former } => vec![*former],
             Self::Former { nodes }

@@ -27,6 +27,7 @@ pub fn record(id: u64, incarnation: Incarnation) -> RecordFields<'static> {
         gives_up_vote: false,
         keeps_kv: true,
         compares_recent: true,
+        answers_direct: true,
         protocol: (1, 1),
         addr: virtual_addr(id),
         name: "",

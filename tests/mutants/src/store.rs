@@ -53,4 +53,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(REPLICA, "let goes_on = segment.from <= at", "let goes_on = segment.from <= u64::MAX")],
         by: By::WideSweep,
     },
+    Mutant {
+        name: "the-map-of-a-previous-process-is-current",
+        checks: &["CK9"],
+        patches: &[(REPLICA, "|(_, writer)| writer == boot)", "|(_, writer)| writer == boot || boot > 0)")],
+        by: By::WideSweep,
+    },
 ];

@@ -34,6 +34,7 @@ fn fields(id: u64, counter: u32, name: &str) -> RecordFields<'_> {
         gives_up_vote: false,
         keeps_kv: true,
         compares_recent: true,
+        answers_direct: true,
         protocol: (1, 1),
         addr: addr(id),
         name,

@@ -53,6 +53,8 @@ pub(in crate::membership) struct LocalMember {
     pub(in crate::membership) keeps_kv: bool,
     /// Whether this node compares also the keys that have changed a moment ago (rule D12).
     pub(in crate::membership) compares_recent: bool,
+    /// Whether this node responds to direct queries (rule C15).
+    pub(in crate::membership) answers_direct: bool,
     /// The ids of the keys that this node reads.
     pub(in crate::membership) key_ids: KeyIds,
     epoch_serial: u64,
@@ -82,6 +84,7 @@ impl LocalMember {
             gives_up_vote: false,
             keeps_kv: true,
             compares_recent: true,
+            answers_direct: true,
             key_ids: KeyIds::UNSEALED,
             epoch_serial: 0,
         }
@@ -116,6 +119,7 @@ impl LocalMember {
             gives_up_vote: self.gives_up_vote,
             keeps_kv: self.keeps_kv,
             compares_recent: self.compares_recent,
+            answers_direct: self.answers_direct,
             protocol: self.protocol,
             addr,
             name: &self.name,

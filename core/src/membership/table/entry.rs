@@ -160,6 +160,11 @@ impl<'a> Entry<'a> {
         self.profile().is_some_and(Profile::answers_queries)
     }
 
+    /// Returns whether the member responds to direct queries.
+    pub(in crate::membership) fn answers_direct(self) -> bool {
+        self.profile().is_some_and(Profile::answers_direct)
+    }
+
     /// The ids of the keys that the member reads.
     pub(in crate::membership) fn key_ids(self) -> Option<KeyIds> {
         self.profile().map(Profile::key_ids)

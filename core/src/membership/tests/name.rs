@@ -149,6 +149,7 @@ fn a_twin_is_asked_through_the_member_that_has_told_of_it() {
         gives_up_vote: false,
         keeps_kv: true,
         compares_recent: true,
+        answers_direct: true,
         protocol: (1, 1),
         addr: addr(9),
         name: "twin",

@@ -27,6 +27,7 @@ pub(super) fn record(id: u64, incarnation: Incarnation, rank: Rank, at: SocketAd
         gives_up_vote: false,
         keeps_kv: true,
         compares_recent: true,
+        answers_direct: true,
         protocol: (1, 1),
         addr: at,
         name: "",

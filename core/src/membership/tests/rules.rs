@@ -336,6 +336,7 @@ fn an_old_record_of_a_member_that_lives_does_not_spread_its_verdict_again() {
         gives_up_vote: false,
         keeps_kv: true,
         compares_recent: true,
+        answers_direct: true,
         protocol: (1, 1),
         addr: addr(3),
         name: "three",

@@ -27,6 +27,10 @@ pub(crate) struct PutArgs {
     /// Write only if the key has no value.
     #[arg(long)]
     pub(crate) if_absent: bool,
+    /// Skip the write if the key already has this value, and print the unchanged version. A write with a TTL is
+    /// never skipped.
+    #[arg(long)]
+    pub(crate) if_changed: bool,
 }
 
 /// The commands for the KV store.

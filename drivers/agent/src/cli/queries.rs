@@ -15,6 +15,10 @@ pub(crate) struct QueryArgs {
     /// The payload, or - to read it from standard input. At most 1024 bytes.
     #[arg(default_value = "", hide_default_value = true, allow_negative_numbers = true)]
     pub(crate) text: OsString,
+    /// Send the query directly to this member, given by name or by id such as n42, and to no others. May be
+    /// repeated, up to 64 times.
+    #[arg(long, value_name = "MEMBER")]
+    pub(crate) to: Vec<String>,
     /// Query only members with this tag. May be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = tag)]
     pub(crate) tag: Vec<(String, String)>,

@@ -19,7 +19,7 @@ use crate::protocol::{Reply, Request};
 
 /// Asks the members, and prints their answers as they come. Who has not answered is told on standard error.
 pub(crate) fn query(args: &QueryArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    let QueryArgs { name, text, tag, zone, within } = args;
+    let QueryArgs { name, text, to, tag, zone, within } = args;
     let ask = AskView {
         name: name.clone(),
         payload: Bytes::of(&payload(text)?),
@@ -28,11 +28,16 @@ pub(crate) fn query(args: &QueryArgs, control: Option<PathBuf>, json: bool) -> R
         within_ms: millis(*within),
     };
     let stream = connect(control)?;
-    let mut agent = Agent::ask(&stream, &Request::Query(ask))?;
+    let (request, feature) = if to.is_empty() {
+        (Request::Query(ask), "queries")
+    } else {
+        (Request::QueryTo { members: to.clone(), query: ask }, "--to")
+    };
+    let mut agent = Agent::ask(&stream, &request)?;
     loop {
         let reply = agent
             .reply(Some(within.saturating_add(ANSWER_WITHIN)))
-            .map_err(|failure| earlier(failure, "queries"))?;
+            .map_err(|failure| earlier(failure, feature))?;
         if let Reply::Answered(answered @ AnsweredView { reply: ReplyView { failed: Some(_), .. }, .. }) =
             &reply
             && !json
@@ -44,7 +49,7 @@ pub(crate) fn query(args: &QueryArgs, control: Option<PathBuf>, json: bool) -> R
             let _ = show(&reply, json)?;
         }
         if let Reply::QueryEnded(end) = reply {
-            let text = end.text(name);
+            let text = end.text(name, feature);
             if end.answered == 0 {
                 return Err(if json { Failure::Told } else { Failure::Refused(text) });
             }

@@ -31,6 +31,10 @@ pub(crate) fn run(ask: &ClientCommand, control: Option<PathBuf>, json: bool) -> 
     | ClientCommand::Kv { does: KvCommand::Watch { initial: true, .. } } = ask
     {
         "--initial"
+    } else if let ClientCommand::Put(put) | ClientCommand::Kv { does: KvCommand::Put(put) } = ask
+        && put.if_changed
+    {
+        "--if-changed"
     } else {
         "this command"
     };

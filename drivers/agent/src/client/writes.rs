@@ -23,14 +23,14 @@ pub(crate) fn payload(what: &str, word: &OsStr) -> Result<Vec<u8>, Failure> {
 
 /// The write for a key and its new value.
 pub(crate) fn put_of(put: &PutArgs) -> Result<WriteView, Failure> {
-    let PutArgs { key, value, ttl, if_version, if_absent } = put;
+    let PutArgs { key, value, ttl, if_version, if_absent, if_changed } = put;
     let expect = if *if_absent { Some(String::new()) } else { if_version.map(|version| version.to_string()) };
     let value = Some(Bytes::of(&payload("value", value)?));
-    Ok(WriteView { key: key.clone(), value, ttl_ms: ttl.map(millis), expect })
+    Ok(WriteView { key: key.clone(), value, ttl_ms: ttl.map(millis), expect, if_changed: *if_changed })
 }
 
 /// The write that deletes a key.
 pub(crate) fn delete_of(key: &str, if_version: Option<Version>) -> WriteView {
     let expect = if_version.map(|version| version.to_string());
-    WriteView { key: key.to_owned(), value: None, ttl_ms: None, expect }
+    WriteView { key: key.to_owned(), value: None, ttl_ms: None, expect, if_changed: false }
 }

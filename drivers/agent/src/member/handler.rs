@@ -109,7 +109,8 @@ impl RequestHandler {
             }
             Request::TopPing { id } => self.quiet_ping(&id),
             Request::Top {} => Ok(Reply::Top(Box::new(self.top()))),
-            Request::Query(ask) => self.ask_members(ask, caller),
+            Request::Query(ask) => self.ask_members(None, ask, caller),
+            Request::QueryTo { members, query } => self.ask_members(Some(&members), query, caller),
             Request::Queries { name } => self.queries(&name, caller),
             Request::Respond { query, reply } => self.respond(&query, reply),
             Request::Listen { topic } => self.listen(topic, caller),

@@ -18,12 +18,17 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 impl RequestHandler {
     /// Writes to the KV store. A conditional write first waits for the initial KV sync.
     pub(crate) fn kv_write(&self, writes: Vec<WriteView>) -> Result<Reply, String> {
+        let if_changed = writes.iter().any(|write| write.if_changed);
+        if if_changed && !writes.iter().all(|write| write.if_changed) {
+            return Err("if_changed must be set for all writes of a request, or for none".to_owned());
+        }
         let writes = writes.into_iter().map(WriteView::write).collect::<Result<Vec<_>, _>>()?;
-        if writes.iter().any(|write| write.expect != Expect::Anything) {
+        if if_changed || writes.iter().any(|write| write.expect != Expect::Anything) {
             self.bruit.kv().complete(COMPLETE_WITHIN);
         }
         let wants_none = writes.iter().any(|write| write.expect == Expect::Nothing);
-        match self.bruit.command(Command::Kv(writes)) {
+        match self.bruit.command(if if_changed { Command::KvIfChanged(writes) } else { Command::Kv(writes) })
+        {
             Ok(Answer::Kv { version, replaced }) => {
                 let without = self.bruit.read(|node| node.kv().members_without());
                 Ok(Reply::KvWritten { version: version.to_string(), replaced, without })

@@ -16,12 +16,21 @@ use crate::protocol::queries::{AnsweredView, AskView, EndView, QueriedView, Repl
 
 impl RequestHandler {
     /// Asks the members. Sends each answer to the caller, and returns how it has ended.
-    pub(crate) fn ask_members(&self, ask: AskView, caller: &Caller<'_>) -> Result<Reply, String> {
+    pub(crate) fn ask_members(
+        &self,
+        named: Option<&[String]>,
+        ask: AskView,
+        caller: &Caller<'_>,
+    ) -> Result<Reply, String> {
         let AskView { name, payload, zone, tags, within_ms } = ask;
         let payload = payload.to_vec().ok_or("the payload is not hexadecimal")?;
         let within = Duration::from_millis(within_ms);
         let query = Query { name, payload, zone, tags, within };
-        let mut responses = self.bruit.query(query).map_err(|rejected| self.refused(&rejected))?;
+        let responses = match named {
+            Some(names) => self.bruit.query_to(self.find_all(names)?, query),
+            None => self.bruit.query(query),
+        };
+        let mut responses = responses.map_err(|rejected| self.refused(&rejected))?;
         self.send(caller, Reply::Asked { id: responses.query().to_string() })?;
         let mut end = EndView::default();
         loop {
@@ -54,6 +63,15 @@ impl RequestHandler {
         end.without.sort();
         end.failed.sort();
         Ok(Reply::QueryEnded(end))
+    }
+
+    /// Resolves the members that a query names. Their number is checked first, because each look-up takes time.
+    fn find_all(&self, names: &[String]) -> Result<Vec<NodeId>, String> {
+        let (len, max) = (names.len(), core::limits::QUERY_MEMBERS_MAX);
+        if len > max {
+            return Err(self.refused(&core::Rejected::TooMany { what: core::Field::QueryMembers, len, max }));
+        }
+        names.iter().map(|name| self.find(name)).collect()
     }
 
     /// Sends the queries of one name to a caller that answers them, until it goes.
@@ -123,16 +141,16 @@ mod tests {
         let names = |count: usize| (0..count).map(|number| format!("m{number}")).collect::<Vec<_>>();
         let end = EndView { answered: 2, silent: names(10), unable: names(1), ..EndView::default() };
         assert_eq!(
-            end.text("load"),
+            end.text("load", "queries"),
             "2 of 13 members responded; timed out: m0, m1, m2, m3, m4, m5, m6, m7 and 2 more; older \
              version without queries: m0"
         );
         assert!(
             EndView { without: names(2), ..EndView::default() }
-                .text("laod")
+                .text("laod", "queries")
                 .contains("no member has a handler for the query \"laod\"")
         );
-        assert!(EndView::default().text("load").contains("none was queried"));
+        assert!(EndView::default().text("load", "queries").contains("none was queried"));
     }
 
     #[test]

@@ -23,7 +23,9 @@ impl RequestHandler {
             self.bruit.read(|node| must_have(node, &key))?;
         }
         let wants_none = write.expect.as_deref() == Some("");
-        let version = self.bruit.write([write.write()?]).map_err(|rejected| {
+        let (if_changed, writes) = (write.if_changed, [write.write()?]);
+        let written = if if_changed { self.bruit.write_if_changed(writes) } else { self.bruit.write(writes) };
+        let version = written.map_err(|rejected| {
             if wants_none && matches!(rejected, Rejected::Conflict { .. }) {
                 return format!("this member already has a value for {}", quoted(&key));
             }

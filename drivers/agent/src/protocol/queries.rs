@@ -118,7 +118,7 @@ pub(crate) struct EndView {
 
 impl EndView {
     /// One line for people.
-    pub(crate) fn text(&self, name: &str) -> String {
+    pub(crate) fn text(&self, name: &str, feature: &str) -> String {
         let Self { answered, without, failed, silent, unable } = self;
         let all = answered + without.len() + failed.len() + silent.len() + unable.len();
         let mut text = match (all, answered) {
@@ -136,7 +136,7 @@ impl EndView {
             ("failed", failed),
             ("no handler", without),
             ("timed out", silent),
-            ("older version without queries", unable),
+            (&format!("older version without {feature}"), unable),
         ] {
             if !names.is_empty() {
                 text += &format!("; {what}: {}", some(names));

@@ -139,3 +139,31 @@ fn the_command_of_a_change_overtakes_broadcasts_and_what_is_dropped_at_the_end_i
     assert!((3..6).contains(&count), "{text}");
     assert_eq!(a.end(), Some(0));
 }
+
+#[test]
+fn a_query_with_to_runs_on_the_named_members_only_and_an_unchanged_put_is_skipped() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [a, _b, _c] = three(dir.path(), &["--on-query", "text=cat"], "");
+    let ask = |words: &[&str]| {
+        let asked = a.ask(words);
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        (asked.status.code(), text(&asked.stdout), text(&asked.stderr))
+    };
+    let query = |to: &[&str]| ask(&[&["query", "text", "hi", "--within", "30s"], to].concat());
+    assert_eq!(query(&["--to", "b"]), (Some(0), "b: hi\n".into(), "1 of 1 members responded\n".into()));
+    assert_eq!(query(&["--to", "a", "--to", "c"]).2, "2 of 2 members responded\n");
+    for (to, reason) in [
+        (vec!["--to", "b", "--to", "nobody"], "\"nobody\" is neither a member name nor an id"),
+        (vec!["--to", "n7"], "n7 is not a known member"),
+        (["--to", "b"].repeat(65), "members named in the query: 65, but the limit is 64"),
+    ] {
+        let (code, out, told) = query(&to);
+        assert!(code == Some(1) && out.is_empty() && told.contains(reason), "{code:?} {told}");
+    }
+
+    for put in [&["put"][..], &["kv", "put"]] {
+        let version = |value| ask(&[put, &["--if-changed", "k", value]].concat()).1;
+        let first = version("1");
+        assert!(!first.is_empty() && version("1") == first && version("2") != first, "{put:?}");
+    }
+}

@@ -115,8 +115,15 @@ const fn set_scope(addr: &mut SocketAddr, scope: u32) {
 
 /// The scope of each address in a command.
 fn scopes(command: &Command) -> Vec<u32> {
-    if matches!(command, Command::Broadcast(_) | Command::Write(_) | Command::Kv(_) | Command::Respond { .. })
-    {
+    if matches!(
+        command,
+        Command::Broadcast(_)
+            | Command::Write(_)
+            | Command::Kv(_)
+            | Command::WriteIfChanged(_)
+            | Command::KvIfChanged(_)
+            | Command::Respond { .. }
+    ) {
         // They are long and have no address, so they are not copied.
         return Vec::new();
     }

@@ -49,6 +49,8 @@ conformance! {
     readers::each_reader_of_notices_has_its_own_queue,
     readers::messages_of_one_topic_come_alone_and_tell_how_many_were_missed,
     readers::the_responses_to_a_query_come_from_every_member,
+    readers::a_query_to_one_member_is_a_request_and_its_response,
+    readers::live_views_share_unchanged_maps_and_hide_the_map_of_a_previous_process,
     handle::the_first_member_starts_and_the_others_join_through_it,
     handle::the_store_is_read_by_key_by_prefix_and_as_a_whole,
     handle::a_leader_resigns_and_stands_again,

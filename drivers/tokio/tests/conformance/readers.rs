@@ -1,8 +1,9 @@
 //! Several readers of one node, each with a queue of its own.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_tokio::{Command, DriverNotice, Notice, Query, Reply};
+use bruit_tokio::{Command, DriverNotice, LiveView, Notice, Query, Reply, Write};
 
 use crate::support::{Kind, Node, Options, SOON, on_either, three, until, wait};
 
@@ -82,3 +83,66 @@ pub(crate) fn the_responses_to_a_query_come_from_every_member(kinds: [Kind; 3]) 
     assert_eq!((read.to_vec(), responses.next()), (expected, None));
     assert!(responses.end().is_some_and(|end| end.silent.is_empty() && end.unable.is_empty()));
 }
+
+pub(crate) fn a_query_to_one_member_is_a_request_and_its_response(kinds: [Kind; 3]) {
+    let [a, mut b, _c] = three(kinds);
+    let mut responses = a.query_to(b.id(), Query::new("load", "").within(SOON));
+    let mut query = None;
+    wait(&mut b, "a query", |notice| {
+        if let Notice::Query { id, .. } = notice {
+            query = Some(*id);
+        }
+        query.is_some()
+    });
+    b.command(Command::Respond { query: query.expect("it came"), response: vec![7].into() })
+        .expect("in time");
+    let response = responses.next().expect("b responds");
+    assert_eq!((response.from, response.payload(), responses.next()), (b.id(), Some(&[7][..]), None));
+    assert!(responses.end().is_some_and(|end| end.silent.is_empty()), "no other member is awaited");
+}
+
+pub(crate) fn live_views_share_unchanged_maps_and_hide_the_map_of_a_previous_process(kinds: [Kind; 3]) {
+    let [a, b, c] = three(kinds);
+    let put = |node: &Node, key: &str| {
+        on_either!(node, bruit => bruit.write_if_changed([Write::put(key, "yes")])).expect("written")
+    };
+    let (id, addr) = (b.id(), b.local_addr());
+    let has = |view: &LiveView, id, key: &str| view.get(id).is_some_and(|(_, map)| map.contains_key(key));
+    let mut views = a.live_views("app/");
+    let mut read_until = |is_wanted: &dyn Fn(&LiveView) -> bool| loop {
+        let view = views.next(SOON).expect("a snapshot arrives");
+        if is_wanted(&view) {
+            break view;
+        }
+    };
+    put(&c, "other");
+    assert_eq!(put(&b, "app/ready"), put(&b, "app/ready"), "an equal value keeps its version");
+    put(&c, "app/ready");
+    let first = read_until(&|view| has(view, id, "app/ready") && has(view, c.id(), "app/ready"));
+    assert_eq!((first.iter().count(), has(&first, c.id(), "other")), (3, false));
+
+    b.stop();
+    drop(b);
+    let b = kinds[1].start_at(&addr.to_string(), "b", Options::default()).expect("the address is free again");
+    b.join([a.local_addr()]).expect("joins");
+    assert!(b.joined(SOON));
+    let boot = b.read(bruit_tokio::Node::boot);
+    let restarted = read_until(&|view| view.get(id).is_some_and(|(member, _)| member.boot == boot));
+    assert!(
+        !has(&restarted, id, "app/ready") && on_either!(&a, bruit => bruit.get(id, "app/ready")).is_some()
+    );
+    put(&b, "app/starting");
+    let last = read_until(&|view| has(view, id, "app/starting"));
+    let map_of_c = |view: &LiveView| Arc::clone(view.get(c.id()).expect("c is live").1);
+    assert!(Arc::ptr_eq(&map_of_c(&first), &map_of_c(&last)));
+    a.stop();
+    while views.next(Duration::MAX).is_some() {}
+}
+
+const _: () = {
+    const fn is_stream<T: futures_core::Stream + Send + Sync + Unpin>() {}
+    is_stream::<bruit_tokio::Views>();
+    is_stream::<bruit_tokio::LiveViews>();
+    is_stream::<bruit_tokio::Follow>();
+    is_stream::<bruit_tokio::KvWatch>();
+};

@@ -292,6 +292,26 @@ impl Node {
         }
     }
 
+    pub(crate) fn query_to(
+        &self,
+        id: NodeId,
+        query: Query,
+    ) -> Reader<bruit_udp::Responses, bruit_tokio::Responses> {
+        match self {
+            Self::Udp { bruit, .. } => Reader::Udp(bruit.query_to([id], query).expect("asked")),
+            Self::Tokio { bruit, host, .. } => {
+                Reader::Tokio(bruit.query_to([id], query).expect("asked"), host.handle.clone())
+            }
+        }
+    }
+
+    pub(crate) fn live_views(&self, prefix: &str) -> Reader<bruit_udp::LiveViews, bruit_tokio::LiveViews> {
+        match self {
+            Self::Udp { bruit, .. } => Reader::Udp(bruit.live_views(prefix)),
+            Self::Tokio { bruit, host, .. } => Reader::Tokio(bruit.live_views(prefix), host.handle.clone()),
+        }
+    }
+
     pub(crate) fn recv(&mut self, within: Duration) -> Result<DriverNotice, RecvError> {
         match self {
             Self::Udp { notices, .. } => notices.recv_timeout(within),
@@ -346,6 +366,18 @@ impl Reader<bruit_udp::Messages, bruit_tokio::Messages> {
         match self {
             Self::Udp(messages) => messages.next(),
             Self::Tokio(messages, handle) => handle.block_on(messages.next()),
+        }
+    }
+}
+
+impl Reader<bruit_udp::LiveViews, bruit_tokio::LiveViews> {
+    /// Returns the next snapshot, or `None` if none arrives in time or the node has stopped.
+    pub(crate) fn next(&mut self, within: Duration) -> Option<Arc<bruit_tokio::LiveView>> {
+        match self {
+            Self::Udp(views) => views.next_within(within),
+            Self::Tokio(views, handle) => {
+                handle.block_on(async { tokio::time::timeout(within, views.next()).await.ok().flatten() })
+            }
         }
     }
 }

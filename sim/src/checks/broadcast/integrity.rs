@@ -76,6 +76,8 @@ impl Check<CheckContext<'_>> for Integrity {
             Happening::Notice { node, notice: Notice::Delivered { id, topic, payload, hops } } => {
                 Self::delivered(node, (*id, topic, payload, *hops), scene)
             }
+            // A direct query is not a broadcast. CB12 checks its id.
+            Happening::Answered { answer: Ok(Answer::Querying(id)), .. } if id.is_direct() => Ok(()),
             Happening::Answered { node, answer: Ok(Answer::Sent(id) | Answer::Querying(id)) } => {
                 Self::accepted(node, *id, scene)
             }

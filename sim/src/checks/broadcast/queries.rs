@@ -1,4 +1,5 @@
 //! CB12: the responses to a query come to the asker alone, once from each member and in time (rule C14).
+//! A direct query runs only on the members that it names, at most once on each (rule C15).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,12 @@ const RESPONSE_TIME: Duration = Duration::from_secs(5);
 pub(crate) struct Queries {
     /// The time of the query that a process has not answered yet.
     asking: BTreeMap<Index, Duration>,
+    /// The members named by the command that a process is handling.
+    naming: BTreeMap<Index, Vec<NodeId>>,
+    /// The members that each direct query names.
+    named: BTreeMap<MessageId, Vec<NodeId>>,
+    /// The direct queries that each member has run, in any of its processes.
+    run: BTreeSet<(NodeId, MessageId)>,
     asked: BTreeMap<(Index, MessageId), Asked>,
     /// The queries that the current boot of a process has received, and when.
     shown: BTreeMap<(Index, MessageId), Time>,
@@ -34,6 +41,52 @@ struct Asked {
 }
 
 impl Queries {
+    /// Judges a member that runs a direct query.
+    fn runs_direct(
+        &mut self,
+        node: Index,
+        query: MessageId,
+        scene: &CheckContext<'_>,
+    ) -> Result<(), Violation> {
+        let id = scene.world.id(node);
+        // A requester runs its own query before the command returns the id.
+        let named = self.naming.get(&node).or_else(|| self.named.get(&query));
+        if !named.is_some_and(|named| named.contains(&id)) {
+            return Err(scene.violation(node, format!("ran query {query}, which does not name it")));
+        }
+        // Processes that resume from one snapshot share a boot number, and may reuse a query id.
+        let is_copied = scene.world.is_copied(id) || scene.world.is_copied(query.origin);
+        if !self.run.insert((id, query)) && !is_copied {
+            return Err(scene.violation(node, format!("ran query {query} for the second time")));
+        }
+        Ok(())
+    }
+
+    /// Judges progress: in a steady cluster, a direct query reaches every member that it names.
+    fn has_reached_all(
+        &self,
+        node: Index,
+        query: MessageId,
+        scene: &CheckContext<'_>,
+    ) -> Result<(), Violation> {
+        let (Some(asked), Some(named)) = (self.asked.get(&(node, query)), self.named.get(&query)) else {
+            return Ok(());
+        };
+        let has_waited = scene.at.since(asked.at) >= RESPONSE_TIME + scene.bounds.broadcast.ask * 4;
+        let Some(steady) = scene.steady_since(asked.at).filter(|_| has_waited) else { return Ok(()) };
+        let is_missing = |index: &Index| {
+            let (id, is_able) =
+                (scene.world.id(*index), scene.node(*index).is_some_and(|node| node.kv().is_kept()));
+            is_able && named.contains(&id) && !self.run.contains(&(id, query))
+        };
+        match steady.members.into_iter().find(is_missing) {
+            Some(other) => {
+                Err(scene.violation(node, format!("{query} has not reached {other} without a fault")))
+            }
+            None => Ok(()),
+        }
+    }
+
     fn responded(
         &mut self,
         node: Index,
@@ -118,7 +171,14 @@ impl Check<CheckContext<'_>> for Queries {
             Happening::Command { node, command: Command::Query(query) } => {
                 self.asking.insert(node, query.within);
             }
+            Happening::Command { node, command: Command::QueryTo { members, query } } => {
+                self.asking.insert(node, query.within);
+                self.naming.insert(node, members.clone());
+            }
             Happening::Answered { node, answer } => {
+                if let (Some(members), Ok(Answer::Querying(id))) = (self.naming.remove(&node), answer) {
+                    self.named.entry(*id).or_default().extend(members);
+                }
                 let within = self.asking.remove(&node);
                 if let (Ok(Answer::Querying(id)), Some(within)) = (answer, within) {
                     let now = scene.node(node).map_or(scene.at, bruit_core::Node::now);
@@ -134,6 +194,9 @@ impl Check<CheckContext<'_>> for Queries {
             }
             Happening::Notice { node, notice: Notice::Query { id, .. } } => {
                 scene.judges();
+                if id.is_direct() {
+                    self.runs_direct(node, *id, scene)?;
+                }
                 if self.shown.insert((node, *id), scene.at).is_some() {
                     return Err(scene.violation(node, format!("received query {id} for the second time")));
                 }
@@ -146,6 +209,7 @@ impl Check<CheckContext<'_>> for Queries {
             Happening::Notice { node, notice: Notice::QueryEnded { query, silent, .. } }
                 if !scene.world.has_twin(query.origin) =>
             {
+                self.has_reached_all(node, *query, scene)?;
                 return self.ended(node, *query, silent, scene);
             }
             _ => {}
@@ -162,7 +226,7 @@ mod tests {
 
     use super::reply;
     use crate::base::Index;
-    use crate::checks::fixture::{Fixture, message};
+    use crate::checks::fixture::{Fixture, config, message, node};
     use crate::kernel::Happening;
 
     const ID: MessageId = message(1, 1, 1);
@@ -226,5 +290,23 @@ mod tests {
         };
         history.notices(1, &asks()).is_silent();
         history.notices(1, &asks()).fires("received query n1:1:1 for the second time");
+    }
+
+    #[test]
+    fn a_direct_query_on_an_unnamed_member_or_again_after_a_restart_is_found() {
+        let id = message(1, 1, 1 << 63);
+        let asked = || {
+            let mut history = Fixture::new(3, "CB12");
+            history
+                .commanded(0, &Command::QueryTo { members: vec![NodeId(2)], query: Query::new("load", "") });
+            history.sees(&Happening::Answered { node: Index(0), answer: &Ok(Answer::Querying(id)) });
+            history
+        };
+        let within = core::time::Duration::from_secs(1);
+        let runs = Notice::Query { id, name: "load".into(), payload: Cow::Borrowed(&[]), within };
+        asked().notices(2, &runs).fires("does not name it");
+        let mut history = asked();
+        history.notices(1, &runs).is_silent();
+        history.crashes(1).restarts(1, node(2, 2, config())).notices(1, &runs).fires("for the second time");
     }
 }

@@ -184,10 +184,15 @@ impl Worker {
     fn query(&mut self) -> io::Result<()> {
         let started = self.context.now();
         let payload = json!({"text": started.as_micros().to_string()});
-        let request = json!({
-            "do": "query", "name": "echo", "payload": payload,
-            "zone": "", "tags": {}, "within_ms": QUERY_WITHIN_MS,
-        });
+        let mut request =
+            json!({"name": "echo", "payload": payload, "zone": "", "tags": {}, "within_ms": QUERY_WITHIN_MS});
+        // Half of the queries name all agents, unless some agents may lack direct queries.
+        if self.context.other.is_none() && started.as_micros().is_multiple_of(2) {
+            let members: Vec<String> = self.context.agent_ids().map(|agent| agent.to_string()).collect();
+            request = json!({"do": "query_to", "members": members, "query": request});
+        } else {
+            request["do"] = json!("query");
+        }
         let mut responses = control::send(&self.context, self.agent, &request, Some(TIMEOUT))?;
         let mut responders = BTreeSet::new();
         loop {

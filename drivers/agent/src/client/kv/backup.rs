@@ -97,7 +97,13 @@ impl Backup {
                 self.unknown.entry(field).or_insert(number);
             }
         }
-        self.writes.push(WriteView { key, value: Some(value), ttl_ms: life_ms, expect: None });
+        self.writes.push(WriteView {
+            key,
+            value: Some(value),
+            ttl_ms: life_ms,
+            expect: None,
+            if_changed: false,
+        });
         Ok(())
     }
 
@@ -206,6 +212,7 @@ mod tests {
     #[test]
     fn each_batch_fits_into_one_write() {
         let write = |len| WriteView {
+            if_changed: false,
             key: "k".into(),
             value: Some(Bytes::of(&vec![b'x'; len])),
             ttl_ms: None,

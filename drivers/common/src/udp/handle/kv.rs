@@ -30,7 +30,8 @@ macro_rules! kv_methods {
         ///
         /// Fails if the key is too long or the node has stopped.
         pub fn delete(&self, key: impl Into<String>) -> Result<bool, $crate::core::Rejected> {
-            let (_, replaced) = self.written([$crate::core::Write::delete(key)])?;
+            let (_, replaced) =
+                self.written($crate::core::Command::Kv(vec![$crate::core::Write::delete(key)]))?;
             Ok(replaced > 0)
         }
 
@@ -50,14 +51,31 @@ macro_rules! kv_methods {
             &self,
             writes: impl IntoIterator<Item = $crate::core::Write>,
         ) -> Result<$crate::core::Version, $crate::core::Rejected> {
-            self.written(writes).map(|(version, _)| version)
+            self.written($crate::core::Command::Kv(writes.into_iter().collect())).map(|(version, _)| version)
+        }
+
+        /// Like [`write`](Self::write), but skips each write that would not change the local replica.
+        ///
+        /// A write is never skipped if it or the current value has a TTL, or during the initial sync. A skipped
+        /// write does not supersede another member's write that has not arrived yet.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`write`](Self::write). Only the changed keys count towards the size
+        /// limit.
+        pub fn write_if_changed(
+            &self,
+            writes: impl IntoIterator<Item = $crate::core::Write>,
+        ) -> Result<$crate::core::Version, $crate::core::Rejected> {
+            let command = $crate::core::Command::KvIfChanged(writes.into_iter().collect());
+            self.written(command).map(|(version, _)| version)
         }
 
         fn written(
             &self,
-            writes: impl IntoIterator<Item = $crate::core::Write>,
+            command: $crate::core::Command,
         ) -> Result<($crate::core::Version, usize), $crate::core::Rejected> {
-            match self.shared.command($crate::core::Command::Kv(writes.into_iter().collect()))? {
+            match self.shared.command(command)? {
                 $crate::core::Answer::Kv { version, replaced } => Ok((version, replaced)),
                 other => unreachable!("a write is answered with a version, not with {other:?}"),
             }

@@ -41,9 +41,32 @@ macro_rules! reader_methods {
         /// Fails for the same reasons as [`broadcast`](Self::broadcast), if the name or the payload is too
         /// long, or if too many queries are open.
         pub fn query(&self, query: $crate::core::Query) -> Result<Responses, $crate::core::Rejected> {
+            self.start_query($crate::core::Command::Query(query))
+        }
+
+        /// Sends a query directly to the named members, and to no others. With one member, this is a request
+        /// and its response.
+        ///
+        /// The query is retransmitted to each member until it responds, fails or restarts, or until the timeout.
+        /// Each member runs it at most once. See [`Command::QueryTo`](crate::Command::QueryTo).
+        ///
+        /// # Errors
+        ///
+        /// Fails if a member is unknown, if there are more than 64, if the name and the payload together exceed
+        /// 1,024 bytes, if too many queries are open, or if the node has not joined or has stopped.
+        #[doc(alias = "request", alias = "rpc", alias = "unicast")]
+        pub fn query_to(
+            &self,
+            members: impl IntoIterator<Item = $crate::core::NodeId>,
+            query: $crate::core::Query,
+        ) -> Result<Responses, $crate::core::Rejected> {
+            self.start_query($crate::core::Command::QueryTo { members: members.into_iter().collect(), query })
+        }
+
+        fn start_query(&self, command: $crate::core::Command) -> Result<Responses, $crate::core::Rejected> {
             // It reads the responses before it asks, because the first one may come at once.
             let notices = self.shared.lock().responses();
-            match self.command($crate::core::Command::Query(query))? {
+            match self.command(command)? {
                 $crate::core::Answer::Querying(id) => {
                     Ok(Responses::from($crate::Responses::new(notices, id)))
                 }

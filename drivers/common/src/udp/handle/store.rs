@@ -46,7 +46,31 @@ macro_rules! store_methods {
             &self,
             writes: impl IntoIterator<Item = $crate::core::Write>,
         ) -> Result<$crate::core::Version, $crate::core::Rejected> {
-            match self.command($crate::core::Command::Write(writes.into_iter().collect()))? {
+            self.written($crate::core::Command::Write(writes.into_iter().collect()))
+        }
+
+        /// Like [`write`](Self::write), but skips each write that would change nothing. A skipped key keeps its
+        /// version, is not sent and is not reported to watchers.
+        ///
+        /// A write is never skipped if it or the current value has a TTL. See
+        /// [`Command::WriteIfChanged`](crate::Command::WriteIfChanged).
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`write`](Self::write). Only the changed keys count towards the size
+        /// limit.
+        pub fn write_if_changed(
+            &self,
+            writes: impl IntoIterator<Item = $crate::core::Write>,
+        ) -> Result<$crate::core::Version, $crate::core::Rejected> {
+            self.written($crate::core::Command::WriteIfChanged(writes.into_iter().collect()))
+        }
+
+        fn written(
+            &self,
+            command: $crate::core::Command,
+        ) -> Result<$crate::core::Version, $crate::core::Rejected> {
+            match self.command(command)? {
                 $crate::core::Answer::Written(version) => Ok(version),
                 other => unreachable!("a write is answered with a version, not with {other:?}"),
             }
@@ -123,6 +147,17 @@ macro_rules! store_methods {
         #[must_use]
         pub fn follow(&self, prefix: impl Into<String>) -> Follow {
             Follow::new(std::sync::Arc::clone(&self.shared), prefix.into())
+        }
+
+        /// Subscribes to the live members with their maps: yields the current state, then the latest state after
+        /// each change. The maps contain the keys that start with `prefix`.
+        ///
+        /// Unlike [`get`](Self::get) and [`follow`](Self::follow), this never shows a restarted member with the
+        /// map of its previous process. See [`LiveView`](crate::LiveView).
+        #[doc(alias = "live_nodes_watcher")]
+        #[must_use]
+        pub fn live_views(&self, prefix: impl Into<String>) -> LiveViews {
+            LiveViews::new(std::sync::Arc::clone(&self.shared), prefix.into())
         }
     };
 }

@@ -1,0 +1,186 @@
+//! Direct queries: sent to named members, retransmitted until they respond, and run at most once (rule C15).
+//!
+//! Each query in flight occupies one of its requester's slots, and a slot is reused only after its query has
+//! ended. A receiver therefore detects every duplicate by keeping the latest query id of each slot.
+
+use alloc::collections::BTreeSet;
+use alloc::string::ToString as _;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::incoming::IncomingQuery;
+use super::outgoing::OutgoingQuery;
+use super::request::Request;
+use super::{Queries, RESPONSE_EVERY, at_most};
+use crate::api::action::Notice;
+use crate::api::command::{Answer, Query};
+use crate::base::id::{MessageId, NodeId};
+use crate::base::limits::{QUERIES_MAX, QUERY_BYTES_MAX, QUERY_MEMBERS_MAX, QUERY_TIME_MAX, QUESTIONS_MAX};
+use crate::base::tags::Tags;
+use crate::base::time::Time;
+use crate::context::Ctx;
+use crate::error::{Field, Rejected};
+use crate::membership::{Attempt, Peers};
+use crate::reconcile::Partner;
+use crate::wire::DirectQuery;
+
+/// The number of slots of a requester. It is part of the wire format.
+const SLOTS: usize = 16;
+const _: () = assert!(QUERIES_MAX <= SLOTS);
+/// The interval between retransmissions doubles up to this value.
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(2);
+
+/// The latest direct queries that this node has accepted from one requester.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct SlotTable {
+    /// The epoch and the sequence number of each slot's query.
+    latest: [(u64, u64); SLOTS],
+    /// The latest deadline of these queries.
+    until: Time,
+}
+
+fn slot(id: MessageId) -> usize {
+    usize::try_from(id.seq % SLOTS as u64).expect("a slot is small")
+}
+
+impl Queries {
+    /// Starts a query to these members.
+    pub(crate) fn ask_direct(
+        &mut self,
+        members: &[NodeId],
+        query: Query,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        let (len, max) = (members.len(), QUERY_MEMBERS_MAX);
+        if len > max {
+            return Err(Rejected::TooMany { what: Field::QueryMembers, len, max });
+        }
+        let tags = self.validate(&query)?;
+        at_most(Field::DirectQuery, query.name.len() + query.payload.len(), QUERY_BYTES_MAX)?;
+        peers.may_publish()?;
+        let mut named = BTreeSet::new();
+        for &id in members {
+            if peers.matches(id, &query.zone, &Tags::trusted(&tags)).ok_or(Rejected::UnknownMember(id))? {
+                named.insert(id);
+            }
+        }
+        let id = self.next_direct_id(peers);
+        let is_gone = |id| id != self.me && peers.receiver(id).is_none();
+        let members = named.iter().map(|&id| (id, is_gone(id) || peers.answers_direct(id)));
+        let mut asked = OutgoingQuery::new(id, cx.now + query.within, members, cx.now);
+        named.iter().filter(|id| is_gone(**id)).for_each(|id| asked.on_gone(*id, cx.now));
+        let receivers = named.into_iter().filter(|id| asked.awaits(*id));
+        let receivers = receivers.filter_map(|id| Some((id, peers.boot_of(id)?))).collect();
+        let Query { name, payload, .. } = query;
+        asked.request = Some(Request { name, payload, receivers, next: cx.now, sent: 0 });
+        self.asked.push(asked);
+        self.send_direct(peers, cx);
+        Ok(Answer::Querying(id))
+    }
+
+    /// Returns a new id in a free slot.
+    fn next_direct_id(&mut self, peers: Peers<'_>) -> MessageId {
+        self.started += 1;
+        let first = MessageId::DIRECT + self.started * SLOTS as u64;
+        let mut ids = (first..).map(|seq| MessageId { origin: self.me, epoch: peers.epoch(), seq });
+        let is_used = |id| self.asked.iter().any(|asked| asked.id.is_direct() && slot(asked.id) == slot(id));
+        ids.find(|id| !is_used(*id)).expect("there are as many slots as queries in flight")
+    }
+
+    /// Returns whether this node or a previous process can have started this direct query.
+    pub(super) fn has_started(&self, id: MessageId, peers: Peers<'_>) -> bool {
+        (id.epoch, (id.seq - MessageId::DIRECT) / SLOTS as u64) <= (peers.epoch(), self.started)
+    }
+
+    /// Transmits the direct queries that are due to the members that have not responded.
+    pub(super) fn send_direct(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let pause = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
+        for place in 0..self.asked.len() {
+            let asked = &mut self.asked[place];
+            let (id, within) = (asked.id, asked.ends.since(cx.now));
+            let Some(mut request) = asked.request.take_if(|request| request.next <= cx.now) else { continue };
+            let attempt = Attempt::retry_if(request.sent > 0);
+            for &(member, boot) in &request.receivers {
+                if within.is_zero() || !self.asked[place].awaits(member) {
+                    continue;
+                }
+                let message = request.message(id, boot, within);
+                if peers.boot_of(member) != Some(boot) {
+                    // The previous process may have run the query, so the new one must not.
+                    self.asked[place].on_gone(member, cx.now);
+                } else if member == self.me {
+                    self.accept_direct(id, &message, peers, cx);
+                } else if let Some(addr) = peers.receiver(member) {
+                    peers.send(Partner { id: member, addr }, &message.into(), attempt, &mut self.rng, cx);
+                }
+            }
+            let backoff = pause.saturating_mul(1 << request.sent.min(12));
+            request.next = cx.now + backoff.min(RETRY_INTERVAL_MAX.max(pause));
+            request.sent += 1;
+            self.asked[place].request = Some(request);
+        }
+        self.arm(cx);
+    }
+
+    /// Handles a direct query of another member.
+    pub(super) fn on_direct(
+        &mut self,
+        from: NodeId,
+        query: &DirectQuery<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        if peers.receiver(from).is_none() || !peers.is_origin(from, query.epoch) {
+            cx.stats.ignored_unknown_sender += 1;
+        } else if query.boot != peers.boot() {
+            cx.stats.ignored_stale += 1;
+        } else {
+            self.accept_direct(
+                MessageId { origin: from, epoch: query.epoch, seq: query.seq },
+                query,
+                peers,
+                cx,
+            );
+            self.send_due(peers, cx);
+        }
+    }
+
+    /// Passes a direct query to the application, unless it is a duplicate. A query that exceeds a limit is not
+    /// recorded, so a retransmission can succeed.
+    fn accept_direct(&mut self, id: MessageId, query: &DirectQuery<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if self.seen.get(&id.origin).is_some_and(|table| (id.epoch, id.seq) <= table.latest[slot(id)]) {
+            self.open.iter_mut().filter(|open| open.id == id).for_each(|open| open.resend(cx.now));
+            return;
+        }
+        // The requester has reused the slot, so the slot's previous query has ended.
+        self.open
+            .retain(|open| open.id.origin != id.origin || !open.id.is_direct() || slot(open.id) != slot(id));
+        if self.open.len() >= QUESTIONS_MAX || !self.has_room_for(id.origin, peers, cx) {
+            cx.stats.queries_refused += 1;
+            return;
+        }
+        let within = Duration::from_millis(query.within.into()).min(QUERY_TIME_MAX);
+        let table = self.seen.entry(id.origin).or_default();
+        table.latest[slot(id)] = (id.epoch, id.seq);
+        table.until = table.until.max(cx.now + within);
+        let spread = RESPONSE_EVERY.saturating_mul(query.others.into()).min(within / 2);
+        self.open.push(IncomingQuery::new(id, cx.now + self.rng.jitter(spread), cx.now + within));
+        let (name, payload) = (query.name.to_string(), query.payload.to_vec());
+        cx.out.notify(Notice::Query { id, name: name.into(), payload: payload.into(), within });
+    }
+
+    /// Returns whether a requester has a slot table or can get one. A table is kept while its member is known,
+    /// because of delayed duplicates, and until its last deadline, because of retransmissions.
+    fn has_room_for(&mut self, requester: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
+        if self.seen.contains_key(&requester) {
+            return true;
+        }
+        let max = cx.config.membership.members_max as usize;
+        if self.seen.len().is_power_of_two() || self.seen.len() >= max {
+            self.seen.retain(|id, table| table.until > cx.now || peers.boot_of(*id).is_some());
+        }
+        self.seen.len() < max
+    }
+}

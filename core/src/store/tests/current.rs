@@ -1,0 +1,88 @@
+//! The map of a member's current process.
+
+use super::*;
+
+/// The keys that node 1 reads in the current map of node 2.
+fn current(lan: &Lan) -> Vec<String> {
+    lan.nodes[&1].store().current(NodeId(2), "").map(|value| value.key.into_owned()).collect()
+}
+
+/// Two nodes, after node 2 has written `ready` and stored it.
+fn ready() -> Lan {
+    let mut lan = lan(2);
+    lan.put(2, "ready", "yes");
+    lan.run(2_000);
+    assert_eq!(current(&lan), ["ready"]);
+    lan
+}
+
+fn saved_map(lan: &Lan) -> (Slot, Vec<u8>) {
+    let saved = lan.stored.iter().rfind(|(id, slot, ..)| (*id, *slot) == (2, Slot::Map));
+    (Slot::Map, saved.expect("the map was stored").3.clone())
+}
+
+// Rule D17.
+#[test]
+fn a_restarted_member_has_no_current_map_until_it_writes() {
+    let mut lan = ready();
+    lan.start(boot(2, 1 << 40), &config());
+    lan.run(3_000);
+    assert_eq!(lan.nodes[&1].member(NodeId(2)).map(|member| member.boot), Some(lan.nodes[&2].boot()));
+    assert_eq!((lan.text(1, 2, "ready"), current(&lan)), (some("yes"), Vec::new()));
+    lan.put(2, "starting", "yes");
+    lan.run(10);
+    assert_eq!(current(&lan), ["starting"]);
+}
+
+// Rule D17.
+#[test]
+fn a_restored_map_becomes_current_with_a_notice_although_no_key_changes() {
+    let mut lan = ready();
+    lan.lost = std::vec![Kind::Publish];
+    lan.start(crate::Boot { restored: std::vec![saved_map(&lan)], ..boot(2, 1 << 40) }, &config());
+    lan.run(1_000);
+    assert_eq!(current(&lan), [""; 0]);
+    let cursor = lan.nodes[&1].store().cursor();
+    lan.lost.clear();
+    lan.notices.clear();
+    lan.run(10_000);
+    assert_eq!((current(&lan), lan.nodes[&1].store().cursor()), (std::vec!["ready".into()], cursor));
+    assert!(lan.notices.contains(&(1, Notice::StoreChanged)));
+}
+
+// Rule D17.
+#[test]
+fn a_new_epoch_of_the_same_process_keeps_its_map_current() {
+    let mut lan = ready();
+    lan.lost = std::vec![Kind::Publish];
+    let node = &lan.nodes[&1];
+    let epoch = lan.nodes[&2].incarnation().epoch;
+    let (sender, receiver, sequence) = (NodeId(1), NodeId(2), 1 << 40);
+    let (incarnation, boot) = (node.incarnation(), node.boot());
+    let header = Header { cluster: cluster_tag("test"), sender, incarnation, boot, receiver, sequence };
+    let (mut frontier, mut message) = (Vec::new(), Vec::new());
+    crate::wire::Frontier { owner: receiver, epoch, version: 99, sum: 0 }.put(&mut frontier);
+    Message::from(crate::wire::Frontiers::of(&frontier)).encode(&mut message);
+    lan.event(2, Event::Datagram { from: addr(1), bytes: &compose(&header, &message) });
+    for _ in 0..1_000 {
+        lan.run(1);
+        assert_eq!(current(&lan), ["ready"]);
+    }
+    let node = &lan.nodes[&1];
+    assert!(node.member(NodeId(2)).is_some_and(|member| member.incarnation.epoch > epoch));
+    assert_eq!(node.store().version(NodeId(2)).map(|version| version.epoch), Some(epoch));
+}
+
+#[test]
+fn an_expiry_changes_the_revision_of_a_replica() {
+    let mut lan = ready();
+    lan.write(2, [Write::put("busy", "yes").ttl(Duration::from_millis(100))]);
+    lan.run(10);
+    lan.nodes.remove(&2);
+    let revision = |lan: &Lan| lan.nodes[&1].store().current_revision(NodeId(2));
+    let before = revision(&lan);
+    lan.run(50);
+    assert_eq!(revision(&lan), before);
+    lan.run(50);
+    assert!(revision(&lan) != before && current(&lan) == ["ready"]);
+}
