@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use bruit_core::state_file::Damage;
 use bruit_core::Slot;
+use bruit_core::state_file::Damage;
 
 use super::archive_names::read_lives;
 use super::{StateDir, StateError};
