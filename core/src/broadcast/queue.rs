@@ -337,6 +337,10 @@ impl Queue {
             }
             if self.has_for(to) {
                 turn = turn.or(Some(to));
+            } else if cx.config.broadcast.is_compact()
+                && self.peers.get(to).is_some_and(|idle| idle.unbatched_until <= cx.now)
+            {
+                self.forget(to, cache);
             }
         }
         self.turn = turn.unwrap_or(self.turn);

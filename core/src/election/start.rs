@@ -19,7 +19,10 @@ pub(super) enum Past {
     /// The application has declared that the cluster is new.
     Empty,
     /// The previous process was the sole voter of this electorate, and has stopped gracefully.
-    Saved { digest: u64, summary: Vec<u8> },
+    Saved {
+        digest: u64,
+        summary: Vec<u8>,
+    },
 }
 
 impl Past {

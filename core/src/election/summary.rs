@@ -52,7 +52,13 @@ impl Keeper {
     }
 
     /// Handles a request. `is_accepted` is true if the voter has granted it, or abstains after its start.
-    pub(super) fn on_request(&mut self, owner: Owner, ask: Ask, is_accepted: bool, trailer: LeaseTrailer<'_>) {
+    pub(super) fn on_request(
+        &mut self,
+        owner: Owner,
+        ask: Ask,
+        is_accepted: bool,
+        trailer: LeaseTrailer<'_>,
+    ) {
         let is_same_lease = self.lease == Some((owner, ask.round));
         let is_fresh = trailer.cookie == self.cookie && trailer.summary.len() <= LockSummary::BYTES_MAX;
         match ask.step {
@@ -61,7 +67,9 @@ impl Keeper {
                 (self.lease, self.ticket) = (Some((owner, ask.round)), ask.ticket);
             }
             _ if !is_same_lease || ask.ticket <= self.ticket => {}
-            Step::Propose if is_accepted => self.store(ask.ticket, if is_fresh { trailer.summary } else { &[] }),
+            Step::Propose if is_accepted => {
+                self.store(ask.ticket, if is_fresh { trailer.summary } else { &[] })
+            }
             // No lock depends on a release, so one without a summary changes nothing.
             Step::Release if is_fresh => self.store(ask.ticket, trailer.summary),
             Step::PreVote | Step::Prepare | Step::Propose | Step::Release => {}

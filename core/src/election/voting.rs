@@ -69,7 +69,8 @@ impl Election {
             self.publisher.on_sent(ticket);
         }
         // Only a process that is leading sends a summary. `give_up` has dropped it if the lease has expired.
-        let summary = if is_renewal || step == Step::Release { self.publisher.summary().to_vec() } else { [].into() };
+        let summary =
+            if is_renewal || step == Step::Release { self.publisher.summary().to_vec() } else { [].into() };
         let trailer = |publisher: &Publisher, id| {
             (!summary.is_empty()).then(|| LeaseTrailer { cookie: publisher.cookie(id), summary: &summary })
         };
@@ -170,7 +171,14 @@ impl Election {
     }
 
     // Rule E6.
-    fn on_vote(&mut self, from: NodeId, vote: Vote, trailer: LeaseTrailer<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    fn on_vote(
+        &mut self,
+        from: NodeId,
+        vote: Vote,
+        trailer: LeaseTrailer<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         let (majority, lease) = (self.electorate.majority, cx.config.election.lease);
         let is_preparing = matches!(self.proposer.stage, Stage::Prepare(_));
         if is_preparing && vote.granted && vote.ticket == self.proposer.ticket {

@@ -64,7 +64,15 @@ impl LockRequest {
     pub(super) fn new(last: &mut Time, ttl: Duration, now: Time) -> Self {
         *last = now.max(*last + Duration::from_nanos(1));
         let state = Some(LockState::Waiting { holder: None });
-        Self { requested_at: *last, ttl, state, until: Time::MAX, asked: None, answered: None, released: None }
+        Self {
+            requested_at: *last,
+            ttl,
+            state,
+            until: Time::MAX,
+            asked: None,
+            answered: None,
+            released: None,
+        }
     }
 
     /// Returns the lock that must be confirmed if the application ends this request now.
@@ -94,7 +102,11 @@ impl LockRequest {
     pub(super) fn due(&self, urgency: Urgency) -> Time {
         let period = self.entry_ttl() / if urgency == Urgency::Soon { 2 } else { 1 };
         let after = |time: Option<Time>, wait| time.map_or(Time::ZERO, |time| time + wait);
-        if self.is_stopping() { Time::MAX } else { after(self.answered, period / 6).max(after(self.asked, period / 15)) }
+        if self.is_stopping() {
+            Time::MAX
+        } else {
+            after(self.answered, period / 6).max(after(self.asked, period / 15))
+        }
     }
 
     /// When the state next changes without a response.
@@ -121,8 +133,16 @@ impl LockRequest {
 
     /// What the leader is told.
     pub(super) fn entry<'a>(&self, name: &'a str, now: Time) -> LockEntry<'a> {
-        if let Some(Released { requested_at, token, .. }) = self.released.filter(|released| now < released.until) {
-            return LockEntry { says: LockOp::Holds, wish: requested_at.as_nanos(), number: token, age: 0, name };
+        if let Some(Released { requested_at, token, .. }) =
+            self.released.filter(|released| now < released.until)
+        {
+            return LockEntry {
+                says: LockOp::Holds,
+                wish: requested_at.as_nanos(),
+                number: token,
+                age: 0,
+                name,
+            };
         }
         let (says, number) = match (self.token(now), self.state) {
             (Some(token), _) => (LockOp::Holds, token),

@@ -130,7 +130,8 @@ impl Counters {
 
     /// Removes and returns the pending names that this version of the summary counts.
     pub(super) fn take_pending(&mut self, version: u64) -> Vec<String> {
-        let names = self.pending.iter().filter(|(_, needed)| **needed <= version).map(|(name, _)| name.clone());
+        let names =
+            self.pending.iter().filter(|(_, needed)| **needed <= version).map(|(name, _)| name.clone());
         let names: Vec<String> = names.collect();
         names.iter().for_each(|name| _ = self.pending.remove(name));
         names
@@ -144,14 +145,20 @@ impl Counters {
     }
 
     /// Returns the summary and its version if it may have changed, and all locks are known.
-    pub(super) fn take_summary(&mut self, settings: &ElectionConfig, now: Time) -> Option<(u64, LockSummary)> {
+    pub(super) fn take_summary(
+        &mut self,
+        settings: &ElectionConfig,
+        now: Time,
+    ) -> Option<(u64, LockSummary)> {
         if self.is_unknown(now) || !core::mem::take(&mut self.has_changed) {
             return None;
         }
         let mut summary = LockSummary::default();
         self.counted.iter().for_each(|((index, leases), count)| summary.add(*index, *count, *leases));
         let ends = [1, 2, 3].map(|leases| now + of_leases(leases, settings));
-        for (index, Unclaimed { count, until }) in self.unclaimed.iter().filter(|(_, locks)| now < locks.until) {
+        for (index, Unclaimed { count, until }) in
+            self.unclaimed.iter().filter(|(_, locks)| now < locks.until)
+        {
             let leases = (1..).zip(ends).find_map(|(leases, end)| (*until <= end).then_some(leases));
             summary.add(*index, (*count).into(), leases.unwrap_or(LEASES_MAX));
         }

@@ -22,7 +22,12 @@ type Responses = BTreeMap<Requester, Lists>;
 
 impl Locks {
     /// Starts a new table if this node has won a lease. `inherited` returns the summary of that lease.
-    pub(crate) fn follow(&mut self, lease: Option<u64>, inherited: impl FnOnce() -> Option<LockSummary>, cx: &Ctx<'_>) {
+    pub(crate) fn follow(
+        &mut self,
+        lease: Option<u64>,
+        inherited: impl FnOnce() -> Option<LockSummary>,
+        cx: &Ctx<'_>,
+    ) {
         match lease {
             _ if self.places.lease == lease.unwrap_or(0) => {}
             Some(lease) => {
@@ -33,7 +38,13 @@ impl Locks {
         }
     }
 
-    pub(super) fn on_request(&mut self, asker: Requester, words: LockEntries<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn on_request(
+        &mut self,
+        asker: Requester,
+        words: LockEntries<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         let reservation = Reservation::for_ttl(words.ttl().unwrap_or(Duration::MAX), &cx.config.election);
         let mut responses = Responses::new();
         for entry in words.iter() {
@@ -66,7 +77,14 @@ impl Locks {
     }
 
     /// Adds the response for a process in the queue of a name.
-    fn add_state(&self, name: &str, asker: Requester, requested_at: u64, responses: &mut Responses, cx: &Ctx<'_>) {
+    fn add_state(
+        &self,
+        name: &str,
+        asker: Requester,
+        requested_at: u64,
+        responses: &mut Responses,
+        cx: &Ctx<'_>,
+    ) {
         let entry = LockEntry { says: LockOp::Waits, wish: requested_at, number: 0, age: 0, name };
         responses.entry(asker).or_insert_with(|| Lists::new(cx.config)).add(self.places.answer(asker, entry));
     }
@@ -113,7 +131,8 @@ impl Locks {
 
     fn respond_all(&mut self, responses: Responses, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         // A response to this node can change the table, so the others are sent first.
-        let (own, others): (Vec<_>, Vec<_>) = responses.into_iter().partition(|(asker, _)| asker.id == self.me);
+        let (own, others): (Vec<_>, Vec<_>) =
+            responses.into_iter().partition(|(asker, _)| asker.id == self.me);
         for (asker, lists) in others.into_iter().chain(own) {
             lists.all.iter().for_each(|words| self.respond(asker, LockEntries::of(words), peers, cx));
         }

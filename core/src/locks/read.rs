@@ -65,7 +65,8 @@ impl<'a> View<'a> {
     /// Returns the locks that the application has released, and that the node is still confirming with the leader.
     /// See [`Command::Unlock`](crate::Command::Unlock).
     pub fn releasing(self) -> impl Iterator<Item = &'a str> {
-        let releasing = self.locks.own.iter().filter(|(_, own)| own.released.is_some() && own.state.is_none());
+        let releasing =
+            self.locks.own.iter().filter(|(_, own)| own.released.is_some() && own.state.is_none());
         releasing.map(|(name, _)| name.as_str())
     }
 

@@ -63,7 +63,13 @@ impl Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { names: LOCKS_MAX, entries: LOCK_PLACES_MAX, tokens: LOCK_TOKENS, confirmations: 8, counters: LockSummary::COUNTERS }
+        Self {
+            names: LOCKS_MAX,
+            entries: LOCK_PLACES_MAX,
+            tokens: LOCK_TOKENS,
+            confirmations: 8,
+            counters: LockSummary::COUNTERS,
+        }
     }
 }
 
@@ -156,8 +162,15 @@ impl QueueEntry {
 
 impl LockTable {
     /// Resets the table for a new lease, which has inherited this summary.
-    pub(super) fn begin(&mut self, lease: u64, inherited: Option<&LockSummary>, settings: &ElectionConfig, now: Time) {
-        let (counters, remembers) = (Counters::inherit(inherited, settings, now), Reservation::longest(settings).lasts);
+    pub(super) fn begin(
+        &mut self,
+        lease: u64,
+        inherited: Option<&LockSummary>,
+        settings: &ElectionConfig,
+        now: Time,
+    ) {
+        let (counters, remembers) =
+            (Counters::inherit(inherited, settings, now), Reservation::longest(settings).lasts);
         *self = Self { lease, token: lease, counters, remembers, limits: self.limits, ..Self::default() };
     }
 
@@ -193,7 +206,10 @@ impl LockTable {
         if !self.lines.contains_key(entry.name) && !has_room {
             return None;
         }
-        let line = self.lines.entry(entry.name.to_owned()).or_insert_with(|| LockQueue::new(entry.name, self.limits));
+        let line = self
+            .lines
+            .entry(entry.name.to_owned())
+            .or_insert_with(|| LockQueue::new(entry.name, self.limits));
         let before = line.places.len();
         if let Some(at) = line.places.iter().position(|place| place.is_of(asker)) {
             let requested_at = line.places[at].requested_at;
@@ -209,9 +225,7 @@ impl LockTable {
         let token = if entry.says == LockOp::Holds { entry.number } else { 0 };
         match line.places.iter_mut().find(|place| place.is_of(asker)) {
             _ if entry.says == LockOp::Nothing => {}
-            Some(own) if token == 0 || own.token == token => {
-                own.renew(asker.sent, token, self.limits, now)
-            }
+            Some(own) if token == 0 || own.token == token => own.renew(asker.sent, token, self.limits, now),
             // Somebody else has it, or there is no room.
             _ if token != 0 && is_held || !has_room => {}
             _ => {
@@ -283,7 +297,9 @@ impl LockTable {
         self.len -= before - line.places.len();
         let is_held = line.places.iter().any(|place| place.token != 0);
         let is_free = (is_settled || line.is_known) && !is_held && !has_used_lease;
-        let may_win = |(_, place): &(usize, &QueueEntry)| is_free && place.skipped_until <= now && is_live(place.asker.id);
+        let may_win = |(_, place): &(usize, &QueueEntry)| {
+            is_free && place.skipped_until <= now && is_live(place.asker.id)
+        };
         let next = line.places.iter().enumerate().filter(may_win).min_by_key(|(_, place)| place.since);
         let next = next.map(|(at, _)| at);
         line.count(name, is_held || next.is_some(), &mut self.counters, now);
@@ -299,7 +315,11 @@ impl LockTable {
 
     /// The processes in the queue of a name, each with the time of its lock request.
     pub(super) fn queued(&self, name: &str) -> impl Iterator<Item = (Requester, u64)> {
-        self.lines.get(name).into_iter().flat_map(|line| &line.places).map(|place| (place.asker, place.requested_at))
+        self.lines
+            .get(name)
+            .into_iter()
+            .flat_map(|line| &line.places)
+            .map(|place| (place.asker, place.requested_at))
     }
 
     /// Stops counting the names that wait for the voters and have no holder. The lease must end afterwards.
@@ -355,7 +375,8 @@ impl LockTable {
         assert_eq!(self.len, len, "places are counted");
         let counted = self.lines.values().filter(|line| line.leases != 0).count();
         assert_eq!(self.counters.counted(), counted, "the summary counts each name once");
-        let is_counted = |line: &LockQueue| line.leases != 0 || line.places.iter().all(|place| place.token == 0);
+        let is_counted =
+            |line: &LockQueue| line.leases != 0 || line.places.iter().all(|place| place.token == 0);
         assert!(self.lines.values().all(is_counted), "the summary counts every held lock");
         assert!(self.lease != 0 || self.lines.is_empty(), "only a leader has places");
     }

@@ -122,7 +122,8 @@ impl Quorum {
             if self.creator(&bootstrap.ids, peers) == Creator::Me {
                 // In a new cluster no roster can be in transit, and with all voters running the creator is certain.
                 let is_certain = self.is_new_cluster && bootstrap.ids.iter().all(|id| self.runs(*id, peers));
-                let due = cx.now + cx.config.membership.probe_interval * if is_certain { 0 } else { STABLE_PERIODS };
+                let due = cx.now
+                    + cx.config.membership.probe_interval * if is_certain { 0 } else { STABLE_PERIODS };
                 self.deadlines.arm_by(Timer::FirstRoster, due, cx.now);
             } else {
                 self.deadlines.cancel(Timer::FirstRoster);

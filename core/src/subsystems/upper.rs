@@ -181,7 +181,9 @@ impl UpperLayers {
             Message::Election(message) => {
                 self.election.on_message(from, message, LeaseTrailer::default(), peers, cx)
             }
-            Message::WithSummary(message, trailer) => self.election.on_message(from, message, *trailer, peers, cx),
+            Message::WithSummary(message, trailer) => {
+                self.election.on_message(from, message, *trailer, peers, cx)
+            }
             Message::Locks(message) => self.locks_mut(cx).on_message(from, message, peers, cx),
             Message::Swim(_) | Message::Forwarding(_) | Message::Unknown { .. } => {}
         }

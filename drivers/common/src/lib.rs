@@ -11,9 +11,11 @@
 //! | [`log`] | logs notices through `tracing` |
 //! | [`Readers`] | fans notices out to several readers |
 //! | [`Runtime`] | replaces time, randomness, DNS and sockets, for example in a simulation |
+//! | [`Socket`], [`MemoryNetwork`] | a custom transport, and an in-memory one for tests |
 //! | [`Messages`] | the delivered broadcasts of one topic |
 //! | [`Responses`] | the responses to one query |
 //! | [`View`] | a snapshot of all members, for readers that need no history |
+//! | [`LiveView`] | a snapshot of the live members with their maps |
 //! | [`Follower`], [`KvFollower`] | a snapshot of the member maps or the KV store, then each change |
 //! | [`KeyFile`] | the file that contains the encryption keys |
 //! | [`Sources`] | periodically resolves host names and reloads the peers file |
@@ -32,8 +34,10 @@ mod error;
 mod follow;
 pub mod journal;
 mod keyring;
+mod live;
 mod lock;
 pub mod log;
+mod memory;
 mod messages;
 mod names;
 mod notices;
@@ -62,6 +66,10 @@ pub use error::{JoinError, RotateError, StartError, ValueError};
 pub use follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
 pub use journal::{Journal, JournalError, JournalSettings};
 pub use keyring::{KeyFile, KeyFileError, Keys, Retire};
+#[doc(hidden)]
+pub use live::LiveFollower;
+pub use live::{LiveView, MemberMap};
+pub use memory::MemoryNetwork;
 pub use messages::{Message, Messages};
 #[doc(hidden)]
 pub use names::split_list;

@@ -4,7 +4,9 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::quorum::{Roster, RosterChange, Rule, Seat};
-use bruit_core::{Action, Boot, Command, Config, Event, Node, NodeId, Slot, Time, Write, virtual_addr};
+use bruit_core::{
+    Action, Boot, Command, Config, Event, Lives, Node, NodeId, Slot, Time, Write, virtual_addr,
+};
 
 /// How often that cluster has changed its roster: more often than any run does.
 const CHANGES: u64 = 40;
@@ -34,6 +36,11 @@ pub(crate) fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
         }
         let replace = Command::ChangeRoster(RosterChange::Replace(roster));
         give(&mut node, Event::Command(replace), Time::from_secs(1), &mut disk);
+    }
+    // The disk must not name the cluster that produced it here, or the node would refuse to start.
+    if let Some(slot) = disk.get_mut(&Slot::Life) {
+        let lives = Lives::read(slot).expect("the node has written the slot");
+        *slot = Lives { cluster: String::new(), ..lives }.bytes();
     }
     // An epoch would say nothing about this cluster.
     disk.into_iter().filter(|(slot, _)| *slot != Slot::Epoch).collect()

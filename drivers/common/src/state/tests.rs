@@ -374,7 +374,9 @@ fn an_owner_that_cannot_be_noted_is_noted_later_unless_the_cluster_is_another_on
     let mut state = StateDir::open(dir.path(), NodeId::from_name("a")).expect("opens");
     let restored = state.take_over("fixture", "a").expect("it starts");
     assert!(restored.refused.is_some());
-    assert_eq!((restored.slots.len(), state.take_unwritten().len()), (5, 1));
+    let unwritten = state.take_unwritten();
+    assert_eq!((restored.slots.len(), unwritten.len()), (6, 1));
+    assert!(restored.slots.contains(&unwritten[0]), "the node gets the owner that is written later");
     drop(state);
 
     fs::remove_dir(dir.path().join("life.new")).expect("removed");

@@ -11,6 +11,8 @@ mod network;
 mod readers;
 mod restart;
 mod support;
+mod tcp;
+mod transport;
 
 /// Defines one test for each scenario and each cluster. A scenario takes the kinds of three nodes.
 macro_rules! conformance {
@@ -49,6 +51,8 @@ conformance! {
     readers::each_reader_of_notices_has_its_own_queue,
     readers::messages_of_one_topic_come_alone_and_tell_how_many_were_missed,
     readers::the_responses_to_a_query_come_from_every_member,
+    readers::a_query_to_one_member_is_a_request_and_its_response,
+    readers::live_views_share_unchanged_maps_and_hide_the_map_of_a_previous_process,
     handle::the_first_member_starts_and_the_others_join_through_it,
     handle::the_store_is_read_by_key_by_prefix_and_as_a_whole,
     handle::a_leader_resigns_and_stands_again,
@@ -66,6 +70,10 @@ conformance! {
     network::members_over_ipv6,
     network::a_member_joins_through_a_service_address_that_leads_back_to_it,
     network::what_arrives_at_a_new_port_reaches_the_node,
+    transport::a_memory_network_partitions_and_heals,
+    transport::a_custom_socket_keeps_names_keys_and_the_state_directory,
+    transport::a_custom_socket_refuses_multicast_and_other_addresses,
+    transport::a_custom_socket_wakes_an_idle_node_and_stops_it_by_failing,
     multicast::a_group_is_received_and_the_answer_goes_to_the_senders_own_address,
     multicast::a_group_over_ipv6,
     multicast::a_group_on_the_nodes_own_port_needs_no_second_socket,

@@ -11,7 +11,7 @@ use bruit_tokio::core::wire::Kind as MessageKind;
 use bruit_tokio::{
     Answer, Broadcast, BroadcastConfig, Command, Config, DriverNotice, DriverStats, ElectionMode, Interface,
     JoinError, JournalSettings, LeftForGood, Member, MemberChange, Message, MessageId, NodeId, Notice, Query,
-    QueryEnd, RecvError, Rejected, Response, Source, StartError, Stats, Status, Traced, View,
+    QueryEnd, RecvError, Rejected, Response, Socket, Source, StartError, Stats, Status, Traced, View,
 };
 use tokio::runtime;
 use tokio::sync::oneshot;
@@ -40,6 +40,7 @@ pub(crate) struct Options {
     pub(crate) broadcast: Option<BroadcastConfig>,
     pub(crate) election: Option<ElectionMode>,
     pub(crate) keys: Option<Keys>,
+    pub(crate) socket: Option<Arc<dyn Socket>>,
     /// The names of the voters, and the length of their lease.
     pub(crate) voters: Option<(Vec<&'static str>, Duration)>,
 }
@@ -82,6 +83,9 @@ macro_rules! builder {
             Some(Keys::File(path)) => builder = builder.keyring(path),
             Some(Keys::Given(keyring)) => builder = builder.keys(keyring),
             None => {}
+        }
+        if let Some(socket) = $options.socket {
+            builder = builder.socket(socket);
         }
         if let Some(max) = $options.notices_max {
             builder = builder.notices_max(max);
@@ -292,6 +296,26 @@ impl Node {
         }
     }
 
+    pub(crate) fn query_to(
+        &self,
+        id: NodeId,
+        query: Query,
+    ) -> Reader<bruit_udp::Responses, bruit_tokio::Responses> {
+        match self {
+            Self::Udp { bruit, .. } => Reader::Udp(bruit.query_to([id], query).expect("asked")),
+            Self::Tokio { bruit, host, .. } => {
+                Reader::Tokio(bruit.query_to([id], query).expect("asked"), host.handle.clone())
+            }
+        }
+    }
+
+    pub(crate) fn live_views(&self, prefix: &str) -> Reader<bruit_udp::LiveViews, bruit_tokio::LiveViews> {
+        match self {
+            Self::Udp { bruit, .. } => Reader::Udp(bruit.live_views(prefix)),
+            Self::Tokio { bruit, host, .. } => Reader::Tokio(bruit.live_views(prefix), host.handle.clone()),
+        }
+    }
+
     pub(crate) fn recv(&mut self, within: Duration) -> Result<DriverNotice, RecvError> {
         match self {
             Self::Udp { notices, .. } => notices.recv_timeout(within),
@@ -350,6 +374,18 @@ impl Reader<bruit_udp::Messages, bruit_tokio::Messages> {
     }
 }
 
+impl Reader<bruit_udp::LiveViews, bruit_tokio::LiveViews> {
+    /// Returns the next snapshot, or `None` if none arrives in time or the node has stopped.
+    pub(crate) fn next(&mut self, within: Duration) -> Option<Arc<bruit_tokio::LiveView>> {
+        match self {
+            Self::Udp(views) => views.next_within(within),
+            Self::Tokio(views, handle) => {
+                handle.block_on(async { tokio::time::timeout(within, views.next()).await.ok().flatten() })
+            }
+        }
+    }
+}
+
 impl Reader<bruit_udp::Responses, bruit_tokio::Responses> {
     pub(crate) fn next(&mut self) -> Option<Response> {
         match self {
@@ -374,7 +410,7 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    fn start(mut builder: runtime::Builder) -> Self {
+    pub(crate) fn start(mut builder: runtime::Builder) -> Self {
         let runtime = builder.worker_threads(2).enable_all().build().expect("a runtime");
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
