@@ -42,7 +42,9 @@ use bruit_core::{Config, Time};
 
 use crate::kernel::{Check, Happening, Violation};
 use broadcast::{Delivery, Gaps, Integrity, Latency, Limits, Once, Queries, Quiet, Reports};
-use election::{Exclusion, Holders, Leaders, LockLiveness, LockProgress, LockTokens, TimeToStop, Tokens};
+use election::{
+    Exclusion, Handover, Holders, Leaders, LockLiveness, LockProgress, LockTokens, TimeToStop, Tokens,
+};
 use kv::{Durability, KvWatched, LastWrite, Shared, WriteProgress};
 use membership::{
     Accuracy, Agreement, Budget, Completeness, Contact, DuplicateId, GracefulLeave, Incarnations, Joining,
@@ -68,7 +70,7 @@ type BoxedCheck = Box<dyn for<'a> Check<CheckContext<'a>>>;
 
 /// All checks in the order in which they run. Those of the simulator come first, because an error of the simulator
 /// explains every other violation.
-const TABLE: [Row; 59] = [
+const TABLE: [Row; 60] = [
     ("CS2", "every datagram is accounted for", new::<Conservation>),
     ("CS3", "no datagram arrives too early", new::<Causality>),
     ("CS5", "a stopped process does nothing", new::<Silence>),
@@ -123,6 +125,7 @@ const TABLE: [Row; 59] = [
     ("CE6", "every waiter gets the lock", new::<LockLiveness>),
     ("CE7", "a lock holder has time to stop", new::<TimeToStop>),
     ("CE8", "leases and locks work under load", new::<LockProgress>),
+    ("CE9", "a hand-over delays no unused lock", new::<Handover>),
     ("CF1", "encrypted members send no plaintext", new::<Sealed>),
     ("CF2", "encryption keys never leak", new::<Secret>),
     ("CF3", "a new key reaches all members", new::<KeyringConvergence>),

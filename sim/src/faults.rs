@@ -177,10 +177,18 @@ impl Act {
     pub(crate) fn validate(&self) -> Result<(), &'static str> {
         let is_repeatable = |op: &Op| {
             op.births() == 0
-                && !matches!(op, Op::Every { .. } | Op::Set { .. } | Op::TinyLimits | Op::Former { .. })
+                && !matches!(
+                    op,
+                    Op::Every { .. }
+                        | Op::Set { .. }
+                        | Op::TinyLimits
+                        | Op::Former { .. }
+                        | Op::Downgrades
+                        | Op::NewCluster
+                )
         };
         match &self.op {
-            Op::Set { .. } | Op::TinyLimits if !self.at.is_zero() => {
+            Op::Set { .. } | Op::TinyLimits | Op::Downgrades | Op::NewCluster if !self.at.is_zero() => {
                 Err("`at` must be 0s, because it applies to the whole run")
             }
             Op::Every { period, .. } if *period < Op::PERIOD_MIN => Err("`period` must be at least 1ms"),

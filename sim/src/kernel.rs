@@ -32,6 +32,7 @@ pub use cluster::Cluster;
 pub(crate) use cluster::{have_equal_keys, held_alive};
 pub use happening::{Happening, Memory};
 pub(crate) use keys::calendar;
+pub(crate) use load::lock_command;
 pub use op::{LeaderFault, Op, Release};
 pub use sim::Sim;
 

@@ -70,6 +70,7 @@ pub const SCENARIOS: &[(&str, &str)] = &[
     ("two-sites", include_str!("../scenarios/two-sites.toml")),
     ("pair", include_str!("../scenarios/pair.toml")),
     ("many", include_str!("../scenarios/many.toml")),
+    ("heal", include_str!("../scenarios/heal.toml")),
 ];
 
 /// The first eight of the [`SCENARIOS`].

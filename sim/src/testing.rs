@@ -84,6 +84,7 @@ pub fn check<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Test<A> {
         nodes: 3..=5,
         seeds: 0..100,
         config: Config::lan("test"),
+        has_config: false,
         voters: 0,
         is_stressed: false,
         faults: FAULTS.to_vec(),
@@ -106,6 +107,8 @@ pub struct Test<A> {
     nodes: RangeInclusive<u32>,
     seeds: Range<u64>,
     config: Config,
+    /// Whether the test has given its own configuration.
+    has_config: bool,
     voters: u32,
     is_stressed: bool,
     faults: Vec<Kind>,
@@ -123,6 +126,7 @@ impl<A> Clone for Test<A> {
             nodes: self.nodes.clone(),
             seeds: self.seeds.clone(),
             config: self.config.clone(),
+            has_config: self.has_config,
             voters: self.voters,
             is_stressed: self.is_stressed,
             faults: self.faults.clone(),
@@ -168,13 +172,17 @@ impl<A: App> Test<A> {
     /// Panics if the configuration is invalid.
     pub fn config(mut self, config: Config) -> Self {
         config.validate().unwrap_or_else(|error| panic!("the configuration is invalid: {error}"));
-        self.config = config;
+        (self.config, self.has_config) = (config, true);
         self
     }
 
     /// Sets the number of voters. The first members, starting at `n1`, become voters. If the cluster has
     /// fewer members than this number, all members vote. Voters grant leases and locks, as with the drivers'
     /// `voters` option.
+    ///
+    /// The voters skip the start-up waits at their first start, so locks exist while faults are active. Unless you
+    /// set a [`config`](Self::config), they also use `election.durable`, so that fencing tokens keep increasing
+    /// when they restart. **In production, that needs the same setting and a state directory.**
     pub fn voters(mut self, count: u32) -> Self {
         self.voters = count;
         self

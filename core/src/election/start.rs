@@ -48,6 +48,10 @@ impl Election {
         self.acceptor.votes_from = now;
     }
 
+    pub(crate) fn forget_past(&mut self) {
+        self.past = Past::Unknown;
+    }
+
     /// Drops the summary because the electorate has changed, unless this is the one that the past belongs to.
     pub(super) fn reset_summary(&mut self, roster: RosterVersion, now: Time) {
         self.keeper.reset();

@@ -45,7 +45,8 @@ impl Locks {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        let reservation = Reservation::for_ttl(words.ttl().unwrap_or(Duration::MAX), &cx.config.election);
+        let ttl = words.ttl().filter(|_| self.reads_ttls).unwrap_or(Duration::MAX);
+        let reservation = Reservation::for_ttl(ttl, &cx.config.election);
         let mut responses = Responses::new();
         for entry in words.iter() {
             if entry.says == LockOp::Lists {

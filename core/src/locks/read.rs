@@ -19,6 +19,27 @@ impl<'a> View<'a> {
         self.locks.places.limits.names < crate::base::limits::LOCKS_MAX
     }
 
+    /// Returns whether the node behaves like [`Node::without_lock_summaries`](crate::Node::without_lock_summaries).
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn imitates_earlier_release(self) -> bool {
+        !self.locks.reads_ttls
+    }
+
+    /// Returns whether this node is the leader and has no room for another waiter.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_table_full(self) -> bool {
+        self.locks.places.is_full()
+    }
+
+    /// Returns whether two names share a counter in the voters' summary.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn collide(self, one: &str, other: &str) -> bool {
+        self.locks.places.limits.counter(one) == self.locks.places.limits.counter(other)
+    }
+
     /// Returns the fencing token if this node holds the lock at `now`.
     ///
     /// Call this before each protected operation. The result is correct even after a pause in which the node

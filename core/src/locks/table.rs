@@ -59,6 +59,11 @@ pub(super) struct Limits {
 
 impl Limits {
     pub(super) const TINY: Self = Self { names: 3, entries: 6, tokens: 100, confirmations: 3, counters: 2 };
+
+    /// The index of the counter of a name.
+    pub(super) fn counter(self, name: &str) -> u16 {
+        u16::try_from(hash64(name.as_bytes()) % u64::from(self.counters)).expect("it is below a u16")
+    }
 }
 
 impl Default for Limits {
@@ -110,8 +115,7 @@ pub(super) struct LockTable {
 
 impl LockQueue {
     fn new(name: &str, limits: Limits) -> Self {
-        let counter = hash64(name.as_bytes()) % u64::from(limits.counters);
-        Self { counter: u16::try_from(counter).expect("it is below a u16"), ..Self::default() }
+        Self { counter: limits.counter(name), ..Self::default() }
     }
 
     /// Counts the name in the summary if `is_used`. The reservation never shrinks while the name is counted, so

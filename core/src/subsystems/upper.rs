@@ -37,6 +37,8 @@ pub(crate) struct UpperLayers {
     pub(crate) election: Election,
     /// Private, so that every change passes through [`UpperLayers::locks_mut`].
     locks: Locks,
+    /// False if this node imitates a release without lock summaries and TTLs.
+    pub(super) has_summaries: bool,
 }
 
 /// The upper layers with their idle summary. Any mutable access invalidates the summary.
@@ -69,6 +71,7 @@ impl CachedUpperLayers {
             quorum: Quorum::new(boot, &config.cluster)?,
             election: Election::new(boot, epoch, config, now)?,
             locks: Locks::new(boot),
+            has_summaries: true,
         };
         Ok(Self { rest: None, siblings })
     }
@@ -92,7 +95,7 @@ impl CachedUpperLayers {
 
     /// Checks the invariants of the siblings, and that who rests has not changed.
     pub(crate) fn check(&self, config: &Config) {
-        let UpperLayers { broadcast, store, kv, queries, quorum, election, locks } = &self.siblings;
+        let UpperLayers { broadcast, store, kv, queries, quorum, election, locks, .. } = &self.siblings;
         broadcast.check(config);
         store.check();
         kv.check();
@@ -182,7 +185,8 @@ impl UpperLayers {
                 self.election.on_message(from, message, LeaseTrailer::default(), peers, cx)
             }
             Message::WithSummary(message, trailer) => {
-                self.election.on_message(from, message, *trailer, peers, cx)
+                let trailer = if self.has_summaries { *trailer } else { LeaseTrailer::default() };
+                self.election.on_message(from, message, trailer, peers, cx)
             }
             Message::Locks(message) => self.locks_mut(cx).on_message(from, message, peers, cx),
             Message::Swim(_) | Message::Forwarding(_) | Message::Unknown { .. } => {}
@@ -206,6 +210,12 @@ impl UpperLayers {
     /// Whether a leave waits for locks or for the KV store, and is not announced yet.
     pub(super) const fn is_leaving(&self) -> bool {
         self.locks.is_leaving() || self.kv.hands_over()
+    }
+
+    pub(crate) fn drop_summaries(&mut self) {
+        self.has_summaries = false;
+        self.election.forget_past();
+        self.locks.ignore_ttls();
     }
 
     pub(crate) fn shrink_limits(&mut self) {
@@ -253,7 +263,8 @@ impl UpperLayers {
         // A sole voter acknowledges immediately, and its grants can change the summary again.
         while lease.is_some() {
             self.pass_summary(cx);
-            let version = self.election.publish_summary(peers, cx);
+            let version =
+                if self.has_summaries { self.election.publish_summary(peers, cx) } else { u64::MAX };
             if !self.locks_mut(cx).on_acknowledged(version, peers, cx) {
                 break;
             }
@@ -261,7 +272,9 @@ impl UpperLayers {
     }
 
     fn pass_summary(&mut self, cx: &mut Ctx<'_>) {
-        if let Some((version, summary)) = self.locks_mut(cx).take_summary(cx) {
+        if self.has_summaries
+            && let Some((version, summary)) = self.locks_mut(cx).take_summary(cx)
+        {
             self.election.set_summary(version, &summary);
         }
     }
@@ -277,7 +290,9 @@ impl UpperLayers {
         if peers.phase() != Phase::Idle || self.quorum.rosters.is_restored || self.election.has_ballot() {
             return Err(Rejected::NotNew);
         }
-        self.election.declare_new_cluster(cx.now);
+        if self.has_summaries {
+            self.election.declare_new_cluster(cx.now);
+        }
         self.quorum.is_new_cluster = true;
         self.kv.is_new_cluster = true;
         Ok(Answer::Done)

@@ -1,6 +1,7 @@
-//! The checks of the election and of named locks: CE1 to CE8.
+//! The checks of the election and of named locks: CE1 to CE9.
 
 mod exclusion;
+mod handover;
 mod leaders;
 mod locks;
 mod progress;
@@ -8,6 +9,7 @@ mod stop;
 mod tokens;
 
 pub(super) use exclusion::Exclusion;
+pub(super) use handover::Handover;
 pub(super) use leaders::Leaders;
 pub(super) use locks::{Holders, LockLiveness, LockTokens};
 pub(super) use progress::LockProgress;
@@ -46,12 +48,17 @@ mod fixture {
 
     /// A node that runs alone, with a lease that it has granted to itself, and a time after this one at which it has it.
     pub(super) fn leader(id: u64, after: Duration) -> (Node, Duration) {
-        let mut node = node(id, 1, leased());
+        leader_from(id, 1, Duration::ZERO, after)
+    }
+
+    /// The same for a node with this epoch that joins at `start`.
+    pub(super) fn leader_from(id: u64, epoch: u64, start: Duration, after: Duration) -> (Node, Duration) {
+        let mut node = node(id, epoch, leased());
         let nodes = [(NodeId(id), Seat::voter(format!("n{id}")))].into();
         let roster = Roster { nodes, ..Roster::default() };
-        node.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
-        node.handle(Event::Command(Command::ChangeRoster(RosterChange::Replace(roster))), Time::ZERO);
-        let mut now = Time::ZERO;
+        let mut now = Time::ZERO + start;
+        node.handle(Event::Command(Command::Join { seeds: Vec::new() }), now);
+        node.handle(Event::Command(Command::ChangeRoster(RosterChange::Replace(roster))), now);
         while now < Time::ZERO + after || node.election().token(now).is_none() {
             now = node.next_wake().expect("it has something to do");
             node.handle(Event::Tick, now);

@@ -252,6 +252,12 @@ fn describe_command(command: &Command) -> String {
     if let Command::Respond { query, .. } = command {
         return format!("respond to {query}");
     }
+    if let Command::LockFor { name, ttl } = command {
+        return format!("lock {name:?} with a TTL of {ttl:?}");
+    }
+    if let Command::NameVoters(_) = command {
+        return "name the voters".to_owned();
+    }
     if let Command::Lock(name) | Command::Unlock(name) = command {
         let verb = if matches!(command, Command::Lock(_)) { "lock" } else { "unlock" };
         return format!("{verb} {name:?}");

@@ -3,6 +3,8 @@
 //! A mixed plan starts as a wide plan with a random set of features. Its safety phase is then extended for
 //! long pauses, and its load and broken links continue after healing, where the progress checks apply.
 
+mod failovers;
+
 use core::time::Duration;
 
 use bruit_core::{Config, ElectionMode};
@@ -11,7 +13,7 @@ use serde_json::json;
 use super::draw::QUIET;
 use super::{Act, DELAY, Field, Kind, Plan, Setting, wide};
 use crate::base::{Index, Purpose, Random};
-use crate::kernel::{Op, Release};
+use crate::kernel::{Op, Release, lock_command};
 use crate::network::{Link, NetworkConfig};
 
 /// The faults that give two processes one id. Locks guarantee nothing then, so few plans have them.
@@ -111,6 +113,9 @@ impl Builder {
         if has_faults && self.random.chance(if self.has_leases() { 800_000 } else { 500_000 }) {
             self.long_pause();
         }
+        if self.has_leases() && self.plan.kinds.contains(&Kind::Locks) {
+            self.lock_stress(has_faults);
+        }
         // A new leader grants locks after four leases, and the progress checks wait for eight.
         let end =
             self.plan.safety + if self.has_leases() { self.lease() * 13 } else { Duration::from_secs(25) };
@@ -192,7 +197,7 @@ impl Builder {
         // An isolation lasts until the next leader has granted the locks again.
         let isolated = self.random.chance(600_000).then(|| self.duration(lease * 6, lease * 7));
         if self.plan.kinds.contains(&Kind::Locks) {
-            self.lock_ring(at - lease);
+            self.lock_ring("ring", at - lease);
         }
         self.act(at, Op::PauseLeader { lasts, release, isolated });
         self.plan.safety = at + isolated.unwrap_or(lasts) + lease;
@@ -200,12 +205,13 @@ impl Builder {
 
     /// Lets each possible voter take a lock for which its neighbour then waits, so that a fault of any of them
     /// hits the holder of a contended lock.
-    fn lock_ring(&mut self, at: Duration) {
+    fn lock_ring(&mut self, prefix: &str, at: Duration) {
         let count = self.plan.nodes.min(7);
         for number in 0..count {
-            let request = |node| Op::ToggleLock { node: Index(node), name: format!("ring-{number}") };
-            self.act(at, request(number));
-            self.act(at + self.lease() / 2, request((number + 1) % count));
+            for (at, node) in [(at, number), (at + self.lease() / 2, (number + 1) % count)] {
+                let op = self.toggle(Index(node), &format!("{prefix}-{number}"));
+                self.act(at, op);
+            }
         }
     }
 
@@ -247,15 +253,17 @@ impl Builder {
     fn lock_load(&mut self, end: Duration) {
         let first = self.node();
         if self.random.chance(600_000) {
-            let op = Op::Command { node: first, command: bruit_core::Command::Lock("kept".to_owned()) };
+            let op = Op::Command { node: first, command: lock_command("kept".to_owned(), self.ttl()) };
             let at = self.duration(QUIET, self.plan.safety - QUIET);
             self.act(at, op);
-            self.load(vec![Op::ToggleLock { node: first, name: "private".to_owned() }], end, LOAD_BUDGET / 4);
+            let op = self.toggle(first, "private");
+            self.load(vec![op], end, LOAD_BUDGET / 4);
         }
         let count = if self.random.chance(500_000) { self.plan.nodes.min(8) } else { self.number(2, 3) };
         for offset in 0..count {
             let node = Index((first.0 + offset) % self.plan.nodes);
-            self.load(vec![Op::ToggleLock { node, name: "shared".to_owned() }], end, LOAD_BUDGET / 2 / count);
+            let op = self.toggle(node, "shared");
+            self.load(vec![op], end, LOAD_BUDGET / 2 / count);
         }
     }
 

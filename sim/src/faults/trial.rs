@@ -124,11 +124,14 @@ pub(crate) fn nodes_for<'a>(
     ops: impl Iterator<Item = &'a Op> + Clone,
 ) -> Sim<Node> {
     let is_tiny = ops.clone().any(|op| *op == Op::TinyLimits);
+    let has_downgrades = ops.clone().any(|op| *op == Op::Downgrades);
     let named = ops.flat_map(|op| if let Op::Former { nodes } = op { &nodes[..] } else { &[] });
     let former: Vec<NodeId> = named.map(|index| NodeId(u64::from(index.0) + 1)).collect();
     Sim::new(seed, move |boot: Boot| {
         let is_former = former.contains(&boot.id);
+        let is_downgraded = is_former || has_downgrades && boot.seed[0] & 1 == 1;
         let node = Node::new(boot, config.clone(), Time::ZERO).expect("the configuration was validated");
+        let node = if is_downgraded { node.without_lock_summaries() } else { node };
         let node = if is_tiny { node.with_tiny_limits() } else { node };
         if is_former { node.without_lives().without_kv() } else { node }
     })

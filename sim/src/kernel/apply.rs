@@ -118,7 +118,12 @@ impl<P: Process> Sim<P> {
                 self.command(node, Command::ChangeRoster(change(roster)))
             }
             // These were read when the nodes were created.
-            Op::Former { .. } | Op::Set { .. } | Op::TinyLimits => Ok(()),
+            Op::Former { .. } | Op::Set { .. } | Op::TinyLimits | Op::Downgrades => Ok(()),
+            Op::NewCluster => {
+                self.is_new_cluster = true;
+                Ok(())
+            }
+            Op::HandOver { leaves, lasts } => self.hand_over(leaves, lasts),
             Op::KeyFile { node, keys, unsealed } => self.set_key_file(node, &keys, unsealed),
             Op::Rotate { node, now } => self.rotate_keys(node, now),
             Op::Replay { count } => self.replay(count),
@@ -144,7 +149,7 @@ impl<P: Process> Sim<P> {
                 Ok(())
             }
             Op::Every { period, until, ops } => self.repeat(period, until, ops),
-            Op::ToggleLock { node, name } => self.toggle_lock(node, name),
+            Op::ToggleLock { node, name, ttl } => self.toggle_lock(node, name, ttl),
             Op::PauseLeader { lasts, release, isolated } => self.pause_leader(lasts, release, isolated),
             Op::BreakLink { from, to, one_way, until } => {
                 let cut = if one_way {
@@ -179,6 +184,17 @@ impl<P: Process> Sim<P> {
         isolated.map_or(Ok(()), |lasts| self.cut_for(Partition::Isolate { nodes: vec![node] }, lasts))?;
         self.schedule(self.cluster.now + lasts, Op::Resume { node, release });
         self.pause(node)
+    }
+
+    fn hand_over(&mut self, leaves: bool, lasts: Duration) -> Result<(), Violation> {
+        let (node, now) = (self.target_leader(), self.cluster.now);
+        if !leaves {
+            self.schedule(now + lasts, Op::Command { node, command: Command::Stand });
+            return self.command(node, Command::Resign);
+        }
+        self.schedule(now + lasts * 3 / 4, Op::Crash { node });
+        self.schedule(now + lasts, Op::Restart { node, memory: Memory::Disk });
+        self.command(node, Command::Leave { within: lasts / 2 })
     }
 
     fn hit_leader(&mut self, fault: LeaderFault, lasts: Duration) -> Result<(), Violation> {

@@ -142,8 +142,13 @@ impl<P: Process> Sim<P> {
                 first.map(|first| self.cluster.addr_for(index, first)).collect()
             }
         };
-        if self.voters > 0 && self.cluster.node(index).is_some_and(|node| node.phase() == Phase::Idle) {
+        let is_idle = self.cluster.node(index).is_some_and(|node| node.phase() == Phase::Idle);
+        if is_idle && self.voters > 0 {
             self.name_voters(index)?;
+        }
+        let may_vote = self.voters == 0 || index.0 < self.voters;
+        if is_idle && may_vote && self.is_new_cluster && self.cluster.now == Time::ZERO {
+            self.command(index, Command::NewCluster)?;
         }
         self.command(index, Command::Join { seeds })
     }
@@ -215,7 +220,7 @@ impl<P: Process> Sim<P> {
         if host.status != Status::Crashed {
             return Ok(());
         }
-        let restored = match memory {
+        let mut restored = match memory {
             Memory::Disk => host.disk.latest(),
             Memory::StaleDisk => host.disk.stale(),
             Memory::SavedDisk => host.saved.as_ref().map_or_else(Vec::new, |saved| saved.disk.latest()),
@@ -223,6 +228,8 @@ impl<P: Process> Sim<P> {
             Memory::Snapshot => return self.resume_snapshot(index),
             Memory::ForeignDisk => foreign::disk(host.id, host.entropy.seed()),
         };
+        // An operator who restores a backup must leave this slot out.
+        restored.retain(|(slot, _)| *slot != Slot::Locks || memory == Memory::Disk);
         match memory {
             Memory::Disk => self.applied.restarts_with_disk += 1,
             Memory::StaleDisk => self.applied.restarts_with_stale_disk += 1,

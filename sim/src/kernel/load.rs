@@ -17,6 +17,13 @@ impl Op {
     pub(crate) const PERIOD_MIN: Duration = Duration::from_millis(1);
 }
 
+pub(crate) fn lock_command(name: String, ttl: Option<Duration>) -> Command {
+    match ttl {
+        Some(ttl) => Command::LockFor { name, ttl },
+        None => Command::Lock(name),
+    }
+}
+
 impl<P: Process> Sim<P> {
     /// Applies the first operation, and schedules the next one.
     pub(super) fn repeat(
@@ -34,11 +41,16 @@ impl<P: Process> Sim<P> {
         self.apply(op)
     }
 
-    pub(super) fn toggle_lock(&mut self, node: Index, name: String) -> Result<(), Violation> {
+    pub(super) fn toggle_lock(
+        &mut self,
+        node: Index,
+        name: String,
+        ttl: Option<Duration>,
+    ) -> Result<(), Violation> {
         match self.cluster.node(node).and_then(|inside| inside.locks().state(&name)) {
             Some(LockState::Waiting { .. }) => Ok(()),
             Some(_) => self.command(node, Command::Unlock(name)),
-            None => self.command(node, Command::Lock(name)),
+            None => self.command(node, lock_command(name, ttl)),
         }
     }
 

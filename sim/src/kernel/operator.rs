@@ -86,7 +86,7 @@ impl<P: Process> Sim<P> {
             Command::GiveUpVote if node.quorum().votes(node.id()) => {
                 Some(|applied| &mut applied.votes_given_up)
             }
-            Command::Lock(_) => Some(|applied| &mut applied.locks),
+            Command::Lock(_) | Command::LockFor { .. } => Some(|applied| &mut applied.locks),
             Command::SetMeta(_) => Some(|applied| &mut applied.meta_changes),
             Command::AddPeer(_) | Command::Discovery(bruit_core::Discovery::Found(_)) => {
                 Some(|applied| &mut applied.peers_added)

@@ -47,6 +47,8 @@ pub struct Sim<P> {
     pub(super) epochs: Epochs,
     /// How many of the first processes each process is given as named voters when it starts.
     pub(crate) voters: u32,
+    /// Whether the processes that start at time 0 are told that the cluster is new. With named voters, only these are.
+    pub(crate) is_new_cluster: bool,
     pub(super) applied: Applied,
     /// The number of payloads made up so far.
     pub(super) serial: u64,
@@ -84,6 +86,7 @@ impl<P: Process + Clone> Clone for Sim<P> {
             answers: self.answers.clone(),
             epochs: self.epochs,
             voters: self.voters,
+            is_new_cluster: self.is_new_cluster,
             applied: self.applied.clone(),
             serial: self.serial,
             keys: self.keys.clone(),
@@ -114,6 +117,7 @@ impl<P: Process> Sim<P> {
             answers: Streams::new(seed, Purpose::Answers),
             epochs: Epochs::Boots,
             voters: 0,
+            is_new_cluster: false,
             applied: Applied::default(),
             serial: 0,
             keys: Keys::default(),

@@ -133,6 +133,9 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::PauseLeader { .. }
         | Op::Set { .. }
         | Op::TinyLimits
+        | Op::NewCluster
+        | Op::HandOver { .. }
+        | Op::Downgrades
         | Op::NameVoters { .. }
         | Op::Expect { .. }
         | Op::KeyFile { node: None, .. }

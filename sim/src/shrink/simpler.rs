@@ -195,6 +195,7 @@ pub(super) fn faster(op: &Op) -> Op {
     match &mut op {
         Op::Cut { lasts: Some(lasts), .. }
         | Op::Leader { lasts, .. }
+        | Op::HandOver { lasts, .. }
         | Op::PauseLeader { lasts, .. }
         | Op::Thief { lasts, .. } => *lasts /= 2,
         _ => {}

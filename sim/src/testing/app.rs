@@ -142,6 +142,14 @@ impl Context<'_> {
         self.command(Command::Lock(name.into())).map(drop)
     }
 
+    /// Requests a lock like [`lock`](Self::lock), with a shorter time to live. See [`Command::LockFor`].
+    ///
+    /// # Errors
+    /// Fails like `lock`, or if the TTL is out of range.
+    pub fn lock_for(&mut self, name: impl Into<String>, ttl: Duration) -> Result<(), Rejected> {
+        self.command(Command::LockFor { name: name.into(), ttl }).map(drop)
+    }
+
     /// Releases the lock with this name, or cancels the request for it.
     ///
     /// # Errors

@@ -100,11 +100,14 @@ impl<A: App> Test<A> {
         if voters > 0 {
             config.election.mode = ElectionMode::Lease;
         }
+        let durable_voters = if self.has_config { 0 } else { u64::from(voters) };
         let mut sim = Sim::new(plan.seed, move |boot| {
-            let node = Node::new(boot, config.clone(), Time::ZERO).expect("the configuration was validated");
+            let mut config = config.clone();
+            config.election.durable |= boot.id.0 <= durable_voters;
+            let node = Node::new(boot, config, Time::ZERO).expect("the configuration was validated");
             Hosted::new(new(), node).with(workload.clone())
         });
-        sim.voters = voters;
+        (sim.voters, sim.is_new_cluster) = (voters, voters > 0);
         sim.list_losses();
         more.into_iter().for_each(|check| sim.check(check));
         let healing = Healing::default();

@@ -102,6 +102,8 @@ pub(crate) struct LockLiveness {
     since: BTreeMap<(Index, String), Time>,
     /// When somebody was told to lead or not to lead, or the roster was changed.
     changed: Time,
+    /// When a leader last had a full table, and so rejected new requests.
+    full: Time,
 }
 
 impl LockLiveness {
@@ -120,8 +122,11 @@ impl Check<CheckContext<'_>> for LockLiveness {
             return Ok(());
         }
         match happening {
-            Happening::Command { node, command: Command::Lock(name) } => {
+            Happening::Command { node, command: Command::Lock(name) | Command::LockFor { name, .. } } => {
                 self.since.insert((*node, name.clone()), scene.at);
+            }
+            Happening::Handled { node } if scene.node(*node).is_some_and(|it| it.locks().is_table_full()) => {
+                self.full = scene.at;
             }
             Happening::Command { command: Command::Leave { .. }, .. } => self.changed = scene.at,
             Happening::Command {
@@ -146,12 +151,8 @@ impl Check<CheckContext<'_>> for LockLiveness {
         {
             return Ok(());
         }
-        // A leader whose table is full rejects new requests, and counts them.
-        let is_full = |index| {
-            super::token(index, scene).is_some()
-                && scene.node(index).is_some_and(|node| node.stats().locks_refused > 0)
-        };
-        if running(scene).any(is_full) {
+        // A rejected request is repeated within a lease.
+        if self.full + scene.config.election.lease > scene.at {
             return Ok(());
         }
         let wait = scene.config.election.grant() * 8;

@@ -78,7 +78,7 @@ impl Check<CheckContext<'_>> for LockProgress {
             if is_steady { Err(scene.violation(node, text)) } else { Ok(()) }
         };
         match *happening {
-            Happening::Command { node, command: Command::Lock(name) } => {
+            Happening::Command { node, command: Command::Lock(name) | Command::LockFor { name, .. } } => {
                 self.requested.insert((name.clone(), node), scene.at);
             }
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {

@@ -1,4 +1,4 @@
-//! CE7: a lock is not granted before its former holder has released it, or has had one lease to stop its
+//! CE7: a lock is not granted before its former holder has released it, or has had a third of its TTL to stop its
 //! work (rule E19). This also applies if the holder's process has crashed, because its work may not have.
 
 use core::time::Duration;
@@ -15,27 +15,32 @@ use crate::kernel::{Check, Happening, Violation};
 
 /// CE7: checked at each grant.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TimeToStop(BTreeMap<(Life, String), Holder>);
+pub(crate) struct TimeToStop {
+    holders: BTreeMap<(Life, String), Holder>,
+    /// The TTL of the latest request of each process for each lock.
+    ttls: BTreeMap<(Index, String), Duration>,
+}
 
 /// The latest holder of a lock, unless it has released the lock.
 #[derive(Clone, Copy, Debug)]
 struct Holder {
     node: Index,
     token: u64,
+    ttl: Duration,
     has_crashed: bool,
     /// The true time until which its work may continue.
     stops_by: Time,
 }
 
 /// Returns the true time at which a holder's time to stop ends at the earliest, if its lock lasts for `left`.
-fn stops_by(left: Duration, scene: &CheckContext<'_>) -> Time {
+fn stops_by(left: Duration, ttl: Duration, scene: &CheckContext<'_>) -> Time {
     let settings = &scene.config.election;
-    scene.at + (left + settings.lease) / MILLION * (MILLION - settings.drift_ppm)
+    scene.at + (left + ttl / 3) / MILLION * (MILLION - settings.drift_ppm)
 }
 
 impl TimeToStop {
     fn of(&mut self, node: Index) -> impl Iterator<Item = (&str, &mut Holder)> {
-        let all = self.0.iter_mut().map(|((_, name), holder)| (name.as_str(), holder));
+        let all = self.holders.iter_mut().map(|((_, name), holder)| (name.as_str(), holder));
         all.filter(move |(_, holder)| holder.node == node && !holder.has_crashed)
     }
 
@@ -47,8 +52,11 @@ impl TimeToStop {
         scene: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         scene.judges();
-        let holder = Holder { node, token, has_crashed: false, stops_by: stops_by(Duration::ZERO, scene) };
-        match self.0.insert((life(node, scene), name.to_owned()), holder) {
+        let ttl =
+            self.ttls.get(&(node, name.to_owned())).copied().unwrap_or(scene.config.election.lock_ttl());
+        let holder =
+            Holder { node, token, ttl, has_crashed: false, stops_by: stops_by(Duration::ZERO, ttl, scene) };
+        match self.holders.insert((life(node, scene), name.to_owned()), holder) {
             Some(former) if scene.at < former.stops_by && (former.node != node || former.has_crashed) => {
                 let (early, former) = (former.stops_by.since(scene.at), former.node);
                 Err(scene.violation(
@@ -72,12 +80,22 @@ impl Check<CheckContext<'_>> for TimeToStop {
             }
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } } => {
                 for (_, holder) in self.of(node).filter(|(held, _)| held == name) {
-                    holder.stops_by = holder.stops_by.min(stops_by(Duration::ZERO, scene));
+                    holder.stops_by = holder.stops_by.min(stops_by(Duration::ZERO, holder.ttl, scene));
                 }
             }
             // A new request also ends the former work.
-            Happening::Command { node, command: Command::Unlock(name) | Command::Lock(name) } => {
-                self.0.retain(|(_, held), holder| held != name || holder.node != node || holder.has_crashed);
+            Happening::Command {
+                node,
+                command:
+                    command @ (Command::Unlock(name) | Command::Lock(name) | Command::LockFor { name, .. }),
+            } => {
+                if let Command::LockFor { ttl, .. } = command {
+                    self.ttls.insert((node, name.clone()), *ttl);
+                } else {
+                    self.ttls.remove(&(node, name.clone()));
+                }
+                self.holders
+                    .retain(|(_, held), holder| held != name || holder.node != node || holder.has_crashed);
             }
             Happening::Crashed { node } => self.of(node).for_each(|(_, holder)| holder.has_crashed = true),
             Happening::Handled { node } => {
@@ -86,7 +104,7 @@ impl Check<CheckContext<'_>> for TimeToStop {
                 for (name, holder) in
                     self.of(node).filter(|(name, it)| locks.token(name, now) == Some(it.token))
                 {
-                    holder.stops_by = stops_by(locks.left(name, now).unwrap_or_default(), scene);
+                    holder.stops_by = stops_by(locks.left(name, now).unwrap_or_default(), holder.ttl, scene);
                 }
             }
             _ => {}

@@ -1,0 +1,100 @@
+//! The parts of a mixed plan that test locks across changes of the leader (rules E24 and E25).
+
+use core::time::Duration;
+
+use super::Builder;
+use crate::base::Index;
+use crate::kernel::{LeaderFault, Memory, Op};
+use crate::network::{Gray, InFlight, Partition};
+
+impl Builder {
+    /// Half of the locks have the default TTL, and the others any TTL that is allowed.
+    pub(super) fn ttl(&mut self) -> Option<Duration> {
+        let (shortest, longest) = (self.config.membership.probe_timeout * 4, self.config.election.lock_ttl());
+        let longest = if self.random.chance(500_000) { self.lease() } else { longest };
+        self.random.chance(500_000).then(|| self.duration(shortest, longest))
+    }
+
+    pub(super) fn toggle(&mut self, node: Index, name: &str) -> Op {
+        Op::ToggleLock { node, name: name.to_owned(), ttl: self.ttl() }
+    }
+
+    pub(super) fn lock_stress(&mut self, has_faults: bool) {
+        if self.random.chance(500_000) {
+            self.act(Duration::ZERO, Op::NewCluster);
+        }
+        if !has_faults {
+            return self.quiet_hand_over();
+        }
+        if self.random.chance(200_000) {
+            self.act(Duration::ZERO, Op::Downgrades);
+        }
+        if self.random.chance(600_000) {
+            self.failovers();
+        }
+    }
+
+    /// The leader of a settled cluster resigns, and a member requests a lock that nobody has used (check CE9).
+    fn quiet_hand_over(&mut self) {
+        let at = self.plan.safety.max(self.lease() * 10);
+        let lasts = self.lease() + Duration::from_secs(2);
+        self.act(at, Op::HandOver { leaves: false, lasts });
+        let (node, after) =
+            (self.node(), self.duration(Duration::from_millis(1), Duration::from_millis(500)));
+        let op = self.toggle(node, "unused");
+        self.act(at + after, op);
+        self.plan.safety = at + lasts + Duration::from_secs(1);
+    }
+
+    /// Extends the safety phase by several changes of the leader within one reservation. Meanwhile a holder is
+    /// isolated, so it claims its lock from no successor, and other members want that lock.
+    fn failovers(&mut self) {
+        let lease = self.lease();
+        // The leader must have had the time to publish a summary.
+        let start = self.plan.safety + lease * 6;
+        self.lock_ring("held", start - lease);
+        let holder = Index(self.plan.nodes.min(7) - 1);
+        let isolated = self.duration(lease * 2, lease * 5);
+        let cut = Partition::Isolate {
+            nodes: vec![if self.random.chance(700_000) { holder } else { self.node() }],
+        };
+        if self.random.chance(800_000) {
+            let lasts = Some(isolated);
+            self.act(start, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
+        }
+        let mut at = start;
+        for _ in 0..self.number(2, 5) {
+            at += self.duration(Duration::from_millis(1), lease * 5 / 4);
+            self.disturb_voters(at);
+        }
+        self.plan.safety = (at + lease * 3).max(start + isolated) + Duration::from_secs(1);
+    }
+
+    /// Changes the leader or the roster, or makes a voter lose its summary or receive old renewals.
+    fn disturb_voters(&mut self, at: Duration) {
+        let (lease, node) = (self.lease(), Index(self.number(0, self.plan.nodes.min(5) - 1)));
+        let lasts = self.duration(Duration::from_millis(200), lease * 3 / 2);
+        match self.random.below(10) {
+            0..2 => self.act(at, Op::HandOver { leaves: false, lasts }),
+            2..5 => self.act(at, Op::HandOver { leaves: true, lasts }),
+            5 => self.act(at, Op::Leader { fault: LeaderFault::Crash, lasts }),
+            6 => self.act(at, Op::Leader { fault: LeaderFault::Isolate, lasts: lasts + lease }),
+            7 if !self.plan.stay_down.contains(&node) => {
+                self.act(at, Op::Crash { node });
+                self.act(at + lasts / 4, Op::Restart { node, memory: Memory::Amnesia });
+            }
+            8 => {
+                let gray = Some(Gray { loss_ppm: 0, delay: self.duration(lease, lease * 3 / 2) });
+                let (cut, lasts) = (Partition::Isolate { nodes: vec![node] }, Some(lasts));
+                self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray });
+            }
+            // Only the leader accepts the change, and only if it adds or removes at most one voter.
+            _ => {
+                let (nodes, voters) = (self.plan.nodes, self.number(1, self.plan.nodes.min(5)));
+                for node in (0..nodes.min(7)).map(Index) {
+                    self.act(at, Op::Roster { node, voters, others: nodes - voters, domains: 0 });
+                }
+            }
+        }
+    }
+}
