@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::Election;
+use super::summary::Promises;
 use crate::api::boot::Boot;
 use crate::base::id::Slot;
 use crate::base::time::Time;
@@ -51,6 +52,8 @@ impl Election {
     /// Drops the summary because the electorate has changed, unless this is the one that the past belongs to.
     pub(super) fn reset_summary(&mut self, roster: RosterVersion, now: Time) {
         self.keeper.reset();
+        // An attempt that continues with other voters must not inherit from the previous ones.
+        (self.promises, self.inherited) = (Promises::default(), None);
         self.publisher.on_new_voters();
         if self.electorate.voters.is_empty() {
             return;

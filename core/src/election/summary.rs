@@ -8,13 +8,24 @@
 //! successor that gets a summary from every voter of its majority therefore knows all locks that may be held.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::acceptor::{Ask, Owner};
 use crate::base::id::NodeId;
+use crate::base::time::Time;
 use crate::wire::{LeaseTrailer, LockSummary, Step};
+
+/// Whether an exchange with the voters, which began at `sent`, has taken less than half a lease.
+///
+/// This must hold for a renewal that acknowledges a summary, and for an election that inherits one. Otherwise a
+/// voter could report its summary to a candidate with a lower round and then grant the renewal, while another
+/// voter grants the renewal, restarts, and elects that candidate.
+fn is_prompt(sent: Time, lease: Duration, now: Time) -> bool {
+    now.since(sent) < lease / 2
+}
 
 /// The summary that a voter stores.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -95,15 +106,17 @@ impl Keeper {
 /// The summaries in the votes that have granted one Prepare.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Promises {
+    /// The ticket of the Prepare, and when it was sent.
     ticket: u64,
+    sent: Time,
     /// The maximum of the summaries, or `None` if a voter has none.
     merged: Option<LockSummary>,
 }
 
 impl Promises {
-    pub(super) fn add(&mut self, ticket: u64, summary: &[u8]) {
+    pub(super) fn add(&mut self, ticket: u64, sent: Time, summary: &[u8]) {
         if self.ticket != ticket {
-            *self = Self { ticket, merged: Some(LockSummary::default()) };
+            *self = Self { ticket, sent, merged: Some(LockSummary::default()) };
         }
         match (&mut self.merged, LockSummary::decode(summary)) {
             (Some(merged), Some(summary)) => merged.merge(&summary),
@@ -111,9 +124,9 @@ impl Promises {
         }
     }
 
-    /// Returns what the next lease inherits. Without a summary, any lock may be held.
-    pub(super) const fn take(&mut self) -> Option<LockSummary> {
-        self.merged.take()
+    /// Returns what a lease inherits that is won now. Without a summary, any lock may be held.
+    pub(super) fn take(&mut self, lease: Duration, now: Time) -> Option<LockSummary> {
+        self.merged.take().filter(|_| is_prompt(self.sent, lease, now))
     }
 }
 
@@ -157,10 +170,13 @@ impl Publisher {
         (self.in_flight, self.has_changed) = (Some((ticket, self.version)), false);
     }
 
-    /// Handles the majority for the request with this ticket.
-    pub(super) fn on_granted(&mut self, ticket: u64) {
-        if let Some((_, version)) = self.in_flight.take_if(|(sent, _)| *sent == ticket) {
+    /// Handles the majority for the request with this ticket, which was sent at `sent`.
+    pub(super) fn on_granted(&mut self, ticket: u64, sent: Time, lease: Duration, now: Time) {
+        let Some((_, version)) = self.in_flight.take_if(|(own, _)| *own == ticket) else { return };
+        if is_prompt(sent, lease, now) {
             self.acknowledged = version;
+        } else {
+            self.has_changed |= version != self.acknowledged;
         }
     }
 

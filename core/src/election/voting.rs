@@ -181,19 +181,23 @@ impl Election {
     ) {
         let (majority, lease) = (self.electorate.majority, cx.config.election.lease);
         let is_preparing = matches!(self.proposer.stage, Stage::Prepare(_));
+        let is_proposing = matches!(self.proposer.stage, Stage::Propose(_));
         if is_preparing && vote.granted && vote.ticket == self.proposer.ticket {
-            self.promises.add(vote.ticket, trailer.summary);
+            self.promises.add(vote.ticket, self.proposer.sent, trailer.summary);
         }
         self.publisher.on_cookie(from, trailer.cookie);
         match self.proposer.on_vote(from, vote, majority, lease, cx.now) {
             Progress::Ask(ask) => {
                 if is_preparing {
-                    (self.inherited, self.publisher) = (self.promises.take(), Publisher::default());
+                    self.publisher = Publisher::default();
                 }
                 self.ask(ask, NodeId::NOBODY, peers, cx);
             }
             Progress::Won => {
-                self.publisher.on_granted(vote.ticket);
+                if is_proposing {
+                    self.inherited = self.promises.take(lease, cx.now);
+                }
+                self.publisher.on_granted(vote.ticket, self.proposer.sent, lease, cx.now);
                 if let Stage::Lead(until) = self.proposer.stage {
                     self.deadlines.arm(Timer::End, until, cx.now);
                     self.deadlines.arm(Timer::Ask, self.proposer.sent + lease / LEASE_RENEWALS, cx.now);

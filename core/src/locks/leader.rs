@@ -64,6 +64,9 @@ impl Locks {
             // The queue of a pending name is answered when the voters have its count.
             if response.says == LockOp::Nothing || !self.places.counters.is_pending(entry.name) {
                 responses.entry(asker).or_insert_with(|| Lists::new(cx.config)).add(response);
+            } else if cx.forwarded.is_some() {
+                // The later response needs a detour too (rule B24).
+                self.forwarded.insert(asker.id);
             }
         }
         if core::mem::take(&mut self.places.has_freed) {
@@ -91,6 +94,7 @@ impl Locks {
 
     /// Forgets what has expired, and grants the names that this frees.
     pub(super) fn grant_all(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.forwarded.clear();
         if self.places.lease == 0 {
             return;
         }
@@ -147,7 +151,8 @@ impl Locks {
         } else if let Some(addr) = peers.receiver(id) {
             let lasts = u32::try_from(lasts.as_millis()).unwrap_or(u32::MAX);
             let response = Lock { lease: self.places.lease, boot, sent, lasts, words }.into();
-            peers.send(Partner { id, addr }, &response, Attempt::First, &mut self.rng, cx);
+            let attempt = Attempt::retry_if(self.forwarded.contains(&id));
+            peers.send(Partner { id, addr }, &response, attempt, &mut self.rng, cx);
         }
     }
 

@@ -7,8 +7,8 @@ use std::collections::HashSet;
 use std::vec::Vec;
 
 use super::client::{LockRequest, ResponseOutcome};
+use super::counters::Reservation;
 use super::table::{LockTable, Requester};
-use super::{LASTS, RESERVED, reserve};
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
@@ -16,12 +16,14 @@ use crate::config::ElectionConfig;
 use crate::wire::{LockEntry, LockOp};
 
 const LEASE: Duration = Duration::from_secs(10);
+const LASTS: u32 = 3;
+const RESERVED: u32 = 4;
 const NAME: &str = "x";
 const MEMBERS: usize = 2;
 /// The search goes through so many states, the nearest ones first.
 const STATES: usize = 150_000;
 /// The depth bounds of the model: leases, lock requests per member, and leaders.
-const TICKS: u32 = 6;
+const TICKS: u32 = 10;
 const WISHES: [u8; MEMBERS] = [2, 1];
 const LEADERS: u64 = 2;
 /// So many datagrams are under way, and the oldest are lost.
@@ -74,9 +76,9 @@ impl World {
         let mut places = LockTable::default();
         places.limits.confirmations = confirmations;
         // All locks of earlier leaders have ended.
-        places.begin(LOCK_TOKENS, Duration::ZERO, Time::ZERO);
+        places.begin(LOCK_TOKENS, None, &settings(), Time::ZERO);
         let (own, wishes) = ([None; MEMBERS], [0; MEMBERS]);
-        let now = Time::ZERO + LEASE;
+        let now = Time::ZERO + LEASE * 5;
         let last_wish = [Time::ZERO; MEMBERS];
         Self { now, places, leaders: 1, own, wishes, last_wish, wires: BTreeSet::new(), highest: 0 }
     }
@@ -121,7 +123,8 @@ impl World {
             if self.wishes[member] < most {
                 add(&|next| {
                     next.wishes[member] += 1;
-                    next.own[member] = Some(LockRequest::new(&mut next.last_wish[member], next.now));
+                    next.own[member] =
+                        Some(LockRequest::new(&mut next.last_wish[member], LEASE * LASTS, next.now));
                     next.ask(member);
                 });
             }
@@ -130,7 +133,7 @@ impl World {
             }
             if self.own[member].is_some_and(|own| own.state.is_some()) {
                 add(&|next| {
-                    let until = next.now + reserve(&settings());
+                    let until = next.now + Reservation::longest(&settings()).lasts;
                     next.own[member].iter_mut().for_each(|own| own.give_up(until));
                     next.ask(member);
                 });
@@ -145,7 +148,7 @@ impl World {
         if self.leaders < LEADERS {
             add(&|next| {
                 next.leaders += 1;
-                next.places.begin(next.leaders * LOCK_TOKENS, reserve(&settings()), next.now);
+                next.places.begin(next.leaders * LOCK_TOKENS, None, &settings(), next.now);
             });
         }
         for sent in &self.wires {
@@ -158,7 +161,8 @@ impl World {
         match sent {
             Sent::Question { from, lease, at, says } if lease == self.places.lease => {
                 let asker = self.asker(from, at);
-                let Some(heard) = self.places.on_request(asker, entry(says), reserve(&settings()), self.now)
+                let Some(heard) =
+                    self.places.on_request(asker, entry(says), Reservation::longest(&settings()), self.now)
                 else {
                     return;
                 };
@@ -166,13 +170,15 @@ impl World {
                 let LockEntry { says, wish: requested_at, number: token, .. } =
                     self.places.answer(asker, heard);
                 self.respond(from, at, (number(says), requested_at, token));
+                self.places.counters.take_pending(u64::MAX);
+                self.grant();
             }
             Sent::Question { .. } => {}
             Sent::Answer { to, at, says } => {
                 let Some(own) = &mut self.own[to] else { return };
                 match own.on_response(entry(says), at, LEASE * LASTS, self.now) {
                     ResponseOutcome::Lost(_) | ResponseOutcome::Over => self.own[to] = None,
-                    ResponseOutcome::Nothing | ResponseOutcome::News(_) => {}
+                    ResponseOutcome::Nothing | ResponseOutcome::News(_) | ResponseOutcome::Confirmed => {}
                 }
             }
         }
