@@ -264,7 +264,10 @@ impl Subsystems {
     }
 
     pub(crate) fn on_command(&mut self, command: Command, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        self.siblings.change().quorum.rosters.disk.write_owner(cx);
+        // A driver may set the keys before its disk is ready, and that command stores nothing.
+        if !matches!(command, Command::SetKeyring(_)) {
+            self.siblings.change().quorum.rosters.disk.write_owner(cx);
+        }
         // A roster from the disk may say that this node must be silent.
         self.obey_roster(cx);
         let Self { membership, siblings, .. } = self;

@@ -64,6 +64,7 @@ impl<P: Process> Sim<P> {
             meta: spawn.meta,
             tags: spawn.tags,
             join: spawn.join,
+            resolved: Vec::new(),
             disk: Disk::default(),
             confirmed: Vec::new(),
             inbox: Inbox::default(),
@@ -161,10 +162,13 @@ impl<P: Process> Sim<P> {
     /// Gives a process the address of a peer. For a process that waits for a lookup, this is the late result.
     pub(super) fn add_peer(&mut self, index: Index, peer: Index) -> Result<(), Violation> {
         let addr = self.cluster.addr_for(index, peer);
-        if self.cluster.places[index.get()].host.join != Join::Later {
+        let host = &mut self.cluster.places[index.get()].host;
+        if host.join != Join::Later {
             return self.command(index, Command::AddPeer(addr));
         }
-        self.command(index, Command::Discovery(Discovery::Found(vec![addr])))?;
+        host.resolved.push(addr);
+        let found = Discovery::Found(host.resolved.clone());
+        self.command(index, Command::Discovery(found))?;
         self.command(index, Command::Discovery(Discovery::Complete))
     }
 

@@ -70,6 +70,8 @@ pub(crate) struct Host {
     pub(crate) meta: Vec<u8>,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) join: Join,
+    /// The result of its late lookup of seeds.
+    pub(crate) resolved: Vec<core::net::SocketAddr>,
     pub(crate) disk: Disk,
     /// The writes that became durable while the process was paused. It learns of them when it is resumed.
     pub(crate) confirmed: Vec<(Slot, u64)>,
