@@ -37,6 +37,8 @@ pub(crate) struct Lan {
     pub(crate) kinds: BTreeMap<Kind, u64>,
     pub(crate) answers: Vec<(u64, Result<Answer, Rejected>)>,
     pub(crate) stored: Vec<(u64, Slot, u64, Vec<u8>)>,
+    /// Whether the disk confirms ballots. Otherwise a test must do that.
+    pub(crate) confirms_ballots: bool,
     events: u64,
 }
 
@@ -71,6 +73,7 @@ impl Lan {
             kinds: BTreeMap::new(),
             answers: Vec::new(),
             stored: Vec::new(),
+            confirms_ballots: false,
             events: 0,
         };
         for id in 1..=n {
@@ -129,7 +132,9 @@ impl Lan {
                 Action::Notify(notice) => self.notices.push((id, notice)),
                 Action::Answer(answer) => self.answers.push((id, answer)),
                 Action::Store { slot, serial, bytes } => {
-                    if matches!(slot, Slot::Map | Slot::Life | Slot::Roster) {
+                    if matches!(slot, Slot::Map | Slot::Life | Slot::Roster)
+                        || slot == Slot::Ballot && self.confirms_ballots
+                    {
                         durable.push((slot, serial));
                     }
                     self.stored.push((id, slot, serial, bytes.into_owned()));

@@ -198,3 +198,38 @@ impl Publisher {
         self.cookies.iter().find(|(id, _)| *id == voter).map_or(0, |(_, cookie)| *cookie)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEASE: Duration = Duration::from_secs(4);
+
+    // Rule E24.
+    #[test]
+    fn a_slow_election_inherits_nothing_and_a_slow_renewal_acknowledges_nothing() {
+        for (took, is_prompt) in [(1, true), (2, false)] {
+            let (summary, now) = (LockSummary::default().encode(), Time::from_secs(took));
+            let mut promises = Promises::default();
+            promises.add(7, Time::ZERO, &summary);
+            assert_eq!(promises.take(LEASE, now).is_some(), is_prompt);
+
+            let mut publisher = Publisher::default();
+            publisher.set(1, summary);
+            publisher.on_sent(7);
+            publisher.on_granted(7, Time::ZERO, LEASE, now);
+            assert_eq!((publisher.acknowledged() == 1, publisher.is_due()), (is_prompt, !is_prompt));
+        }
+    }
+
+    // Rule E24.
+    #[test]
+    fn one_vote_without_a_trailer_makes_the_successor_inherit_nothing() {
+        let summary = LockSummary::default().encode();
+        for votes in [[&summary[..], &[]], [&[], &summary]] {
+            let mut promises = Promises::default();
+            votes.into_iter().for_each(|summary| promises.add(7, Time::ZERO, summary));
+            assert_eq!(promises.take(LEASE, Time::ZERO), None);
+        }
+    }
+}

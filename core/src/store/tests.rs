@@ -530,3 +530,21 @@ fn a_timestamp_beyond_the_range_is_misbehaviour() {
     forge_second_write(&mut lan, 1 << 62, 2);
     assert_eq!((lan.text(1, 2, "x"), lan.nodes[&1].stats().misbehavior_stamp), (None, 1));
 }
+
+// Rule B26.
+#[test]
+fn a_write_crosses_a_healed_partition_within_three_seconds() {
+    let mut lan = Lan::new(24);
+    lan.run(12_000);
+    lan.broken.extend((1..=12).flat_map(|one| (13..=24).flat_map(move |other| [(one, other), (other, one)])));
+    lan.command(2, Command::Write(Vec::from([Write::put("k", "v")])));
+    lan.run(25_000);
+    lan.broken.clear();
+    let has_healed = |lan: &Lan| lan.states(13).iter().all(|(_, state)| *state == crate::MemberState::Alive);
+    assert!(!has_healed(&lan));
+    while !has_healed(&lan) {
+        lan.run(100);
+    }
+    lan.run(3_000);
+    assert!(lan.agree());
+}

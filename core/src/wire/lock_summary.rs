@@ -162,6 +162,22 @@ mod tests {
     }
 
     #[test]
+    fn the_bytes_of_a_trailer_are_stable() {
+        let mut summary = LockSummary::default();
+        summary.add(0x0102, 3, 4);
+        summary.add(5, 99, 1);
+        let vote = Election::LeaseVote(LeaseVote { ticket: 1, granted: true, promised: 2, wait: 0 });
+        let mut bytes = Vec::new();
+        Message::WithSummary(vote, LeaseTrailer { cookie: 0x0807, summary: &summary.encode() })
+            .encode(&mut bytes);
+        assert_eq!(bytes[..MESSAGE_BYTES], [113, 36, 0]);
+        assert_eq!(bytes[MESSAGE_BYTES + 21..], [7, 8, 0, 0, 0, 0, 0, 0, 1, 5, 0, 0x3f, 2, 1, 0xc3]);
+
+        (6..400).for_each(|index| summary.add(index, 1, 2));
+        assert_eq!(summary.encode()[..8], [2, 0, 0, 0, 0, 0, 0x3f, 0x41]);
+    }
+
+    #[test]
     fn an_empty_summary_adds_nine_bytes_that_earlier_decoders_ignore() {
         let vote = Election::LeaseVote(LeaseVote { ticket: 1, granted: true, promised: 2, wait: 0 });
         let summary = LockSummary::default().encode();

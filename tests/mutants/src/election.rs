@@ -3,6 +3,7 @@
 use super::{By, Mutant};
 
 const ELECTION: &str = "core/src/election.rs";
+const VOTING: &str = "core/src/election/voting.rs";
 const ACCEPTOR: &str = "core/src/election/acceptor.rs";
 const PROPOSER: &str = "core/src/election/proposer.rs";
 
@@ -20,7 +21,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-grant-is-shorter-than-the-lease",
         checks: &["CE1"],
         patches: &[(
-            ELECTION,
+            VOTING,
             "self.acceptor.on_ask(owner, ask, settings.grant(), cx.now)",
             "self.acceptor.on_ask(owner, ask, settings.lease / 3, cx.now)",
         )],
@@ -107,7 +108,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "voters-answer-a-candidate-with-another-lease",
         checks: &["CE1", "E3"],
         patches: &[(
-            ELECTION,
+            VOTING,
             "round.max(ended) > credible || voters != self.electorate.digest",
             "round.max(ended) > credible || voters == 0",
         )],

@@ -1,0 +1,457 @@
+//! An exhaustive check that a successor never inherits a summary which omits a held lock (rule E24).
+//!
+//! The voters and candidates consist of the node's own types. There is one lock, whose holder has no vote; the
+//! model in `locks/model.rs` covers the counters.
+//!
+//! - Each request reaches any subset of the voters immediately. Some requests also arrive late, or again.
+//! - The leader changes the roster by one voter, once a majority has the previous roster (rule E2). The other
+//!   voters adopt it at any later time. A restart loses all state, and may lose the latest roster.
+//! - An old voter, of a release without summaries, ignores trailers and sends none.
+//! - Time advances only before an election, by a whole lease. Rounds rise, and elections do not overlap.
+
+use core::time::Duration;
+use std::vec::Vec;
+
+use stateright::{Checker, HasDiscoveries, Model, Property};
+
+use super::acceptor::{Acceptor, Ask, Owner};
+use super::proposer::{Progress, Proposer, Stage};
+use super::summary::{Keeper, Promises, Publisher};
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::wire::{LeaseTrailer, LockSummary, Step};
+
+const LEASE: Duration = Duration::from_secs(5);
+const NODES: usize = 4;
+
+/// A set of nodes, one bit each.
+type Set = u8;
+
+/// How many steps of each kind are left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Budget {
+    renewals: u8,
+    late: u8,
+    restarts: u8,
+    elections: u8,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct World {
+    /// The voters of each version of the roster.
+    rosters: &'static [Set],
+    old: Set,
+    budget: Budget,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Voter {
+    boot: u64,
+    roster: usize,
+    acceptor: Acceptor,
+    keeper: Keeper,
+}
+
+/// The latest candidate, which may be leading.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Leader {
+    node: usize,
+    proposer: Proposer,
+    promises: Promises,
+    publisher: Publisher,
+    /// Whether it counts the lock, unless it knows nothing, and the version of that summary.
+    counts: Option<bool>,
+    version: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Request {
+    owner: Owner,
+    roster: usize,
+    ask: Ask,
+    cookies: [u64; NODES],
+    summary: Vec<u8>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct State {
+    now: Time,
+    voters: [Voter; NODES],
+    leader: Leader,
+    /// The latest version of the roster.
+    roster: usize,
+    sent: Vec<Request>,
+    is_held: bool,
+    /// What the election in the last step has inherited: whether the summary counts the lock.
+    inherited: Option<bool>,
+    budget: Budget,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    /// The leader renews its lease, with a summary that does or does not count the lock.
+    Renew {
+        counts: Option<bool>,
+        to: Set,
+    },
+    /// The leader resigns. It may have learned just before that the lock is free.
+    Release {
+        counts: Option<bool>,
+        to: Set,
+    },
+    Deliver {
+        request: usize,
+        to: usize,
+    },
+    ChangeRoster,
+    Adopt(usize),
+    Restart {
+        node: usize,
+        roster: usize,
+    },
+    Elect {
+        node: usize,
+        after: Duration,
+        prepare: Set,
+        propose: Set,
+    },
+}
+
+fn nodes(set: Set) -> impl Iterator<Item = usize> {
+    (0..NODES).filter(move |node| set >> node & 1 == 1)
+}
+
+const fn id(node: usize) -> NodeId {
+    NodeId(node as u64 + 1)
+}
+
+impl Voter {
+    const fn new(node: usize, boot: u64, roster: usize, votes_from: Time) -> Self {
+        let keeper = Keeper::new((boot << 8 | node as u64) << 32);
+        Self { boot, roster, acceptor: Acceptor::new(0, votes_from), keeper }
+    }
+}
+
+impl Leader {
+    fn new(node: usize, heard: u64) -> Self {
+        let (proposer, promises, publisher) =
+            (Proposer::new(heard, 0), Promises::default(), Publisher::default());
+        Self { node, proposer, promises, publisher, counts: None, version: 0 }
+    }
+}
+
+impl World {
+    fn majority(&self, roster: usize) -> usize {
+        nodes(self.rosters[roster]).count() / 2 + 1
+    }
+
+    const fn is_old(&self, node: usize) -> bool {
+        self.old >> node & 1 == 1
+    }
+
+    /// Sends the leader's request to itself and to these voters. Returns its next request, if it has one.
+    fn send(&self, state: &mut State, ask: Ask, to: Set) -> Option<Ask> {
+        let Leader { node, proposer, publisher, .. } = &mut state.leader;
+        if matches!(proposer.stage, Stage::Lead(_)) {
+            publisher.on_sent(ask.ticket);
+        }
+        let Voter { boot, roster, .. } = state.voters[*node];
+        let cookies = core::array::from_fn(|voter| publisher.cookie(id(voter)));
+        let summary = publisher.summary().to_vec();
+        let request = Request { owner: Owner { id: id(*node), boot }, roster, ask, cookies, summary };
+        let to = [*node].into_iter().chain(nodes(to));
+        let next = to.fold(None, |next, voter| self.deliver(state, &request, voter).or(next));
+        state.sent.extend((ask.step != Step::Prepare).then_some(request));
+        next
+    }
+
+    /// Lets a voter handle a request, and the leader handle the vote, as `voting.rs` does.
+    fn deliver(&self, state: &mut State, request: &Request, to: usize) -> Option<Ask> {
+        let (&Request { owner, roster, ask, .. }, now) = (request, state.now);
+        let State { voters, leader, .. } = state;
+        let is_sender = owner == Owner { id: id(leader.node), boot: voters[leader.node].boot };
+        let majority = self.majority(voters[leader.node].roster);
+        let voter = Some(&mut voters[to]).filter(|voter| voter.roster == roster)?;
+        let vote = voter.acceptor.on_ask(owner, ask, LEASE, now);
+        let is_accepted = vote.is_some_and(|vote| vote.granted) || now < voter.acceptor.votes_from;
+        let trailer = LeaseTrailer { cookie: request.cookies[to], summary: &request.summary };
+        let trailer = Some(trailer).filter(|trailer| !trailer.summary.is_empty()).unwrap_or_default();
+        voter.keeper.on_request(owner, ask, is_accepted, trailer);
+        let vote = vote.filter(|_| is_sender)?;
+        let trailer = voter.keeper.trailer(ask.step, vote.granted).filter(|_| !self.is_old(to));
+        let (trailer, stage, sent) =
+            (trailer.unwrap_or_default(), leader.proposer.stage, leader.proposer.sent);
+        if matches!(stage, Stage::Prepare(_)) && vote.granted && vote.ticket == leader.proposer.ticket {
+            leader.promises.add(vote.ticket, sent, trailer.summary);
+        }
+        leader.publisher.on_cookie(id(to), trailer.cookie);
+        match leader.proposer.on_vote(id(to), vote, majority, LEASE, now) {
+            Progress::Ask(ask) => return Some(ask),
+            Progress::Won => leader.publisher.on_granted(vote.ticket, sent, LEASE, now),
+            Progress::None => {}
+        }
+        state.is_held |= leader.counts == Some(true) && leader.publisher.acknowledged() == leader.version;
+        None
+    }
+
+    /// Changes the leader's summary. It stops counting the lock only after the lock has ended.
+    fn count(&self, state: &mut State, counts: Option<bool>) {
+        let leader = &mut state.leader;
+        let Some(is_counted) = counts else { return };
+        leader.version += u64::from(is_counted && leader.counts != counts);
+        leader.counts = counts;
+        state.is_held &= is_counted;
+        if self.is_old(leader.node) {
+            state.is_held = is_counted;
+            return;
+        }
+        let mut summary = LockSummary::default();
+        (0..u16::from(is_counted)).for_each(|index| summary.add(index, 1, 4));
+        leader.publisher.set(leader.version, summary.encode());
+    }
+
+    fn renew(&self, state: &mut State, counts: Option<bool>, to: Set) -> Option<()> {
+        self.count(state, counts);
+        let ask = state.leader.proposer.ask_again(LEASE, state.now)?;
+        self.send(state, ask, to);
+        Some(())
+    }
+
+    /// Runs an election. Returns `None` if it fails, which could only have cleared summaries.
+    fn elect(&self, state: &mut State, node: usize, prepare: Set, propose: Set) -> Option<()> {
+        let Proposer { round, stage, .. } = state.leader.proposer;
+        let is_released = stage == Stage::Idle && state.voters[node].acceptor.promised > round;
+        state.leader = Leader::new(node, round);
+        let ask = state.leader.proposer.stand(Some(if is_released { round } else { 0 }), state.now);
+        let ask = self.send(state, ask, prepare)?;
+        self.send(state, ask, propose);
+        state.leader.proposer.leads(state.now)?;
+        let inherited = state.leader.promises.take(LEASE, state.now).filter(|_| !self.is_old(node));
+        state.inherited = inherited.map(|summary| summary.counters().next().is_some());
+        state.leader.counts = state.inherited;
+        Some(())
+    }
+
+    /// The sets of other voters that a request of this node can reach.
+    fn receivers(&self, state: &State, node: usize) -> impl Iterator<Item = Set> + Clone {
+        let roster = state.voters[node].roster;
+        let others = nodes(self.rosters[roster]).filter(|other| *other != node);
+        let all =
+            others.filter(|other| state.voters[*other].roster == roster).fold(0, |set, it| set | 1 << it);
+        (0..=all).filter(move |set| set & all == *set)
+    }
+
+    fn leader_actions(&self, state: &State, actions: &mut Vec<Action>) {
+        let Leader { node, counts, .. } = state.leader;
+        // Granting a lock without a summary needs no step: the lock may be held from the beginning.
+        let is_old = self.is_old(node);
+        let changed = Some(counts.map_or(is_old, |counts| !counts));
+        for to in self.receivers(state, node) {
+            if state.budget.renewals > 0 {
+                actions.extend([counts, changed].map(|counts| Action::Renew { counts, to }));
+            }
+            actions.extend([None, Some(false)].map(|counts| Action::Release { counts, to }));
+        }
+        // The renewal by a majority stands for the wait until earlier leases have expired.
+        let majority = self.majority(state.roster);
+        let is_settled = state.voters[node].roster == state.roster
+            && state.leader.proposer.granted.len() >= majority
+            && nodes(self.rosters[state.roster])
+                .filter(|it| state.voters[*it].roster == state.roster)
+                .count()
+                >= majority;
+        if is_settled && self.rosters.get(state.roster + 1).is_some_and(|next| next >> node & 1 == 1) {
+            actions.push(Action::ChangeRoster);
+        }
+    }
+}
+
+impl State {
+    fn adopt(&mut self, node: usize) {
+        self.voters[node].roster = self.roster;
+        self.voters[node].keeper.reset();
+        if node == self.leader.node {
+            self.leader.proposer.forget_votes();
+            self.leader.publisher.on_new_voters();
+        }
+    }
+}
+
+impl Model for World {
+    type State = State;
+    type Action = Action;
+
+    /// Node 0 leads, and all voters have its summary. The lock is free or held.
+    fn init_states(&self) -> Vec<State> {
+        let start = |is_held| {
+            let mut state = State {
+                now: Time::ZERO,
+                voters: core::array::from_fn(|node| Voter::new(node, 0, 0, Time::ZERO)),
+                leader: Leader::new(0, 0),
+                roster: 0,
+                sent: Vec::new(),
+                is_held: false,
+                inherited: None,
+                budget: self.budget,
+            };
+            let others = self.rosters[0] & !1;
+            self.elect(&mut state, 0, others, others).expect("all voters grant the lease");
+            self.renew(&mut state, Some(is_held), others).expect("the node leads");
+            assert_eq!(state.is_held, is_held);
+            state
+        };
+        [false, true].map(start).into()
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        let Budget { late, restarts, elections, .. } = state.budget;
+        if elections == 0 {
+            return;
+        }
+        let leads = state.leader.proposer.leads(state.now).is_some();
+        if leads {
+            self.leader_actions(state, actions);
+        }
+        for node in nodes(self.rosters.iter().fold(0, |all, voters| all | voters)) {
+            let roster = state.voters[node].roster;
+            let is_voter = |roster: usize| self.rosters[roster] >> node & 1 == 1;
+            actions.extend((roster < state.roster).then_some(Action::Adopt(node)));
+            if restarts > 0 {
+                let oldest = roster.min(state.roster.saturating_sub(1));
+                let rosters = (oldest..=roster).filter(|roster| is_voter(*roster));
+                actions.extend(rosters.map(|roster| Action::Restart { node, roster }));
+            }
+            if !is_voter(roster) {
+                continue;
+            }
+            let late = (0..state.sent.len()).filter(|at| late > 0 && state.sent[*at].roster == roster);
+            actions.extend(late.map(|request| Action::Deliver { request, to: node }));
+            let majority = self.majority(roster);
+            let sets = self.receivers(state, node).filter(|set| nodes(*set).count() + 1 == majority);
+            for (prepare, propose) in sets.clone().flat_map(|one| sets.clone().map(move |other| (one, other)))
+            {
+                // The voters of the last proposal make no difference.
+                if elections > 1 || prepare == propose {
+                    let waits = [LEASE, Duration::ZERO].into_iter().take(if leads { 1 } else { 2 });
+                    actions.extend(waits.map(|after| Action::Elect { node, after, prepare, propose }));
+                }
+            }
+        }
+    }
+
+    fn next_state(&self, last: &State, action: Action) -> Option<State> {
+        let mut state = State { inherited: None, ..last.clone() };
+        match action {
+            Action::Renew { counts, to } => {
+                state.budget.renewals -= 1;
+                self.renew(&mut state, counts, to)?;
+            }
+            Action::Release { counts, to } => {
+                self.count(&mut state, counts);
+                let ask = state.leader.proposer.stop(state.now)?;
+                self.send(&mut state, ask, to);
+            }
+            Action::Deliver { request, to } => {
+                self.deliver(&mut state, &last.sent[request], to);
+                state.budget.late -= u8::from((&state.voters, &state.leader) != (&last.voters, &last.leader));
+            }
+            Action::ChangeRoster => {
+                state.roster += 1;
+                state.adopt(last.leader.node);
+            }
+            Action::Adopt(node) => state.adopt(node),
+            Action::Restart { node, roster } => {
+                state.budget.restarts -= 1;
+                state.voters[node] = Voter::new(node, last.voters[node].boot + 1, roster, state.now + LEASE);
+                if node == state.leader.node {
+                    state.leader.proposer.stop(state.now);
+                }
+            }
+            Action::Elect { node, after, prepare, propose } => {
+                state.budget.elections -= 1;
+                state.now = state.now + after;
+                self.elect(&mut state, node, prepare, propose)?;
+            }
+        }
+        state.forget();
+        Some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always("a held lock is inherited", |_, state: &State| {
+                !state.is_held || state.inherited != Some(false)
+            }),
+            Property::sometimes("the last leader inherits a held lock", |world: &Self, state: &State| {
+                state.is_finished(world) && state.is_held && state.inherited == Some(true)
+            }),
+            Property::sometimes("the last leader need not wait", |world: &Self, state: &State| {
+                state.is_finished(world) && state.inherited == Some(false)
+            }),
+        ]
+    }
+}
+
+impl State {
+    /// Whether the last election is over, under the last roster.
+    const fn is_finished(&self, world: &World) -> bool {
+        self.budget.elections == 0 && self.voters[self.leader.node].roster + 1 == world.rosters.len()
+    }
+
+    /// Forgets what has no effect any more, so that states with the same future are equal.
+    fn forget(&mut self) {
+        let Leader { node, proposer, .. } = &mut self.leader;
+        let (node, round) = (*node, proposer.round);
+        proposer.waits.clear();
+        if proposer.stage == Stage::Idle || self.budget.elections == 0 {
+            self.leader = Leader::new(node, round);
+            self.leader.proposer.round = round;
+        }
+        if self.budget.late == 0 || self.budget.elections == 0 {
+            self.sent.clear();
+        }
+        if self.budget.elections == 0 {
+            self.voters.iter_mut().for_each(|voter| *voter = Voter::new(0, 0, voter.roster, Time::ZERO));
+        }
+    }
+}
+
+/// Searches a world with this budget of renewals, late requests, restarts and elections.
+fn check(rosters: &'static [Set], old: Set, budget: [u8; 4]) {
+    let [renewals, late, restarts, elections] = budget;
+    let checker = World { rosters, old, budget: Budget { renewals, late, restarts, elections } }.checker();
+    let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+    std::eprintln!("{rosters:?}, {budget:?}: {} states", checker.unique_state_count());
+    checker.assert_properties();
+}
+
+// Rule E24.
+#[test]
+#[ignore = "long"]
+fn a_successor_inherits_a_held_lock_despite_restarts_and_late_requests() {
+    check(&[0b111], 0, [1, 2, 1, 1]);
+    check(&[0b111], 0, [2, 1, 1, 1]);
+}
+
+// Rule E24.
+#[test]
+#[ignore = "long"]
+fn a_held_lock_is_passed_on_by_new_and_old_leaders() {
+    check(&[0b111], 0, [2, 0, 0, 2]);
+    check(&[0b111], 0b010, [1, 1, 0, 2]);
+}
+
+// Rules E2 and E24.
+#[test]
+#[ignore = "long"]
+fn a_successor_inherits_a_held_lock_when_a_voter_is_added() {
+    check(&[0b0111, 0b1111], 0, [2, 0, 1, 1]);
+}
+
+// Rules E2 and E24.
+#[test]
+#[ignore = "long"]
+fn a_successor_inherits_a_held_lock_when_a_voter_is_removed_or_replaced() {
+    check(&[0b111, 0b011], 0, [2, 1, 1, 1]);
+    check(&[0b0111, 0b0011, 0b1011], 0, [3, 0, 1, 1]);
+}

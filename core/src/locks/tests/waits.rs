@@ -1,0 +1,308 @@
+//! How long a lock waits after a change of the leader, a crash of its holder, and a start.
+
+use core::time::Duration;
+use std::format;
+use std::string::String;
+use std::vec::Vec;
+
+use super::{group, leased};
+use crate::api::boot::Boot;
+use crate::api::command::Command;
+use crate::api::event::Event;
+use crate::base::id::{NodeId, Slot, hash64};
+use crate::config::Config;
+use crate::error::Rejected;
+use crate::lan::{Lan, boot};
+use crate::wire::{Kind, LockSummary, describe};
+use crate::node::Node;
+use crate::quorum::Voters;
+
+const LEAVE: Command = Command::Leave { within: Duration::from_secs(1) };
+
+/// The reservation of a lock with the default TTL, in milliseconds, without the margin for drift.
+const FULL_WAIT: u64 = 20_000;
+
+impl Lan {
+    /// Runs until a member holds a lock, and returns the milliseconds that this took.
+    #[track_caller]
+    fn millis_until_held(&mut self, id: u64, name: &str) -> u64 {
+        let mut times = (0..60_000).step_by(50);
+        let is_held = |_: &u64| {
+            let is_held = self.holder(name).is_some_and(|(holder, _)| holder == id);
+            self.run(if is_held { 0 } else { 50 });
+            is_held
+        };
+        times.find(is_held).expect("the lock is granted within a minute")
+    }
+
+    #[track_caller]
+    fn millis_to_lock(&mut self, id: u64, name: &str) -> u64 {
+        self.command(id, Command::Lock(name.into()));
+        self.millis_until_held(id, name)
+    }
+
+    /// Starts a process that names the voters `1..=voters`. Node 1 is the seed of the others.
+    fn start_named(&mut self, boot: Boot, config: &Config, voters: u64, first: Option<Command>) {
+        let id = boot.id.0;
+        self.nodes.insert(id, Node::new(boot, config.clone(), self.now).expect("a valid configuration"));
+        let voters = Voters::with_ids((1..=voters).map(|id| (NodeId(id), format!("node-{id}"))));
+        let seeds = (id != 1).then(|| crate::lan::addr(1)).into_iter().collect();
+        for command in first.into_iter().chain([Command::NameVoters(voters), Command::Join { seeds }]) {
+            self.command(id, command);
+        }
+    }
+
+    /// The next boot of node 1, with the latest content of its disk.
+    fn boot_from_disk(&self) -> Boot {
+        let mut boot = boot(1, self.now.as_nanos());
+        let latest = |slot| self.stored.iter().rfind(|(id, of, ..)| (*id, *of) == (1, slot));
+        boot.restore(|slot| latest(slot).map(|(.., bytes)| bytes.clone()));
+        boot
+    }
+}
+
+/// Returns another name that shares the counter of `name`.
+fn colliding(name: &str) -> String {
+    let counter = |name: &str| hash64(name.as_bytes()) % u64::from(LockSummary::COUNTERS);
+    (0..100_000)
+        .map(|number| format!("{number}"))
+        .find(|other| counter(other) == counter(name))
+        .expect("a collision")
+}
+
+// Rule E24.
+#[test]
+fn a_free_name_is_granted_as_soon_as_there_is_a_new_leader() {
+    for (command, limit) in [(Some(Command::Resign), 1_000), (Some(LEAVE), 1_000), (None, 8_000)] {
+        let mut lan = group();
+        let leader = lan.lease_owner();
+        lan.lock(4, "held");
+        match command.clone() {
+            Some(command) => lan.command(leader, command),
+            None => drop(lan.nodes.remove(&leader)),
+        }
+        let took = lan.millis_to_lock(4, "free");
+        assert!(took < limit, "{took} ms after {command:?}");
+        assert_ne!(lan.lease_owner(), leader);
+    }
+}
+
+// Rule E24.
+#[test]
+fn an_unclaimed_lock_blocks_its_name_and_colliding_names() {
+    for name in ["x".into(), colliding("x")] {
+        let mut lan = group();
+        lan.lock(4, "x");
+        lan.nodes.remove(&4);
+        lan.command(lan.lease_owner(), Command::Resign);
+        let took = lan.millis_to_lock(1, &name);
+        assert!((FULL_WAIT..FULL_WAIT + 2_000).contains(&took), "{took} ms for {name}");
+    }
+}
+
+// Rule E24.
+#[test]
+fn a_claim_frees_the_colliding_names() {
+    let mut lan = group();
+    lan.lock(4, "x");
+    lan.command(lan.lease_owner(), Command::Resign);
+    assert!(lan.millis_to_lock(1, &colliding("x")) < 1_000);
+    assert_eq!(lan.holder("x").map(|(id, _)| id), Some(4));
+}
+
+// Rule E24.
+#[test]
+fn a_restarted_voter_causes_the_full_wait_unless_it_has_heard_the_leader() {
+    for (heard_for, wait) in [(0, FULL_WAIT..30_000), (4_000, 0..8_000)] {
+        let mut lan = group();
+        let leader = lan.lease_owner();
+        lan.start_with_seeds(1, boot(1, lan.now.as_nanos()), &leased(), &[2]);
+        lan.run(heard_for);
+        lan.nodes.remove(&leader);
+        let took = lan.millis_to_lock(4, "free");
+        assert!(wait.contains(&took), "{took} ms after {heard_for} ms");
+    }
+}
+
+// Rule E24.
+#[test]
+fn a_lock_that_is_released_during_an_election_is_free_after_it() {
+    let mut lan = group();
+    lan.lock(4, "x");
+    lan.nodes.remove(&lan.lease_owner());
+    lan.unlock(4, "x");
+    assert_eq!(lan.nodes[&4].locks().releasing().collect::<Vec<_>>(), ["x"]);
+    let took = lan.millis_to_lock(1, "x");
+    assert!(took < 8_000, "{took} ms");
+    assert_eq!(lan.nodes[&4].locks().releasing().count(), 0);
+}
+
+// Rule E24.
+#[test]
+fn a_lock_is_not_granted_before_a_majority_counts_it() {
+    let mut lan = group();
+    lan.lost.push(Kind::LeaseVote);
+    lan.lock(4, "x");
+    lan.run(500);
+    assert_eq!(lan.holder("x"), None);
+    lan.lost.clear();
+    assert!(lan.millis_until_held(4, "x") < 1_000);
+}
+
+// Rule E24.
+#[test]
+fn lease_messages_grow_by_at_most_ten_bytes_while_no_lock_is_held() {
+    let mut lan = group();
+    lan.lock(4, "x");
+    lan.unlock(4, "x");
+    let mut longest = [0; 2];
+    for _ in 0..4_000 {
+        lan.run(1);
+        for (.., bytes) in lan.wires.values() {
+            // The first message follows the header, and starts with its tag and its length.
+            let first = describe(bytes).expect("a valid datagram").kinds().next();
+            if let Some(at) = [Kind::LeaseAsk, Kind::LeaseVote].iter().position(|kind| Some(*kind) == first) {
+                longest[at] = longest[at].max(u16::from_le_bytes([bytes[61], bytes[62]]));
+            }
+        }
+    }
+    assert_eq!(longest, [49 + 9, 21 + 8]);
+}
+
+// Rule E19.
+#[test]
+fn a_ttl_outside_its_range_is_refused() {
+    let mut lan = group();
+    let (min, max) = (leased().membership.probe_timeout * 4, leased().election.lock_ttl());
+    let lock = |ttl| Command::LockFor { name: "x".into(), ttl };
+    for ttl in [Duration::ZERO, min * 99 / 100, max * 101 / 100, Duration::MAX] {
+        assert_eq!(lan.refused(4, lock(ttl)), Rejected::LockTtl { ttl, min, max });
+    }
+    [min, max].into_iter().for_each(|ttl| lan.command(4, lock(ttl)));
+}
+
+// Rule E19.
+#[test]
+fn a_lock_with_a_ttl_is_renewed_and_fails_over_after_four_thirds_of_it() {
+    let (mut lan, ttl) = (group(), Duration::from_secs(3));
+    lan.command(4, Command::LockFor { name: "x".into(), ttl });
+    lan.run(20);
+    lan.lock(1, "x");
+    lan.run(8_000);
+    let left = lan.nodes[&4].locks().left("x", lan.now).expect("the lock is held");
+    assert!(left <= ttl, "{left:?}");
+    lan.nodes.remove(&4);
+    let took = Duration::from_millis(lan.millis_until_held(1, "x"));
+    assert!(left + ttl / 3 <= took && took <= Duration::from_secs(5), "{took:?}");
+}
+
+// Rule E25.
+#[test]
+fn a_new_cluster_grants_a_lock_and_completes_its_kv_store_within_a_second() {
+    for voters in [1, 3] {
+        let mut lan = Lan::new(0);
+        (1..=voters)
+            .for_each(|id| lan.start_named(boot(id, 1), &leased(), voters, Some(Command::NewCluster)));
+        let took = lan.millis_to_lock(1, "x");
+        assert!(took < 1_000, "{took} ms with {voters} voters");
+        lan.run(1_000 - took);
+        assert!(lan.nodes.values().all(|node| node.kv().is_complete()));
+    }
+}
+
+// Rule E25.
+#[test]
+fn a_node_that_has_joined_or_restored_a_roster_or_a_ballot_is_not_new() {
+    let mut lan = sole_voter();
+    assert_eq!(lan.refused(1, Command::NewCluster), Rejected::NotNew);
+    for slot in [Slot::Roster, Slot::Ballot] {
+        let mut boot = lan.boot_from_disk();
+        boot.restored.retain(|(other, _)| *other == slot);
+        lan.nodes.insert(1, Node::new(boot, durable(), lan.now).expect("a valid disk"));
+        assert_eq!(lan.refused(1, Command::NewCluster), Rejected::NotNew, "{slot:?}");
+    }
+}
+
+fn durable() -> Config {
+    let mut config = leased();
+    config.election.durable = true;
+    config
+}
+
+/// A sole voter with a disk, which has granted and released a lock.
+fn sole_voter() -> Lan {
+    let mut lan = Lan::new(0);
+    lan.confirms_ballots = true;
+    lan.start_named(boot(1, 1), &durable(), 1, Some(Command::NewCluster));
+    lan.millis_to_lock(1, "x");
+    lan.unlock(1, "x");
+    lan
+}
+
+fn leave(lan: &mut Lan) {
+    lan.command(1, LEAVE);
+    lan.run(1_500);
+}
+
+fn restart(lan: &mut Lan) {
+    lan.start_named(lan.boot_from_disk(), &durable(), 1, None);
+}
+
+// Rule E25.
+#[test]
+fn a_sole_voter_skips_its_wait_once_after_each_graceful_stop() {
+    let mut lan = sole_voter();
+    for _ in 0..2 {
+        leave(&mut lan);
+        restart(&mut lan);
+        let took = lan.millis_to_lock(1, "x");
+        assert!(took < 1_000, "{took} ms");
+        lan.unlock(1, "x");
+    }
+    restart(&mut lan);
+    assert!(lan.millis_to_lock(1, "x") > FULL_WAIT, "the last process has crashed");
+}
+
+// Rule E25.
+#[test]
+fn a_saved_summary_keeps_the_held_locks_reserved() {
+    let mut lan = sole_voter();
+    lan.start(boot(2, 1), &leased());
+    lan.run(2_000);
+    lan.millis_to_lock(2, "held");
+    lan.nodes.remove(&2);
+    leave(&mut lan);
+    restart(&mut lan);
+    assert!(lan.millis_to_lock(1, "held") >= FULL_WAIT);
+}
+
+// Rule E25.
+#[test]
+fn a_saved_summary_is_invalid_after_a_rejoin_or_with_another_epoch_or_ballot() {
+    let mut lan = sole_voter();
+    leave(&mut lan);
+    lan.command(1, Command::Join { seeds: Vec::new() });
+    lan.millis_to_lock(1, "x");
+    restart(&mut lan);
+    assert!(lan.millis_to_lock(1, "x") > FULL_WAIT, "the process has crashed after its rejoin");
+
+    for changed in [Slot::Epoch, Slot::Ballot] {
+        let mut lan = sole_voter();
+        leave(&mut lan);
+        let (.., bytes) =
+            lan.stored.iter_mut().rfind(|(_, slot, ..)| *slot == changed).expect("it was stored");
+        bytes[4] += 1;
+        restart(&mut lan);
+        assert!(lan.millis_to_lock(1, "x") > FULL_WAIT, "{changed:?}");
+    }
+}
+
+// Rule E25.
+#[test]
+fn a_clone_of_a_sole_voter_does_not_use_the_saved_summary() {
+    let mut lan = sole_voter();
+    leave(&mut lan);
+    restart(&mut lan);
+    lan.event(1, Event::Seed([7; 32]));
+    assert!(lan.millis_to_lock(1, "x") > FULL_WAIT);
+}
