@@ -141,7 +141,7 @@ fn a_lock_that_is_released_during_an_election_is_free_after_it() {
 #[test]
 fn a_lock_is_not_granted_before_a_majority_counts_it() {
     let mut lan = group();
-    lan.lost.push(Kind::LeaseVote);
+    lan.lost.extend([Kind::LeaseVote, Kind::Forwarded]);
     lan.lock(4, "x");
     lan.run(500);
     assert_eq!(lan.holder("x"), None);
