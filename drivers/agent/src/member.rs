@@ -3,7 +3,8 @@
 pub(crate) mod agent;
 pub(crate) mod backlog;
 pub(crate) mod control;
-pub(crate) mod errors;
+pub(crate) mod dev;
+mod errors;
 pub(crate) mod handler;
 pub(crate) mod hooks;
 pub(crate) mod http;

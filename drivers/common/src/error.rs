@@ -140,6 +140,8 @@ pub enum StartError {
     /// The epoch, a number that must increase with each restart, cannot increase because the wall clock or
     /// the stored epoch is at its maximum. Contains the wall-clock time in nanoseconds since 1970.
     EpochEnd(u64),
+    /// `Builder::new_cluster` was called, but the state directory contains a roster or a ballot.
+    NotNew,
 }
 
 impl StartError {
@@ -178,13 +180,18 @@ impl fmt::Display for StartError {
             Self::EpochEnd(epoch) => {
                 write!(f, "no epoch is left after {epoch}; check this host's wall clock")
             }
+            Self::NotNew => write!(
+                f,
+                "the cluster is not new: the state directory contains a roster or a ballot; call \
+                 `new_cluster` only at a member's first start"
+            ),
         }
     }
 }
 
 debug_with_text! {
     StartError:
-    Bind Multicast Address Config KeyFile Key State NoStateDir Journal Randomness System EpochEnd
+    Bind Multicast Address Config KeyFile Key State NoStateDir Journal Randomness System EpochEnd NotNew
 }
 
 impl Error for StartError {
@@ -201,7 +208,7 @@ impl Error for StartError {
             Self::Key(error) => error.source(),
             Self::State(error) => error.source(),
             Self::Journal(error) => error.source(),
-            Self::NoStateDir | Self::Randomness(_) | Self::EpochEnd(_) => None,
+            Self::NoStateDir | Self::Randomness(_) | Self::EpochEnd(_) | Self::NotNew => None,
         }
     }
 }

@@ -21,6 +21,7 @@ pub struct Builder {
     setup: Setup,
     keys: Option<Keys>,
     voters: Option<Vec<String>>,
+    new_cluster: Option<bool>,
     gso: Option<bool>,
     runtime: Option<Arc<dyn Runtime>>,
     socket: Option<Arc<dyn Socket>>,
@@ -65,7 +66,7 @@ impl Bruit {
 }
 
 impl Builder {
-    bruit_driver::builder_methods!(keys, voters, gso, runtime, socket);
+    bruit_driver::builder_methods!(keys, voters, new_cluster, gso, runtime, socket);
     bruit_driver::voters_method!();
     bruit_driver::gso_method!();
     bruit_driver::socket_method!();
@@ -128,28 +129,30 @@ impl Builder {
     }
 
     async fn start_at(self, place: BindTarget) -> Result<(Bruit, Notices), StartError> {
-        let Self { setup, keys, voters, gso, runtime, socket } = self;
+        let Self { setup, keys, voters, new_cluster, gso, runtime, socket } = self;
         let runtime = runtime.or_else(runtime::of_thread);
+        let prepare = move |opened: Opened| -> Result<Opened, StartError> {
+            Ok(opened.with_keys(keys)?.with_new_cluster(new_cluster)?.with_voters(voters))
+        };
         if let Some(socket) = socket {
             let (receivers, is_simulated) = (Receivers::Custom(Arc::clone(&socket)), runtime.is_some());
             let addr = match place {
                 BindTarget::Addr(addr) => addr,
                 BindTarget::Port(port) => format!("0.0.0.0:{port}"),
             };
-            let create =
-                move || Ok(setup.open_custom(socket, &addr, runtime)?.with_keys(keys)?.with_voters(voters));
+            let create = move || prepare(setup.open_custom(socket, &addr, runtime)?);
             return run(if is_simulated { create()? } else { open(create).await? }, receivers);
         }
         if let Some(runtime) = runtime {
             let (opened, socket) = runtime::open(setup, place, runtime).await?;
-            return run(opened.with_keys(keys)?.with_voters(voters), Receivers::Custom(socket));
+            return run(prepare(opened)?, Receivers::Custom(socket));
         }
         let mut opened = open(move || {
             let opened = match place {
                 BindTarget::Addr(addr) => setup.open(&addr),
                 BindTarget::Port(port) => setup.open_on_port(port),
             };
-            Ok(opened?.with_keys(keys)?.with_voters(voters).with_gso(gso))
+            Ok(prepare(opened?)?.with_gso(gso))
         })
         .await?;
         let sockets: io::Result<_> =

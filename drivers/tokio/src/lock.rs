@@ -1,16 +1,11 @@
 //! Named locks, for tasks.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::Rejected;
 use bruit_core::locks::LockState;
-use bruit_driver::udp::{LockUse, Shared};
+use bruit_driver::udp::LockUse;
 
 use crate::wake::TaskWakeUp;
-
-/// The longest time between two looks at the clock, by which a lock ends also if the node does nothing.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// A distributed lock that this member holds or is waiting for, returned by
 /// [`Bruit::lock`](crate::Bruit::lock).
@@ -26,8 +21,14 @@ pub struct Lock {
 }
 
 impl Lock {
-    pub(crate) fn begin(shared: Arc<Shared<TaskWakeUp>>, name: String) -> Result<Self, Rejected> {
-        Ok(Self { inner: LockUse::begin(shared, name)? })
+    pub(crate) const fn new(inner: LockUse<TaskWakeUp>) -> Self {
+        Self { inner }
+    }
+
+    /// Returns the time to live (TTL): the lock is lost if no leader has renewed it for this long.
+    #[must_use]
+    pub const fn ttl(&self) -> Duration {
+        self.inner.ttl()
     }
 
     /// Returns the name of the lock.
@@ -63,8 +64,8 @@ impl Lock {
         tokio::time::timeout(within, held).await.ok().flatten()
     }
 
-    /// Waits until the lock is no longer held. You must then stop the work that the lock protects within one
-    /// lease duration (`election.lease`).
+    /// Waits until the lock is no longer held. You must then stop the work that the lock protects within a
+    /// third of its [TTL](Self::ttl). By default, that is one lease duration (`election.lease`).
     ///
     /// During that time, no other member and no other local `Lock` can acquire the lock, even if this member
     /// leaves the cluster. Dropping this `Lock` or calling [`wait`](Self::wait) again ends that time early.
@@ -81,7 +82,7 @@ impl Lock {
             if value.is_some() || is_stopped {
                 return value;
             }
-            let _ = tokio::time::timeout(LOOK_EVERY, status.changed()).await;
+            let _ = tokio::time::timeout(self.inner.check_interval(), status.changed()).await;
         }
     }
 }

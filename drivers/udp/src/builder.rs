@@ -24,6 +24,7 @@ pub struct Builder {
     setup: Setup,
     keys: Option<Keys>,
     voters: Option<Vec<String>>,
+    new_cluster: Option<bool>,
     gso: Option<bool>,
     socket: Option<Arc<dyn Socket>>,
 }
@@ -62,7 +63,7 @@ impl Bruit {
 }
 
 impl Builder {
-    bruit_driver::builder_methods!(keys, voters, gso, socket);
+    bruit_driver::builder_methods!(keys, voters, new_cluster, gso, socket);
     bruit_driver::voters_method!();
     bruit_driver::gso_method!();
     bruit_driver::socket_method!();
@@ -83,7 +84,8 @@ impl Builder {
             Some(socket) => self.setup.open_custom(socket, &addr.to_string(), None)?,
             None => self.setup.open(&addr.to_string())?,
         };
-        run(opened.with_keys(self.keys)?.with_voters(self.voters).with_gso(self.gso), self.socket)
+        let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
+        run(opened.with_voters(self.voters).with_gso(self.gso), self.socket)
     }
 
     /// Binds a free port on all interfaces, unless there is a [custom socket](Self::socket), and spawns the
@@ -109,7 +111,8 @@ impl Builder {
             return self.start(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
         }
         let opened = self.setup.open_on_port(port)?;
-        run(opened.with_keys(self.keys)?.with_voters(self.voters).with_gso(self.gso), None)
+        let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
+        run(opened.with_voters(self.voters).with_gso(self.gso), None)
     }
 }
 

@@ -1,17 +1,12 @@
 //! Named locks, for threads.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bruit_core::Rejected;
 use bruit_core::locks::LockState;
 use bruit_driver::Driver;
-use bruit_driver::udp::{LockUse, Shared};
+use bruit_driver::udp::LockUse;
 
 use crate::wake::{ThreadWakeUp, wait};
-
-/// The longest time between two looks at the clock, by which a lock ends also if the node does nothing.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// A distributed lock that this member holds or is waiting for, returned by
 /// [`Bruit::lock`](crate::Bruit::lock).
@@ -43,8 +38,14 @@ pub struct Lock {
 }
 
 impl Lock {
-    pub(crate) fn begin(shared: Arc<Shared<ThreadWakeUp>>, name: String) -> Result<Self, Rejected> {
-        Ok(Self { inner: LockUse::begin(shared, name)? })
+    pub(crate) const fn new(inner: LockUse<ThreadWakeUp>) -> Self {
+        Self { inner }
+    }
+
+    /// Returns the time to live (TTL): the lock is lost if no leader has renewed it for this long.
+    #[must_use]
+    pub const fn ttl(&self) -> Duration {
+        self.inner.ttl()
     }
 
     /// Returns the name of the lock.
@@ -83,7 +84,7 @@ impl Lock {
             let has_changed = |driver: &Driver| {
                 self.inner.token_in(driver).is_some() || is_requested && self.inner.needs_request(driver)
             };
-            let pause = if is_requested { left } else { left.min(LOOK_EVERY) };
+            let pause = if is_requested { left } else { left.min(self.inner.check_interval()) };
             let driver = wait(self.inner.shared(), pause, has_changed);
             let token = self.inner.token_in(&driver);
             if token.is_some() || driver.is_stopped() || started.elapsed() >= within {
@@ -92,13 +93,13 @@ impl Lock {
         }
     }
 
-    /// Waits until the lock is no longer held. You must then stop the work that the lock protects within one
-    /// lease duration (`election.lease`).
+    /// Waits until the lock is no longer held. You must then stop the work that the lock protects within a
+    /// third of its [TTL](Self::ttl). By default, that is one lease duration (`election.lease`).
     ///
     /// During that time, no other member and no other local `Lock` can acquire the lock, even if this member
     /// leaves the cluster. Dropping this `Lock` or calling [`wait`](Self::wait) again ends that time early.
     pub fn lost(&self) {
         let is_lost = |driver: &Driver| self.inner.token_in(driver).is_none();
-        while !is_lost(&wait(self.inner.shared(), LOOK_EVERY, is_lost)) {}
+        while !is_lost(&wait(self.inner.shared(), self.inner.check_interval(), is_lost)) {}
     }
 }

@@ -8,11 +8,11 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 /// Run bruit agents under load and a seeded schedule of faults.
 ///
-/// The load is broadcasts, queries, KV writes and contended locks. The faults
-/// are kills, graceful and rolling restarts, pauses and wiped disks. As root,
-/// each agent runs in its own network namespace, which adds partitions,
-/// bridges, broken links and packet loss. That needs ip, nft, nsenter and
-/// unshare.
+/// The load is broadcasts, queries, KV writes and contended locks, some with
+/// short TTLs. The faults are kills, graceful and rolling restarts, pauses and
+/// wiped disks. As root, each agent runs in its own network namespace, which
+/// adds partitions, bridges, broken links and packet loss. That needs ip, nft,
+/// nsenter and unshare.
 ///
 /// Exit codes: 0 nothing was found; 1 something was found; 2 the test could
 /// not run; 130 it was interrupted before it found anything.
@@ -35,6 +35,10 @@ pub(crate) struct Options {
     /// those agents between the two binaries
     #[arg(long, value_name = "PATH", verbatim_doc_comment)]
     pub(crate) other: Option<PathBuf>,
+    /// With --other: two voters always run that binary, and run no jobs. Only
+    /// overlapping jobs are findings, because an earlier release has known faults
+    #[arg(long, requires = "other", verbatim_doc_comment)]
+    pub(crate) other_voters: bool,
     /// The agents' preset. The time limits scale with its lease duration
     #[arg(long, value_enum, default_value_t = Preset::Local)]
     pub(crate) preset: Preset,

@@ -74,6 +74,12 @@ impl Oracle {
         }
     }
 
+    /// Makes overlapping jobs the only finding, and expects no jobs from these agents.
+    pub(crate) fn judge_only_exclusion(&mut self, without_jobs: &[AgentId]) {
+        self.report.only = Some(Check::OverlappingJobs);
+        self.progress.without_jobs = without_jobs.to_vec();
+    }
+
     /// Checks one event. Only the events of jobs may be recorded later than they happened.
     pub(crate) fn record(&mut self, at: Time, event: Event) {
         let (world, report) = (&self.world, &mut self.report);

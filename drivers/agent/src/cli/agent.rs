@@ -15,6 +15,12 @@ use super::values::{addr, id, kinds, own_addr, priority, tag, trimmed};
 pub(crate) struct AgentArgs {
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
+    /// Run a temporary cluster of one member for development, whose locks and KV store work immediately.
+    ///
+    /// The agent picks a random cluster name, binds a free loopback port, is named `dev`, and is the only
+    /// voter. It keeps no state. Options that connect it to another cluster or to an earlier run are refused.
+    #[arg(long)]
+    pub(crate) dev: bool,
     /// The address to bind, as host:port. Port 0 selects a free port. The default is port 7946 on all IPv4
     /// and IPv6 addresses. Docker Swarm also uses that port, so choose a different one on Swarm hosts.
     #[arg(long, value_name = "ADDR", default_value = "", hide_default_value = true, value_parser = trimmed)]

@@ -101,6 +101,7 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
         attempt: args.attempt,
         accept: true,
         min_hold_ms: args.min_hold.map(millis),
+        ttl_ms: args.ttl.map(millis),
         inside: enclosing.split_whitespace().map(str::to_owned).collect(),
     };
     let session = Session::acquire(request, control.clone())?;

@@ -33,12 +33,12 @@ use crate::member::log::Printer;
 use crate::member::log_format::{Known, Seen, line, reload_line};
 use crate::member::log_line::Line;
 use crate::member::own_tags::{OwnTags, Tags};
-use crate::member::plan::{Group, Plan};
+use crate::member::plan::Plan;
 use crate::member::recent::Recent;
 use crate::member::signals::{End, Signals, leaving};
 use crate::member::unknown_senders::UnknownSenders;
 use crate::member::unsaved::UnsavedKeys;
-use crate::member::{hooks, http, log, service};
+use crate::member::{dev, hooks, http, log, service};
 use crate::protocol::locks::LockRequest;
 use crate::protocol::{Reply, Request, Response};
 
@@ -61,13 +61,15 @@ pub(crate) fn run(
     let plan = Plan::of(args, given)?;
     log::start(args.log_level, json);
     let Plan { config, multicast, identity, seeds, .. } = plan.clone();
-    let path = control.map_or_else(|| paths::default_socket(&config.cluster, &identity.name), Ok)?;
+    // With the random cluster name, every killed agent would leave another socket file behind.
+    let cluster = if args.dev { dev::NAME } else { &config.cluster };
+    let path = control.map_or_else(|| paths::default_socket(cluster, &identity.name), Ok)?;
     let keys = key_source::given(args.keyring.as_ref())?;
     let control = Control::bind(path)?;
     let http = args.hooks.http.map(http::bind).transpose()?;
     let signals = Signals::register(given.file.is_some()).map_err(Failure::refused)?;
     let (tags, trouble) = OwnTags::at_start(args.state.as_deref(), args.tag.iter().cloned().collect());
-    let started = start(args, &identity, tags.tags(), config.clone(), multicast, keys.clone(), &plan.voters);
+    let started = start(args, &plan, tags.tags(), keys.clone());
     let (bruit, notices) = started.map_err(|failure| given.blame(failure))?;
     let printer = Printer { name: identity.name.clone() };
     listening(&bruit, &control, &printer);
@@ -145,13 +147,11 @@ fn reloader(bruit: &Bruit, running: &Arc<LiveConfig>, printer: Printer) -> impl 
 
 fn start(
     args: &AgentArgs,
-    identity: &Identity,
+    plan: &Plan,
     tags: &Tags,
-    config: Config,
-    multicast: Option<Group>,
     keys: Option<(Keys, String)>,
-    voters: &[String],
 ) -> Result<(Bruit, Notices), Failure> {
+    let Plan { config, bind, multicast, identity, voters, .. } = plan.clone();
     let mut builder = Builder::new(&identity.name, config)
         .zone(shortened(&args.zone, ZONE_BYTES_MAX))
         .meta(args.meta.as_bytes())
@@ -174,6 +174,9 @@ fn start(
     if !voters.is_empty() {
         builder = builder.voters(voters);
     }
+    if args.dev {
+        builder = builder.new_cluster();
+    }
     if let Some(file) = &args.peers_file {
         builder = builder.peers_file(file);
     }
@@ -186,7 +189,7 @@ fn start(
         builder = builder.multicast(group, interface);
     }
     let group = multicast.map(|(group, _)| group);
-    let started = match full_address(&args.bind, group) {
+    let started = match full_address(&bind, group) {
         Some(addr) => builder.start(addr),
         None => builder.start_on_port(USUAL_PORT),
     };
@@ -260,6 +263,12 @@ fn first_lines(args: &AgentArgs, plan: &Plan, bruit: &Bruit, printer: &Printer, 
     };
     if let Some(text) = plan.identity.taken_over(args) {
         tell(Level::INFO, "named", text);
+    }
+    if args.dev {
+        let cluster = &plan.config.cluster;
+        let text = format!("this is the only voter of the temporary cluster {cluster}; it persists nothing");
+        let fields = json!({ "text": text, "cluster": cluster });
+        printer.print(&Line::new("dev", text, fields), bruit.clock().now());
     }
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in config::unknown_variables(variables) {

@@ -8,6 +8,7 @@ use bruit_udp::core::limits::NAME_BYTES_MAX;
 use crate::base::label::harmless;
 use crate::base::units::shortened;
 use crate::cli::AgentArgs;
+use crate::member::dev;
 
 /// The address that an agent without `--bind` has, in short.
 const USUAL_BIND: &str = ":7946";
@@ -37,7 +38,7 @@ impl Identity {
     /// none: a variable in a script had no value.
     pub(crate) fn of(args: &AgentArgs, host: &str) -> Self {
         let given = args.name.clone().filter(|name| !name.is_empty());
-        let by_host = default_name(host, &args.bind);
+        let by_host = if args.dev { dev::NAME.to_owned() } else { default_name(host, &args.bind) };
         if let Some(id) = args.id {
             return Self { name: given.unwrap_or(by_host), origin: Origin::Id(id) };
         }

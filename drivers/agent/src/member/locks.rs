@@ -3,21 +3,21 @@
 //! Each connection that waits for a lock or holds one is a task on one thread. A task never blocks on its
 //! client, and is woken by the notices about its lock.
 //!
-//! Files: `client` (the connection), `wait` (until the grant), `hold` (from the grant to the release), `groups`
-//! (jobs of clients that have no supervisor).
+//! Files: `client` (the connection), `wait` (until the grant), `obstacle` (why a client waits), `hold` (from the
+//! grant to the release), `groups` (jobs of clients that have no supervisor).
 
 mod client;
 mod groups;
 mod hold;
+mod obstacle;
 mod wait;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
 use std::{future, io, thread};
 
-use bruit_udp::core::Notice;
+use bruit_udp::core::{MemberState, Notice};
 use bruit_udp::{Bruit, DriverNotice};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime;
@@ -42,7 +42,8 @@ pub(crate) struct Locks {
     bruit: Bruit,
     /// The voters of `--voters`.
     voters: Vec<String>,
-    lease: Duration,
+    /// When the agent started.
+    started: Instant,
     printer: Printer,
     runtime: runtime::Handle,
     clients: Arc<Semaphore>,
@@ -77,7 +78,7 @@ impl Locks {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let clients_max = reserve_descriptors();
         let locks = Self {
-            lease: bruit.read(|node| node.config().election.lease),
+            started: Instant::now(),
             bruit,
             voters,
             printer,
@@ -117,7 +118,9 @@ impl Locks {
     pub(crate) fn on_notice(&self, notice: &DriverNotice) {
         if let Some(Notice::Lock { name, .. }) = notice.node() {
             self.wake(name);
-        } else if matches!(notice, DriverNotice::Node(Notice::Leadership(_)) | DriverNotice::Lagged { .. }) {
+        } else if matches!(notice, DriverNotice::Node(Notice::Leadership(_)) | DriverNotice::Lagged { .. })
+            || matches!(notice.node(), Some(Notice::Member { member, .. }) if member.state == MemberState::Down)
+        {
             self.wake_all();
         }
     }

@@ -13,6 +13,7 @@ use crate::base::failure::Failure;
 use crate::base::interface;
 use crate::cli::{AgentArgs, Elect};
 use crate::config::ResolvedOptions;
+use crate::member::dev;
 use crate::member::identity::Identity;
 use crate::{cli, config};
 
@@ -23,6 +24,8 @@ pub(crate) type Group = (SocketAddr, Option<Interface>);
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) config: Config,
+    /// The value of `--bind`, or the default of `--dev`.
+    pub(crate) bind: String,
     pub(crate) multicast: Option<Group>,
     pub(crate) identity: Identity,
     pub(crate) seeds: Vec<String>,
@@ -39,15 +42,23 @@ impl Plan {
     }
 
     fn unblamed(args: &AgentArgs, given: &ResolvedOptions) -> Result<Self, Failure> {
-        let mut config = config::load(&args.config, given.file.as_ref())?;
+        let dev_args = args.dev.then(|| dev::config_args(args, given)).transpose()?;
+        let mut config = config::load(dev_args.as_ref().unwrap_or(&args.config), given.file.as_ref())?;
+        if args.dev {
+            config.election.mode = ElectionMode::Lease;
+        }
         elect(args, &mut config)?;
         let multicast = multicast(args, &mut config)?;
+        if args.dev && multicast.is_some() {
+            return Err(dev::conflict("a multicast group in `broadcast.first`"));
+        }
+        let bind = if args.dev { dev::bind(&args.bind)? } else { args.bind.clone() };
         let identity = Identity::of(args, &rustix::system::uname().nodename().to_string_lossy());
         let seeds = seeds(&args.join)?;
         let preset = args.config.preset.to_possible_value();
         let preset = preset.map_or_else(String::new, |it| it.get_name().to_owned());
-        let voters = voters(args, &mut config)?;
-        Ok(Self { config, multicast, identity, seeds, preset, voters })
+        let voters = if args.dev { vec![identity.name.clone()] } else { voters(args, &mut config)? };
+        Ok(Self { config, bind, multicast, identity, seeds, preset, voters })
     }
 }
 

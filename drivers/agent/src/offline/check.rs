@@ -30,7 +30,7 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     let Cli { does: CliCommand::Agent(mut args), .. } = cli else {
         unreachable!("these are the words of an agent")
     };
-    let is_named = args.config.cluster.as_ref().is_some_and(|name| !name.is_empty());
+    let is_named = args.dev || args.config.cluster.as_ref().is_some_and(|name| !name.is_empty());
     let names_cluster = is_named || given.file.as_ref().is_some_and(|file| file.names("cluster"));
     if !names_cluster {
         args.config.cluster = Some("any".to_owned());
@@ -68,7 +68,7 @@ fn invalid(failure: Failure) -> Failure {
 
 /// Finds what a start would refuse before it opens a socket or a directory.
 fn start(args: &AgentArgs, plan: &Plan) -> Result<(), StartError> {
-    if let Some(addr) = full_address(&args.bind, plan.multicast.map(|(group, _)| group)) {
+    if let Some(addr) = full_address(&plan.bind, plan.multicast.map(|(group, _)| group)) {
         let unusable = |source| StartError::Address { addr: addr.clone(), source };
         addr.to_socket_addrs().map_err(|error| match addr.parse::<Seed>() {
             Err(BadSeed { reason, .. }) => unusable(io::Error::new(io::ErrorKind::InvalidInput, reason)),

@@ -21,6 +21,9 @@ pub(crate) struct LockRequest {
     /// The agent keeps the lock for at least this long after the grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) min_hold_ms: Option<u64>,
+    /// The lock's time to live. The default is three lease durations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ttl_ms: Option<u64>,
     /// The tokens of the locks under which the client itself runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) inside: Vec<String>,

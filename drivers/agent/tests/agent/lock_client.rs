@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::sync::Mutex;
 
 use crate::locks::lock;
-use crate::supervisor::{code, runs, voter};
+use crate::supervisor::{code, runs, voter, voter_with};
 use crate::support::{Agent, Ended, command, signal, until};
 
 /// Prefixes of a command line.
@@ -52,6 +52,16 @@ fn waiter(agent: &Agent, dir: &Path, line: &str) -> Ended {
     let waiter = spawn(&mut shell(agent, dir, &format!("exec {line} 2> log")));
     until("a wait", || fs::read_to_string(dir.join("log")).ok().filter(|log| log.contains("waiting for")));
     waiter
+}
+
+/// Joins a member without a vote to the cluster of [`voter`].
+fn second_member(one: &Agent, dir: &Path) -> Agent {
+    let line = one.wait("the cluster name", |line| line["event"] == "dev");
+    let (cluster, settings) = (line["cluster"].as_str().expect("a name"), dir.join("short.toml"));
+    let options = ["--cluster", cluster, "--voters", "one", "--config", settings.to_str().expect("a path")];
+    let two = Agent::start_as(dir, "two", &[&one.addr], &options);
+    one.wait_member("up", "two");
+    two
 }
 
 #[test]
@@ -166,8 +176,7 @@ fn a_refusal_names_min_hold_and_its_remaining_time() {
 #[test]
 fn a_waiter_learns_that_its_member_was_removed() {
     let (dir, one) = voter();
-    let two = Agent::start_as(dir.path(), "two", &[&one.addr], &["--voters", "one"]);
-    one.wait_member("up", "two");
+    let two = second_member(&one, dir.path());
     let _holder = holder(&two, dir.path());
     let waiter = waiter(&two, dir.path(), "$BRUIT lock job -- true");
     one.ask_ok(&["force-leave", "two", "--yes"]);
@@ -177,16 +186,66 @@ fn a_waiter_learns_that_its_member_was_removed() {
 }
 
 #[test]
-fn the_refusal_of_min_hold_by_an_earlier_agent_has_a_remedy() {
+fn a_released_lock_is_free_on_another_member_when_its_client_exits() {
+    let (dir, one) = voter();
+    let two = second_member(&one, dir.path());
+    for _ in 0..3 {
+        assert_eq!(code(&two, &["job", "--", "true"]), Some(0));
+        assert_eq!(code(&one, &["job", "--try", "--", "true"]), Some(0));
+    }
+}
+
+#[test]
+fn a_waiter_learns_once_that_the_holder_is_down_and_when_its_lock_expires() {
+    let (dir, one) = voter();
+    let two = second_member(&one, dir.path());
+    let _holder = holder(&two, dir.path());
+    let waiter = waiter(&one, dir.path(), "$BRUIT lock job -- true");
+    drop(two);
+    assert_eq!(exit_code(waiter), Some(0));
+    let log = fs::read_to_string(dir.path().join("log")).expect("written");
+    let down = "two holds it, but is down; unless it returns, its lock expires within 4.";
+    assert_eq!(log.matches(down).count(), 1, "{log}");
+}
+
+#[test]
+fn a_sole_voter_waits_after_a_crash_and_not_after_a_graceful_stop() {
+    let (dir, mut one) = voter_with(&["--voters", "one"]);
+    let settings = dir.path().join("short.toml");
+    let options = ["--voters", "one", "--config", settings.to_str().expect("a path")];
+    let messages = |agent: &Agent| {
+        let output = lock(agent, &["job", "--wait", "30s", "--", "true"]);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    one.signal("TERM");
+    assert_eq!((one.end(), dir.path().join("one/locks.slot").exists()), (Some(0), true));
+    let one = Agent::start_as(dir.path(), "one", &[], &options);
+    let reason = "waits for earlier locks to expire, for at most";
+    assert!(!messages(&one).contains(reason));
+    drop(one);
+    let after_crash = messages(&Agent::start_as(dir.path(), "one", &[], &options));
+    assert_eq!(after_crash.matches(reason).count(), 1, "{after_crash}");
+}
+
+#[test]
+fn an_option_that_an_earlier_agent_does_not_know_fails_with_a_remedy() {
+    for option in ["--min-hold", "--ttl"] {
+        let message = refusal_by_earlier_agent(option);
+        assert!(message.contains(&format!("{option}; upgrade and restart the agent")), "{message}");
+    }
+}
+
+fn refusal_by_earlier_agent(option: &str) -> String {
     let dir = tempfile::tempdir().expect("a directory");
     let control = dir.path().join("old.sock");
     let listener = UnixListener::bind(&control).expect("bound");
     let mut client = crate::support::bruit();
-    client.args(["lock", "job", "--min-hold", "1m", "--control"]).arg(&control).stderr(Stdio::piped());
+    client.args(["lock", "job", option, "3s", "--control"]).arg(&control).stderr(Stdio::piped());
     let client = client.spawn().expect("it runs");
     let (mut stream, _) = listener.accept().expect("a client");
     BufReader::new(&stream).read_line(&mut String::new()).expect("a request");
     writeln!(stream, r#"{{"refused":"cannot read the request: unknown field `accept`"}}"#).expect("sent");
     let output = client.wait_with_output().expect("it exits");
-    assert!(String::from_utf8_lossy(&output.stderr).contains("upgrade and restart the agent"), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
 }

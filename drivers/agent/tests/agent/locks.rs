@@ -106,3 +106,47 @@ fn voters_that_all_name_alike_need_no_roster_and_a_lock_moves_on_with_its_agent(
     assert!(leaves.elapsed() < Duration::from_secs(15), "{:?}", leaves.elapsed());
     assert_eq!(holder.0.wait().expect("it has ended").code(), Some(143));
 }
+
+#[test]
+fn a_dev_agent_grants_a_lock_and_a_conditional_write_immediately() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let one = Agent::start_as(dir.path(), "one", &[], &["--dev"]);
+    // Neither command waits for a cluster that is starting.
+    assert_eq!(lock(&one, &["job", "--try", "--", "true"]).status.code(), Some(0));
+    one.ask_ok(&["health"]);
+    one.ask_ok(&["kv", "put", "key", "value", "--if-absent"]);
+    let cluster = |agent: &Agent| agent.wait("its name", |line| line["event"] == "dev")["cluster"].clone();
+    assert_ne!(cluster(&one), cluster(&Agent::start_as(dir.path(), "two", &[], &["--dev"])));
+}
+
+#[test]
+fn dev_refuses_options_that_connect_it_to_another_cluster_from_every_source() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("bruit.toml");
+    // The check starts nothing, so a missing refusal cannot send a datagram.
+    let refusal = |settings: &str, variable: Option<(&str, &str)>| {
+        std::fs::write(&file, format!("dev = true\n{settings}")).expect("written");
+        let output = bruit().args(["config", "--check"]).arg(&file).envs(variable).output().expect("it runs");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    assert_eq!(refusal("bind = 'localhost:7001'", None), "");
+    for (option, value) in [
+        ("cluster", "shop"),
+        ("join", "127.0.0.1:7001"),
+        ("state", "/no/such/directory"),
+        ("voters", "a"),
+        ("peers_file", "/no/such/file"),
+        ("multicast", "239.1.2.3:7000"),
+        ("advertise", "127.0.0.1:7001"),
+        ("elect", "bully"),
+        ("bind", "0.0.0.0:7001"),
+    ] {
+        let variable = format!("BRUIT_{}", option.to_uppercase());
+        let by_variable = refusal("", Some((&variable, value)));
+        assert!(by_variable.contains(&variable) && by_variable.contains("--dev"), "{by_variable}");
+        let by_file = refusal(&format!("{option} = '{value}'"), None);
+        assert!(by_file.contains(&option.replace('_', "-")) && by_file.contains("--dev"), "{by_file}");
+    }
+    let group = refusal("broadcast.first = { multicast = { group = '239.1.2.3:7000' } }", None);
+    assert!(group.contains("multicast group in `broadcast.first` cannot be used with --dev"), "{group}");
+}

@@ -17,10 +17,15 @@ const LEASE: Duration = Duration::from_secs(1);
 
 /// A sole voter that grants locks.
 pub(crate) fn voter() -> (TempDir, Agent) {
+    voter_with(&["--dev"])
+}
+
+/// A sole voter with a short lease. Without `--dev`, its first lock takes five leases.
+pub(crate) fn voter_with(options: &[&str]) -> (TempDir, Agent) {
     let dir = tempfile::tempdir().expect("a directory");
     let settings = dir.path().join("short.toml");
     fs::write(&settings, "[election]\nlease = \"1s\"\n").expect("written");
-    let options = ["--voters", "one", "--config", settings.to_str().expect("a path")];
+    let options = [options, &["--config", settings.to_str().expect("a path")]].concat();
     let agent = Agent::start_as(dir.path(), "one", &[], &options);
     assert_eq!(code(&agent, &["first", "--wait", "60s", "--", "true"]), Some(0));
     (dir, agent)
@@ -163,4 +168,31 @@ fn stalled_clients_block_neither_a_lock_nor_the_agent() {
     let _waiters: Vec<Client> = (0..300).map(|_| Client::lock(&one, false)).collect();
     one.ask_ok(&["health"]);
     assert!(one.ask_ok(&["locks"]).contains("job"));
+}
+
+#[test]
+fn the_deadlines_of_a_lock_scale_with_its_ttl() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let settings = dir.path().join("long.toml");
+    fs::write(&settings, "[election]\nlease = \"10m\"\n").expect("written");
+    let one =
+        Agent::start_as(dir.path(), "one", &[], &["--dev", "--config", settings.to_str().expect("a path")]);
+    let request = json!({ "do": "lock", "name": "job", "try": false, "ttl_ms": 1_800 });
+    let mut vanishing = Client::request(&one, &request);
+    assert_eq!(vanishing.reply("locked")["ends_ms"], 300);
+    assert!(vanishing.reply("lock_holds")["left_ms"].as_u64().is_some_and(|left| left <= 1_800));
+    drop(vanishing);
+    assert_eq!(
+        code(&one, &["job", "--wait", "30s", "--", "true"]),
+        Some(0),
+        "it is kept for less than a lease"
+    );
+
+    let refused = lock(&one, &["job", "--ttl", "1h", "--", "true"]);
+    let message = String::from_utf8_lossy(&refused.stderr);
+    assert!(refused.status.code() == Some(125) && message.contains("must be between"), "{refused:?}");
+
+    // The job stops the agent and ignores SIGTERM, so only the supervisor's deadlines can end it.
+    let script = format!("trap '' TERM; kill -STOP {}; exec sleep 60", one.child.id());
+    assert_eq!(code(&one, &["job", "--ttl", "1800ms", "--", "sh", "-c", &script]), Some(143));
 }

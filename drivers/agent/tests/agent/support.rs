@@ -149,11 +149,12 @@ impl Agent {
         let control = dir.join(format!("{name}.sock"));
         let mut command = bruit();
         command.args(["agent", "--preset", "local", "--bind", "127.0.0.1:0", "--json"]);
-        if !extra.contains(&"--cluster") {
-            command.args(["--cluster", "test"]);
+        if !extra.contains(&"--dev") {
+            command.args(if extra.contains(&"--cluster") { &[][..] } else { &["--cluster", "test"] });
+            command.arg("--state").arg(dir.join(name));
         }
         command.args(["--name", name]);
-        command.arg("--control").arg(&control).arg("--state").arg(dir.join(name)).args(extra);
+        command.arg("--control").arg(&control).args(extra);
         command.args(join.iter().flat_map(|seed| ["--join", seed]));
         let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");
         let lines = Lines::of(&mut child);

@@ -5,16 +5,23 @@
 //! until the former holder has stopped its work, or until its time to stop has passed.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use bruit_core::locks::LockState;
 use bruit_core::{Command, Event, Outbox, Rejected, Time};
 
 use super::Driver;
 
+#[derive(Clone, Copy, Debug)]
+struct User {
+    number: u64,
+    ttl: Duration,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct LockUsers {
-    /// The users of each name, by number. The member's request belongs to the first one.
-    queues: BTreeMap<String, VecDeque<u64>>,
+    /// The users of each name. The member's request belongs to the first one.
+    queues: BTreeMap<String, VecDeque<User>>,
     /// The names whose first user has lost the lock, and when its time to stop ends.
     stopping: BTreeMap<String, Time>,
     last: u64,
@@ -27,14 +34,28 @@ impl Driver {
     /// # Errors
     /// The node rejects the request, or has stopped.
     pub fn begin_lock(&mut self, name: &str, out: &mut Outbox) -> Result<u64, Rejected> {
-        self.lock_users.last += 1;
-        let user = self.lock_users.last;
-        self.enqueue(name, user, out).map(|()| user)
+        self.begin_lock_for(name, self.node.config().election.lock_ttl(), out)
     }
 
-    fn enqueue(&mut self, name: &str, user: u64, out: &mut Outbox) -> Result<(), Rejected> {
+    /// Like [`begin_lock`](Self::begin_lock), with a time to live (TTL). Each user of a name has its own TTL.
+    ///
+    /// # Errors
+    /// The TTL is out of range, or the node rejects the request or has stopped.
+    pub fn begin_lock_for(&mut self, name: &str, ttl: Duration, out: &mut Outbox) -> Result<u64, Rejected> {
+        // The node sees the TTL of a queued user only when that user's turn has come.
+        let config = self.node.config();
+        let (min, max) = (config.membership.probe_timeout * 4, config.election.lock_ttl());
+        if ttl != max && !(min..max).contains(&ttl) {
+            return Err(Rejected::LockTtl { ttl, min: min.min(max), max });
+        }
+        self.lock_users.last += 1;
+        let number = self.lock_users.last;
+        self.enqueue(name, User { number, ttl }, out).map(|()| number)
+    }
+
+    fn enqueue(&mut self, name: &str, user: User, out: &mut Outbox) -> Result<(), Rejected> {
         if !self.lock_users.queues.contains_key(name) {
-            self.give_lock(Command::Lock, name, out)?;
+            self.request_lock(name, user.ttl, out)?;
         }
         self.lock_users.queues.entry(name.to_owned()).or_default().push_back(user);
         Ok(())
@@ -43,16 +64,23 @@ impl Driver {
     /// Releases a lock or cancels the request. The next local user queues behind the other members.
     pub fn end_lock(&mut self, name: &str, user: u64, out: &mut Outbox) {
         let Some(queue) = self.lock_users.queues.get_mut(name) else { return };
-        let was_first = queue.front() == Some(&user);
-        queue.retain(|other| *other != user);
-        let is_empty = queue.is_empty();
-        if is_empty {
+        let was_first = queue.front().is_some_and(|first| first.number == user);
+        queue.retain(|other| other.number != user);
+        let next = queue.front().copied();
+        if next.is_none() {
             self.lock_users.queues.remove(name);
         }
         // If the node rejects the next request, its user repeats it in `request_lock_again`.
-        if was_first && (is_empty || self.give_lock(Command::Lock, name, out).is_err()) {
-            // Only a node that has stopped rejects an unlock.
-            let _ = self.give_lock(Command::Unlock, name, out);
+        if was_first && next.is_none_or(|next| self.request_lock(name, next.ttl, out).is_err()) {
+            self.unlock(name, out);
+        }
+    }
+
+    /// Sends the releases that still wait for the leader's confirmation of their lock. Call this before
+    /// [`stop`](Self::stop), and send the datagrams. Otherwise those locks stay reserved until they expire.
+    pub fn flush_unlocks(&mut self, out: &mut Outbox) {
+        for name in self.node.locks().releasing().map(str::to_owned).collect::<Vec<_>>() {
+            self.unlock(&name, out);
         }
     }
 
@@ -63,7 +91,7 @@ impl Driver {
             let is_waiting = matches!(self.lock_state(name, user), Some(LockState::Waiting { .. }));
             return !is_waiting && self.lock_token(name, user).is_none();
         }
-        !self.lock_users.queues.get(name).is_some_and(|queue| queue.contains(&user))
+        !self.lock_users.queues.get(name).is_some_and(|queue| queue.iter().any(|it| it.number == user))
     }
 
     /// Queues a user again if it [needs that](Self::needs_lock_request). Its former work must have stopped.
@@ -72,20 +100,20 @@ impl Driver {
         &mut self,
         name: &str,
         user: u64,
+        ttl: Duration,
         out: &mut Outbox,
     ) -> Result<(), Rejected> {
         if !self.needs_lock_request(name, user) {
             return Ok(());
         }
         self.end_lock(name, user, out);
-        self.enqueue(name, user, out)
+        self.enqueue(name, User { number: user, ttl }, out)
     }
 
-    /// Starts the time to stop of the user that has lost a lock.
+    /// Starts the time to stop of the user that has lost a lock: a third of its TTL.
     pub(super) fn on_lock_lost(&mut self, name: &str) {
-        if self.lock_users.queues.contains_key(name) {
-            let stopped = self.clock.now() + self.node.config().election.lease;
-            self.lock_users.stopping.insert(name.to_owned(), stopped);
+        if let Some(user) = self.first_user(name) {
+            self.lock_users.stopping.insert(name.to_owned(), self.clock.now() + user.ttl / 3);
         }
     }
 
@@ -100,19 +128,23 @@ impl Driver {
         let due = self.lock_users.stopping.iter().filter(|(_, stopped)| **stopped <= now);
         for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.lock_users.stopping.remove(&name);
-            if let Some(user) = self.lock_users.queues.get(&name).and_then(VecDeque::front) {
-                self.end_lock(&name, *user, out);
+            if let Some(user) = self.first_user(&name) {
+                self.end_lock(&name, user.number, out);
             }
         }
     }
 
-    fn give_lock(
-        &mut self,
-        command: fn(String) -> Command,
-        name: &str,
-        out: &mut Outbox,
-    ) -> Result<(), Rejected> {
-        let answer = self.step(Event::Command(command(name.to_owned())), out);
+    fn request_lock(&mut self, name: &str, ttl: Duration, out: &mut Outbox) -> Result<(), Rejected> {
+        self.give_lock(Command::LockFor { name: name.to_owned(), ttl }, name, out)
+    }
+
+    fn unlock(&mut self, name: &str, out: &mut Outbox) {
+        // Only a node that has stopped rejects an unlock.
+        let _ = self.give_lock(Command::Unlock(name.to_owned()), name, out);
+    }
+
+    fn give_lock(&mut self, command: Command, name: &str, out: &mut Outbox) -> Result<(), Rejected> {
+        let answer = self.step(Event::Command(command), out);
         // The command itself can report a loss, which concerns the former user.
         self.lock_users.stopping.remove(name);
         answer.expect("a command is answered").map(drop)
@@ -132,6 +164,10 @@ impl Driver {
     }
 
     fn is_first_user(&self, name: &str, user: u64) -> bool {
-        self.lock_users.queues.get(name).and_then(VecDeque::front) == Some(&user)
+        self.first_user(name).is_some_and(|first| first.number == user)
+    }
+
+    fn first_user(&self, name: &str) -> Option<User> {
+        self.lock_users.queues.get(name)?.front().copied()
     }
 }

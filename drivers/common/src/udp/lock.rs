@@ -1,6 +1,7 @@
 //! The use of a named lock, whichever way a driver waits.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bruit_core::Rejected;
 
@@ -13,6 +14,7 @@ pub struct LockUse<W: WakeUp> {
     shared: Arc<Shared<W>>,
     name: String,
     user: u64,
+    ttl: Duration,
 }
 
 impl<W: WakeUp> LockUse<W> {
@@ -21,8 +23,30 @@ impl<W: WakeUp> LockUse<W> {
     /// # Errors
     /// The node refuses the lock, or has stopped.
     pub fn begin(shared: Arc<Shared<W>>, name: String) -> Result<Self, Rejected> {
-        let user = shared.change(|driver, out| driver.begin_lock(&name, out))?;
-        Ok(Self { shared, name, user })
+        let ttl = shared.lock().node().config().election.lock_ttl();
+        Self::begin_for(shared, name, ttl)
+    }
+
+    /// Queues for the lock with this time to live (TTL).
+    ///
+    /// # Errors
+    /// The TTL is out of range, or the node refuses the lock or has stopped.
+    pub fn begin_for(shared: Arc<Shared<W>>, name: String, ttl: Duration) -> Result<Self, Rejected> {
+        let user = shared.change(|driver, out| driver.begin_lock_for(&name, ttl, out))?;
+        Ok(Self { shared, name, user, ttl })
+    }
+
+    /// Returns the lock's time to live (TTL).
+    #[must_use]
+    pub const fn ttl(&self) -> Duration {
+        self.ttl
+    }
+
+    /// Returns how often a caller that waits must read the clock. A lock expires even if the node handles no
+    /// events.
+    #[must_use]
+    pub fn check_interval(&self) -> Duration {
+        Duration::from_millis(500).min(self.ttl / 12)
     }
 
     /// The state that the driver shares with the handles.
@@ -55,7 +79,10 @@ impl<W: WakeUp> LockUse<W> {
     pub fn request_again(&self) -> bool {
         let is_needed = self.needs_request(&self.shared.lock());
         !is_needed
-            || self.shared.change(|driver, out| driver.request_lock_again(&self.name, self.user, out)).is_ok()
+            || self
+                .shared
+                .change(|driver, out| driver.request_lock_again(&self.name, self.user, self.ttl, out))
+                .is_ok()
     }
 
     /// Returns whether the lock is neither held nor requested.
@@ -73,6 +100,10 @@ impl<W: WakeUp> LockUse<W> {
 
 impl<W: WakeUp> Drop for LockUse<W> {
     fn drop(&mut self) {
-        self.shared.change(|driver, out| driver.end_lock(&self.name, self.user, out));
+        self.shared.change(|driver, out| {
+            driver.end_lock(&self.name, self.user, out);
+            // A sole voter grants the lock to the next local user in this call.
+            self.shared.wake_up().wake_callers(driver);
+        });
     }
 }

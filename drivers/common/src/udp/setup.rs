@@ -5,7 +5,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use bruit_core::{Config, Keyring, Outbox, broadcast::FirstPhase};
+use bruit_core::{Command, Config, Event, Keyring, Outbox, broadcast::FirstPhase};
 
 use crate::driver::{Settings, Started};
 use crate::error::StartError;
@@ -150,6 +150,18 @@ impl Opened {
         self
     }
 
+    /// Declares a [new cluster](Command::NewCluster) if `is_new` is `Some(true)`.
+    ///
+    /// # Errors
+    /// The state directory shows that this member has run before.
+    pub fn with_new_cluster(mut self, is_new: Option<bool>) -> Result<Self, StartError> {
+        if is_new == Some(true) {
+            let result = self.started.driver.step(Event::Command(Command::NewCluster), &mut Outbox::new());
+            result.transpose().map_err(|_| StartError::NotNew)?;
+        }
+        Ok(self)
+    }
+
     /// Disables UDP generic segmentation offload if `gso` is `Some(false)`.
     #[must_use]
     pub const fn with_gso(mut self, gso: Option<bool>) -> Self {
@@ -229,7 +241,7 @@ fn bind(addr: &str) -> Result<NodeSocket, StartError> {
     Err(last)
 }
 
-/// Defines the `voters` method of a driver's builder. The builder must have a field `voters`.
+/// Defines the methods `voters` and `new_cluster` of a driver's builder, which must have fields of these names.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! voters_method {
@@ -246,6 +258,21 @@ macro_rules! voters_method {
         pub fn voters(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
             self.setup.settings.config.election.mode = $crate::core::ElectionMode::Lease;
             self.voters = Some(names.into_iter().map(Into::into).collect());
+            self
+        }
+
+        /// Declares that no process of this cluster has run before, which skips the start-up waits. **Use it
+        /// only in tests.**
+        ///
+        /// Call it on every member at its first start. The first lock is then granted as soon as all
+        /// [`voters`](Self::voters) run, instead of after five lease durations. A member without seeds accepts
+        /// conditional KV writes immediately.
+        ///
+        /// **Using it at a restart can give a lock two holders.** The start fails with
+        /// [`StartError::NotNew`](crate::StartError::NotNew) if the state directory contains a roster or a
+        /// ballot. Without a state directory, a restart cannot be detected.
+        pub const fn new_cluster(mut self) -> Self {
+            self.new_cluster = Some(true);
             self
         }
     };

@@ -617,6 +617,8 @@ impl<W: WakeUp> Shared<W> {
 
     /// Asks the loop to end, and wakes it.
     pub fn ask_to_stop(&self) {
+        // The process may exit before the loop runs again.
+        self.change(Driver::flush_unlocks);
         self.stop.store(true, Ordering::Release);
         self.wake_up.wake_loop();
     }
@@ -629,6 +631,11 @@ impl<W: WakeUp> Shared<W> {
     /// Stops the node and the look-up of names, and wakes every caller that waits. Dropping the returned value waits
     /// for the disk; the mutex is free by then.
     pub fn stop_node(&self) -> LastWrites {
+        if thread::panicking() {
+            // The tracer may be the cause, and a second panic would abort the process.
+            self.tracing.store(false, Ordering::Relaxed);
+        }
+        self.change(Driver::flush_unlocks);
         drop(lock(&self.sources).take());
         drop(lock(&self.key_watch).take());
         self.new_port.end();

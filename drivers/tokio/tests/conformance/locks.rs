@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bruit_tokio::Rejected;
+use bruit_tokio::{Rejected, StartError};
 use tokio::runtime;
 
 use crate::support::{Kind, Node, Options, SOON, on_either, three_with, until};
@@ -26,6 +26,15 @@ impl Lock {
         }
     }
 
+    fn with_ttl(node: &Node, ttl: Duration) -> Result<Self, Rejected> {
+        match node {
+            Node::Udp { bruit, .. } => bruit.lock_for("job", ttl).map(Self::Udp),
+            Node::Tokio { bruit, host, .. } => {
+                bruit.lock_for("job", ttl).map(|it| Self::Tokio(it, host.handle.clone()))
+            }
+        }
+    }
+
     fn wait(&self, within: Duration) -> Option<u64> {
         match self {
             Self::Udp(lock) => lock.wait(within),
@@ -41,9 +50,13 @@ impl Lock {
     }
 }
 
+fn new_cluster(voters: &[&'static str], lease: Duration) -> Options {
+    Options { voters: Some((voters.to_vec(), lease)), new_cluster: true, ..Options::default() }
+}
+
 /// Three members that have a roster with these voters.
 fn cluster(kinds: [Kind; 3], voters: &[&'static str]) -> [Node; 3] {
-    let nodes = three_with(kinds, &Options { voters: Some((voters.to_vec(), LEASE)), ..Options::default() });
+    let nodes = three_with(kinds, &new_cluster(voters, LEASE));
     until("a roster", || nodes.iter().all(|node| node.read(|node| node.quorum().roster().is_some())));
     nodes
 }
@@ -94,4 +107,44 @@ pub(crate) fn a_lost_lock_blocks_its_name_only_for_its_time_to_stop(kinds: [Kind
     drop(other);
     let third_token = lost.wait(SOON).expect("a lost lock can be waited for again");
     assert!(first_token < second_token && second_token < third_token);
+}
+
+pub(crate) fn each_local_user_of_a_name_has_its_own_ttl(kinds: [Kind; 3]) {
+    let [_a, b, _c] = cluster(kinds, &["a"]);
+    let ttl = || b.read(|node| node.locks().ttl("job"));
+    let first = request(&b);
+    for wrong in [Duration::from_millis(1), LEASE * 4] {
+        assert!(matches!(Lock::with_ttl(&b, wrong), Err(Rejected::LockTtl { .. })), "{wrong:?}");
+    }
+    let second = Lock::with_ttl(&b, LEASE * 2).expect("it is in range");
+    first.wait(SOON).expect("it is free");
+    assert_eq!(ttl(), Some(LEASE * 3));
+    drop(first);
+    second.wait(SOON).expect("it is next");
+    assert_eq!(ttl(), Some(LEASE * 2));
+}
+
+pub(crate) fn a_stop_sends_the_release_of_a_dropped_lock(kinds: [Kind; 3]) {
+    // With this lease, no wait of the test outlasts a reservation.
+    let [a, b, c] = three_with(kinds, &new_cluster(&["a"], SOON));
+    let held = request(&b);
+    held.wait(SOON).expect("it is free");
+    let next = request(&c);
+    // The leader cannot confirm the lock while it is being read.
+    a.read(|_| {
+        drop(held);
+        drop(b);
+    });
+    next.wait(SOON).expect("it is released");
+}
+
+pub(crate) fn a_restart_cannot_declare_a_new_cluster([kind, ..]: [Kind; 3]) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let options = Options { state_dir: Some(dir.path().to_owned()), ..new_cluster(&["a"], SOON) };
+    let node = kind.start_with("a", options.clone());
+    node.join([""; 0]).expect("it starts a cluster");
+    request(&node).wait(SOON).expect("a new cluster does not wait for earlier locks");
+    node.leave(SOON).expect("it runs");
+    drop(node);
+    assert!(matches!(kind.start_at("127.0.0.1:0", "a", options), Err(StartError::NotNew)));
 }

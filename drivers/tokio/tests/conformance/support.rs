@@ -43,6 +43,7 @@ pub(crate) struct Options {
     pub(crate) socket: Option<Arc<dyn Socket>>,
     /// The names of the voters, and the length of their lease.
     pub(crate) voters: Option<(Vec<&'static str>, Duration)>,
+    pub(crate) new_cluster: bool,
 }
 
 pub(crate) fn config() -> Config {
@@ -69,6 +70,9 @@ macro_rules! builder {
         let mut builder = $driver::Builder::new($name, config);
         if let Some((names, _)) = $options.voters {
             builder = builder.voters(names);
+        }
+        if $options.new_cluster {
+            builder = builder.new_cluster();
         }
         if let Some(dir) = $options.state_dir {
             builder = builder.state_dir(dir);

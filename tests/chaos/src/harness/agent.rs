@@ -40,8 +40,12 @@ impl Agent {
     }
 
     /// With `--other`, makes every second agent use the other of the two binaries from its next start.
+    /// With `--other-voters`, each agent keeps its binary.
     pub(super) fn switch_binary(&mut self) {
-        if let Some(other) = self.context.other.as_ref().filter(|_| self.id.0 % 2 == 1) {
+        let Some(other) = &self.context.other else { return };
+        if self.context.other_voters.contains(&self.id) {
+            self.binary.clone_from(other);
+        } else if self.context.other_voters.is_empty() && self.id.0 % 2 == 1 {
             self.binary = if self.binary == *other { &self.context.bruit } else { other }.clone();
         }
     }

@@ -44,6 +44,8 @@ pub(super) struct Context {
     pub(super) dir: PathBuf,
     pub(super) bruit: PathBuf,
     pub(super) other: Option<PathBuf>,
+    /// The agents of `--other-voters`.
+    pub(super) other_voters: &'static [AgentId],
     /// This program. Unlike its original path, this one survives a rebuild during the run.
     pub(super) program: PathBuf,
     /// The value of [`monotonic`] at the start of the run.
@@ -72,6 +74,11 @@ impl Context {
         }
         let agents = usize::from(options.agents);
         let limits = Limits::new(options.preset.lease());
+        let other_voters: &[AgentId] = if options.other_voters { &[AgentId(1), AgentId(3)] } else { &[] };
+        let mut oracle = Oracle::new(agents, limits);
+        if options.other_voters {
+            oracle.judge_only_exclusion(other_voters);
+        }
         Ok(Self {
             seed,
             agents,
@@ -80,6 +87,7 @@ impl Context {
             dir: dir.to_owned(),
             bruit,
             other,
+            other_voters,
             program: format!("/proc/{}/exe", std::process::id()).into(),
             origin: monotonic(),
             children: Children::default(),
@@ -87,7 +95,7 @@ impl Context {
             writes_enabled: AtomicBool::new(true),
             flood_bytes: Mutex::default(),
             interrupted,
-            oracle: Mutex::new(Oracle::new(agents, limits)),
+            oracle: Mutex::new(oracle),
             log: open_log(&dir.join("chaos.log"))?,
         })
     }

@@ -213,20 +213,29 @@ impl Worker {
 
     fn contend(&mut self, name: &str) -> io::Result<()> {
         let hold = self.random.duration(Duration::from_millis(200)..Duration::from_millis(1500));
-        self.run_job(name, hold)
+        // A new leader inherits reservations in whole leases. These TTLs need one, two and three.
+        let tenths = [7, 14, 21][self.random.pick(0..3)];
+        let ttl = self.random.one_in(2).then_some(self.context.limits.lease * tenths / 10);
+        self.run_job(name, hold, ttl)
     }
 
     /// Holds a lock for so long that it depends on renewals.
     fn hold_private_lock(&mut self) -> io::Result<()> {
-        self.run_job(&format!("private-{}", self.agent), self.context.limits.lease * 10)
+        self.run_job(&format!("private-{}", self.agent), self.context.limits.lease * 10, None)
     }
 
-    fn run_job(&mut self, name: &str, hold: Duration) -> io::Result<()> {
+    fn run_job(&mut self, name: &str, hold: Duration, ttl: Option<Duration>) -> io::Result<()> {
         let (context, agent) = (&self.context, self.agent);
+        if context.other_voters.contains(&agent) {
+            return Ok(());
+        }
         let mut clients = lock(&context.clients[agent.0]);
         let Some(binary) = &clients.binary else { return Ok(()) };
         let mut command = Command::new(binary);
         command.args(["lock", name, "--control"]).arg(context.path(agent, "sock"));
+        // An earlier release has no --ttl.
+        let ttl = ttl.filter(|_| *binary == context.bruit);
+        command.args(ttl.map(|ttl| format!("--ttl={}ms", ttl.as_millis())));
         command.arg("--").arg(&context.program).arg("job").arg(&context.dir);
         command.args([agent.0.to_string(), hold.as_millis().to_string()]);
         command.args(self.random.one_in(2).then_some("--ignore-sigterm"));
@@ -240,7 +249,11 @@ impl Worker {
 
         let status = child.wait();
         lock(&context.clients[agent.0]).pids.retain(|&pid| pid != child.id());
-        if status?.code() == Some(LOCK_LOST) {
+        let code = status?.code();
+        if ttl.is_some() && code == Some(0) {
+            context.oracle().report.count("jobs that completed with a short TTL");
+        }
+        if code == Some(LOCK_LOST) {
             context.record(Event::LockLost { agent, lock: name.to_owned() });
         }
         Ok(())

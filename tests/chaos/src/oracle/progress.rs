@@ -35,10 +35,12 @@ impl Task {
 }
 
 /// Returns the tasks that must make progress under the present faults.
-pub(super) fn required(world: &World) -> Vec<Task> {
+pub(super) fn required(world: &World, without_jobs: &[AgentId]) -> Vec<Task> {
     let mut tasks = Vec::new();
     for agent in world.agents().filter(|&agent| world.has_quorum(agent)) {
-        tasks.extend(SHARED_LOCKS.map(|lock| Task::Lock(agent, lock.to_owned())));
+        if !without_jobs.contains(&agent) {
+            tasks.extend(SHARED_LOCKS.map(|lock| Task::Lock(agent, lock.to_owned())));
+        }
         tasks.extend([Task::Write(agent), Task::Read(agent), Task::Health(agent)]);
     }
     for (from, to) in world.pairs().filter(|&(from, to)| from != to && world.are_connected(from, to)) {
@@ -53,6 +55,8 @@ pub(super) struct Progress {
     /// When each task last succeeded or was reported as overdue.
     last: BTreeMap<Task, Time>,
     writes_ended: bool,
+    /// The agents that run no jobs.
+    pub(super) without_jobs: Vec<AgentId>,
 }
 
 impl Progress {
@@ -65,7 +69,7 @@ impl Progress {
     }
 
     pub(super) fn check(&mut self, world: &World, report: &mut Report, now: Time) {
-        for task in required(world) {
+        for task in required(world, &self.without_jobs) {
             if self.writes_ended && matches!(task, Task::Write(_)) {
                 continue;
             }
@@ -83,7 +87,9 @@ impl Progress {
     }
 
     pub(super) fn all_succeeded_since(&self, world: &World, since: Time) -> bool {
-        required(world).iter().all(|task| self.last.get(task).is_some_and(|&last| last > since))
+        required(world, &self.without_jobs)
+            .iter()
+            .all(|task| self.last.get(task).is_some_and(|&last| last > since))
     }
 
     /// Records the responses to a query. In a settled cluster, every agent must respond to every query.

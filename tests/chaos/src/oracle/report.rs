@@ -42,6 +42,8 @@ const EXCUSES: [(Excuse, &str); 3] = [
 
 #[derive(Debug, Default)]
 pub(crate) struct Report {
+    /// The only check whose failures are findings, if there is one.
+    pub(super) only: Option<Check>,
     pub(super) findings: BTreeMap<Check, u64>,
     pub(super) excuses: BTreeMap<Excuse, u64>,
     counts: BTreeMap<&'static str, u64>,
@@ -50,6 +52,9 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn find(&mut self, at: Time, check: Check, evidence: String) {
+        if self.only.is_some_and(|only| only != check) {
+            return self.count("failures of checks that this run does not judge");
+        }
         let count = self.findings.entry(check).or_default();
         *count += 1;
         if *count <= DESCRIBED_MAX {

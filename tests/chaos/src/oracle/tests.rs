@@ -109,7 +109,7 @@ impl History {
 
     /// Checks the time limits at a moment when all tasks except the `stuck` ones have just succeeded.
     fn check(mut self, at: u64, stuck: &[Task]) -> Self {
-        for task in progress::required(&self.0.world).into_iter().filter(|task| !stuck.contains(task)) {
+        for task in progress::required(&self.0.world, &[]).into_iter().filter(|task| !stuck.contains(task)) {
             self.0.progress.succeeded(secs(at), task);
         }
         self.0.check_deadlines(secs(at));
@@ -264,4 +264,15 @@ fn a_broadcast_must_be_delivered_exactly_once() {
         .fails(Check::BroadcastNotDelivered);
     sent().crash(3, A).check(50, &[]).holds();
     sent().crash(3, B).check(50, &[]).holds();
+}
+
+#[test]
+fn with_voters_of_another_release_only_an_overlap_is_a_finding() {
+    let mixed = || {
+        let mut history = cluster();
+        history.0.judge_only_exclusion(&[C]);
+        history
+    };
+    mixed().lose_lock(36).holds();
+    mixed().overlap(10, 4).fails(Check::OverlappingJobs);
 }

@@ -28,7 +28,7 @@ const CONFIRMS_WITHIN: Duration = Duration::from_secs(1);
 const WAIT_MARGIN: Duration = Duration::from_secs(1);
 /// When the client gives up `--try`. The agent waits up to three seconds for the leader.
 const TRIES_FOR: Duration = Duration::from_secs(5);
-/// A working agent confirms a lock more often than this.
+/// A working agent confirms a lock more often than this, and more often than `ends_ms`.
 const SILENT_FOR: Duration = Duration::from_millis(1_500);
 
 /// A held lock.
@@ -70,6 +70,11 @@ impl Session {
             Err(Failure::Refused(refusal))
                 if refusal.starts_with("cannot read the request: unknown field") => {}
             result => return result.map_err(|failure| earlier(failure, "locks")),
+        }
+        if request.ttl_ms.is_some() {
+            let text = "the agent runs an older version that does not support --ttl; upgrade and restart the \
+                        agent, or omit --ttl";
+            return Err(Failure::Refused(text.to_owned()));
         }
         if request.min_hold_ms.is_some() {
             let text = "the agent runs an older version that does not support --min-hold; upgrade and \
@@ -210,7 +215,8 @@ impl Session {
     }
 
     fn end(mut self, release: &Request) -> String {
-        let was_silent = self.state.last_heard + SILENT_FOR < now().min(self.deadline());
+        let ends = self.state.grant.as_ref().map_or(SILENT_FOR, |grant| Duration::from_millis(grant.ends_ms));
+        let was_silent = self.state.last_heard + SILENT_FOR.min(ends) < now().min(self.deadline());
         let was_closed = self.state.is_closed;
         if self.send_release(release) {
             let deadline = now() + CONFIRMS_WITHIN;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bruit_udp::Lock;
-use bruit_udp::core::{Phase, Time};
+use bruit_udp::core::{Node, Phase, Time};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::time::Instant;
@@ -23,7 +23,10 @@ const CONFIRMS_EVERY: Duration = Duration::from_millis(500);
 /// How often the process group of a client without a supervisor is checked, once that client is gone.
 const CHECKS_GROUP_EVERY: Duration = Duration::from_millis(100);
 /// A job is killed this long before its time to stop ends. A leaving agent waits as long after that time.
+/// A short TTL reduces both.
 const KILL_MARGIN: Duration = Duration::from_secs(1);
+/// The longest time for which the response to a release waits until the node has sent that release.
+const RELEASES_WITHIN: Duration = Duration::from_millis(500);
 
 /// A lock that is held for a client. Dropping it releases the lock.
 pub(super) struct Grant<'a> {
@@ -60,9 +63,14 @@ impl<'a> Grant<'a> {
         LockedView { lock, token, user: self.user, ends_ms: millis(self.kills_after()) }
     }
 
+    /// The time from the loss of the lock until another member may acquire it. All deadlines derive from it.
+    pub(super) fn time_to_stop(&self) -> Duration {
+        self.lock.ttl() / 3
+    }
+
     /// The time from the loss of the lock until its job gets SIGKILL.
     fn kills_after(&self) -> Duration {
-        self.locks.lease - KILL_MARGIN.min(self.locks.lease / 2)
+        self.time_to_stop() - KILL_MARGIN.min(self.time_to_stop() / 2)
     }
 
     fn job(&self) -> Job {
@@ -85,7 +93,7 @@ impl<'a> Grant<'a> {
                 Ok(left)
             }
             None if bruit.clock().now() < self.deadline => Err("the leader has revoked it".to_owned()),
-            None => Err(format!("no leader has confirmed it for {}", span(millis(self.locks.lease * 3)))),
+            None => Err(format!("no leader has confirmed it for {}", span(millis(self.lock.ttl())))),
         }
     }
 }
@@ -111,10 +119,11 @@ impl Task<'_> {
         }
         let min_hold = Duration::from_millis(self.request.min_hold_ms.unwrap_or(0));
         let left = (grant.started + min_hold).since(self.locks.bruit.clock().now());
-        // The lock is free before the client is told, so that its next `--try` finds it free.
+        // The lock is free before the client is told, so that its next `--try` finds it free on any member.
         let kept =
             Some(grant).filter(|_| matches!(ending, Ok(Event::Release | Event::Closed)) && !left.is_zero());
         if is_released {
+            await_release(self.locks, &self.request.name).await;
             self.client.send(&Response::Ok(Reply::Done {}));
         }
         if let Some(mut grant) = kept {
@@ -133,7 +142,7 @@ impl Task<'_> {
         loop {
             let left = grant.check()?;
             if due <= Instant::now() {
-                due = Instant::now() + CONFIRMS_EVERY.min(self.locks.lease / 4);
+                due = Instant::now() + CONFIRMS_EVERY.min(grant.time_to_stop() / 4);
                 let deadline_ms = self.request.accept.then(|| millis(grant.deadline.since(grant.started)));
                 self.client.inform(Reply::LockHolds { left_ms: millis(left), deadline_ms });
             }
@@ -148,7 +157,7 @@ impl Task<'_> {
     /// Keeps the lock of a client that has disconnected without a release, while its job may be running.
     async fn outlast_job(&mut self, grant: &mut Grant<'_>) -> Result<(), String> {
         match grant.job() {
-            Job::Unknown => return self.keep_for(self.locks.lease, grant).await,
+            Job::Unknown => return self.keep_for(grant.time_to_stop(), grant).await,
             job @ Job::Group(group) if job.may_run() => {
                 let (name, group) = (harmless(&self.request.name), group.as_raw_nonzero());
                 let text = format!(
@@ -182,7 +191,8 @@ impl Task<'_> {
     /// has sent a release.
     async fn await_stop(&mut self, grant: &Grant<'_>) -> bool {
         let lost = Instant::now();
-        let (kill_at, deadline) = (lost + grant.kills_after(), lost + self.locks.lease + KILL_MARGIN);
+        let kill_at = lost + grant.kills_after();
+        let deadline = lost + grant.time_to_stop() + KILL_MARGIN.min(grant.time_to_stop());
         if self.client.is_closed() {
             grant.job().signal(Signal::TERM);
         }
@@ -191,11 +201,22 @@ impl Task<'_> {
             if kill_at <= Instant::now() {
                 job.signal(Signal::KILL);
             }
-            let timer = if job == Job::Unknown { deadline } else { Instant::now() + CHECKS_GROUP_EVERY };
+            let check = Instant::now() + CHECKS_GROUP_EVERY.min(grant.time_to_stop() / 8);
+            let timer = if job == Job::Unknown { deadline } else { check };
             if matches!(self.client.next(Some(timer)).await, Event::Release | Event::ReleaseUnused) {
                 return true;
             }
         }
         false
+    }
+}
+
+/// Waits until the node has sent the release. It first confirms the lock with the leader, and no notice
+/// reports that.
+async fn await_release(locks: &Locks, name: &str) {
+    let is_releasing = |node: &Node| node.locks().releasing().any(|it| it == name);
+    let started = Instant::now();
+    while locks.bruit.read(is_releasing) && started.elapsed() < RELEASES_WITHIN {
+        tokio::time::sleep(Duration::from_millis(1).max(started.elapsed() / 4)).await;
     }
 }

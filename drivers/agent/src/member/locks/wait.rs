@@ -4,18 +4,17 @@
 
 use std::time::Duration;
 
-use bruit_udp::core::quorum::Reason;
-use bruit_udp::core::{Node, Rejected};
-use bruit_udp::{Leadership, Lock, LockState};
+use bruit_udp::Lock;
+use bruit_udp::core::Rejected;
 use tokio::time::Instant;
 
 use super::client::Event;
 use super::hold::Grant;
+use super::obstacle::{Kind, NO_LEASES, Obstacle, no_voters, unavailable};
 use super::{Task, locked};
-use crate::base::duration::{millis, span};
-use crate::base::label::{harmless, node_label};
+use crate::base::label::harmless;
 use crate::member::errors;
-use crate::protocol::{Reply, Response, warnings};
+use crate::protocol::{Reply, Response};
 
 /// A free lock is granted within this time, so the client is not told earlier that it waits.
 const QUIET_FOR: Duration = Duration::from_millis(400);
@@ -26,30 +25,13 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The longest time in which a client must accept a grant.
 const ACCEPTS_WITHIN: Duration = Duration::from_secs(1);
 
-const NO_LEASES: &str = "the voters grant no leases; start them with --voters, or with --elect lease";
-
-/// Why a request has not been granted yet.
-#[derive(Debug, PartialEq, Eq)]
-enum Obstacle {
-    /// The leader with this name has not responded yet.
-    NoResponse(String),
-    /// The lock has a holder.
-    Held(String),
-    /// This agent keeps the lock for `--min-hold` until this time.
-    MinHold(Instant),
-    /// It is not known whether the lock has a holder.
-    Unknown(String),
-    /// The cluster has no locks yet, or the node does not take the request yet.
-    Rejected(String),
-}
-
 /// The timers of one wait, and the last reason that the client was given.
 struct Wait {
     started: Instant,
     deadline: Option<Instant>,
     /// Since when the leader has not responded.
     unanswered: Option<Instant>,
-    reported: Option<Obstacle>,
+    reported: Option<String>,
 }
 
 impl<'a> Task<'a> {
@@ -89,9 +71,7 @@ impl<'a> Task<'a> {
             if self.locks.is_leaving() {
                 return Err(self.refusal(self.locks.stop_reason()));
             }
-            let requested =
-                queued.take().map_or_else(|| self.locks.bruit.lock(self.request.name.clone()), Ok);
-            let obstacle = match requested {
+            let obstacle = match queued.take().map_or_else(|| self.enqueue(), Ok) {
                 Ok(lock) => {
                     if let Some(token) = lock.wait(Duration::ZERO) {
                         return Ok((lock, token));
@@ -110,14 +90,22 @@ impl<'a> Task<'a> {
         }
     }
 
+    fn enqueue(&self) -> Result<Lock, Rejected> {
+        let (bruit, name) = (&self.locks.bruit, &self.request.name);
+        match self.request.ttl_ms {
+            Some(ms) => bruit.lock_for(name, Duration::from_millis(ms)),
+            None => bruit.lock(name),
+        }
+    }
+
     fn obstacle(&self, lock: &Lock) -> Obstacle {
         if let Some(ends) = locked(&self.locks.min_holds).get(lock.name()) {
-            return Obstacle::MinHold(*ends);
+            return Obstacle::min_hold(ends.saturating_duration_since(Instant::now()));
         }
-        let state = lock.state();
-        self.locks.bruit.read(|node| {
-            unavailable(node, &self.locks.voters)
-                .map_or_else(|| obstacle(node, lock.name(), state), Obstacle::Rejected)
+        let (state, now) = (lock.state(), self.locks.bruit.clock().now());
+        self.locks.bruit.read(|node| match unavailable(node, &self.locks.voters) {
+            Some(reason) => Obstacle::new(Kind::Rejected, reason),
+            None => Obstacle::of(node, lock.name(), state, now, self.locks.started.elapsed()),
         })
     }
 
@@ -136,33 +124,32 @@ impl<'a> Task<'a> {
                 (passes, errors::in_words(node, other))
             }
         });
-        if is_temporary { Ok(Obstacle::Rejected(text)) } else { Err(self.refusal(&text)) }
+        if is_temporary { Ok(Obstacle::new(Kind::Rejected, text)) } else { Err(self.refusal(&text)) }
     }
 
     /// Ends the wait or reports its reason. Returns when to check again without a notice.
     fn on_obstacle(&mut self, obstacle: Obstacle, wait: &mut Wait) -> Result<Option<Instant>, Response> {
         let now = Instant::now();
-        let is_unanswered = matches!(obstacle, Obstacle::NoResponse(_));
+        let is_unanswered = obstacle.kind == Kind::NoResponse;
         wait.unanswered = is_unanswered.then(|| wait.unanswered.unwrap_or(now));
         let overdue = wait.unanswered.map(|since| since + RESPONDS_WITHIN);
         let is_pending = overdue.is_some_and(|overdue| now < overdue);
         let text = obstacle.text();
         let name = harmless(&self.request.name);
         if self.request.attempt && !is_pending || wait.deadline.is_some_and(|deadline| deadline <= now) {
-            return Err(match (&obstacle, self.request.attempt) {
-                (Obstacle::Held(_) | Obstacle::MinHold(_), _)
-                | (Obstacle::NoResponse(_) | Obstacle::Unknown(_), false) => {
+            return Err(match (obstacle.kind, self.request.attempt) {
+                (Kind::Held, _) | (Kind::NoResponse | Kind::Unknown, false) => {
                     Response::Ok(Reply::LockBusy { text: format!("{name}: {text}") })
                 }
                 (_, true) => self.refusal(&format!("{text}; use --wait to wait for it")),
-                (Obstacle::Rejected(_), false) => self.refusal(&text),
+                (Kind::Rejected, false) => self.refusal(&text),
             });
         }
-        let retry = matches!(obstacle, Obstacle::Rejected(_)).then(|| now + RETRY_AFTER);
+        let retry = (obstacle.kind == Kind::Rejected).then(|| now + RETRY_AFTER);
         let quiet_until = wait.started + QUIET_FOR;
-        if !is_pending && quiet_until <= now && wait.reported.as_ref() != Some(&obstacle) {
+        if !is_pending && quiet_until <= now && wait.reported.as_ref() != Some(&obstacle.reason) {
             self.client.inform(Reply::LockWaits { text: format!("waiting for {name}: {text}") });
-            wait.reported = Some(obstacle);
+            wait.reported = Some(obstacle.reason);
         }
         Ok([wait.deadline, overdue, retry, Some(quiet_until)]
             .into_iter()
@@ -178,7 +165,7 @@ impl<'a> Task<'a> {
         if !self.request.accept {
             return Ok(Some(grant));
         }
-        let (clock, within) = (self.locks.bruit.clock(), ACCEPTS_WITHIN.min(self.locks.lease / 2));
+        let (clock, within) = (self.locks.bruit.clock(), ACCEPTS_WITHIN.min(grant.time_to_stop() / 2));
         let deadline = Instant::now() + within;
         let mut event = Event::Check;
         while event == Event::Check && Instant::now() < deadline {
@@ -194,73 +181,5 @@ impl<'a> Task<'a> {
             event = self.client.next(None).await;
         }
         if event == Event::Accept { Ok(None) } else { Err(Response::Ok(Reply::Done {})) }
-    }
-}
-
-impl Obstacle {
-    fn text(&self) -> String {
-        match self {
-            Self::NoResponse(leader) => format!(
-                "no response from the leader {leader}: check the link with `bruit ping {leader}`, and its release \
-                 with `bruit info` on that host (0.1.0 has no locks)"
-            ),
-            Self::MinHold(ends) => {
-                let left = span(millis(ends.saturating_duration_since(Instant::now())));
-                format!("the --min-hold of an earlier command keeps it for another {left}")
-            }
-            Self::Held(text) | Self::Unknown(text) | Self::Rejected(text) => text.clone(),
-        }
-    }
-}
-
-/// Why the cluster cannot grant any lock yet, although the node has queued the request.
-fn unavailable(node: &Node, voters: &[String]) -> Option<String> {
-    let quorum = node.quorum();
-    match quorum.roster() {
-        _ if node.me().is_none() || quorum.reason() == Reason::NotJoined => {
-            Some(errors::in_words(node, &Rejected::NotJoined))
-        }
-        Some(roster) => (!roster.leased).then(|| NO_LEASES.to_owned()),
-        None if voters.is_empty() => None,
-        None => {
-            let missing = warnings::voters(node, voters).map(|missing| missing.text);
-            Some(missing.unwrap_or_else(|| "no roster yet: the voters are creating it".to_owned()))
-        }
-    }
-}
-
-fn no_voters(node: &Node) -> String {
-    let name = node_label(node, node.id());
-    format!(
-        "locks need voters; start all agents with the same --voters list, or a single agent with --voters {name}"
-    )
-}
-
-/// Why this member's request is not granted. `state` is `None` if another local client is ahead.
-fn obstacle(node: &Node, name: &str, state: Option<LockState>) -> Obstacle {
-    let locks = node.locks();
-    let member_state = locks.state(name);
-    // Without a request of the member, the client ahead has lost the lock and its job is stopping.
-    if state.is_none() && !matches!(member_state, Some(LockState::Waiting { .. })) {
-        return Obstacle::Held("another client of this agent holds it".to_owned());
-    }
-    let leader = match node.election().leadership() {
-        Leadership::Leading { .. } => node_label(node, node.id()),
-        Leadership::Following { leader, .. } => node_label(node, leader),
-        nobody @ (Leadership::Vacant | Leadership::NoQuorum | _) => {
-            return Obstacle::Unknown(nobody.to_string());
-        }
-    };
-    match member_state {
-        Some(LockState::Waiting { holder: Some(holder) }) => {
-            Obstacle::Held(format!("{} holds it", node_label(node, holder)))
-        }
-        Some(LockState::Waiting { holder: None }) if locks.is_answered(name) => {
-            let longest = span(millis(node.config().election.lease * 17 / 4));
-            Obstacle::Unknown(format!(
-                "the new leader {leader} waits up to {longest} for earlier locks to expire"
-            ))
-        }
-        _ => Obstacle::NoResponse(leader),
     }
 }

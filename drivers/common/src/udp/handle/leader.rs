@@ -93,7 +93,28 @@ macro_rules! leader_methods {
         /// Fails if the cluster has no voters that grant leases yet, if the name is empty or too long, if
         /// this member holds or has requested too many locks, or if it has not joined.
         pub fn lock(&self, name: impl Into<String>) -> Result<Lock, $crate::core::Rejected> {
-            Lock::begin(std::sync::Arc::clone(&self.shared), name.into())
+            $crate::udp::LockUse::begin(std::sync::Arc::clone(&self.shared), name.into()).map(Lock::new)
+        }
+
+        /// Requests a lock like [`lock`](Self::lock), with a shorter time to live (TTL) for faster failover.
+        ///
+        /// If this member crashes, the next member acquires the lock after about 4/3 of `ttl`. In return, the
+        /// lock is lost if no leader has renewed it for `ttl`, and its work must then stop within a third of
+        /// `ttl`. A lock whose TTL is shorter than two leases (`election.lease`) may not survive a crash of
+        /// the leader. Requests for the same name may have different TTLs.
+        ///
+        /// # Errors
+        ///
+        /// Fails like [`lock`](Self::lock). Also fails unless `ttl` is between four times
+        /// `membership.probe_timeout` and three times `election.lease`, which is the default.
+        #[doc(alias = "TTL")]
+        pub fn lock_for(
+            &self,
+            name: impl Into<String>,
+            ttl: std::time::Duration,
+        ) -> Result<Lock, $crate::core::Rejected> {
+            $crate::udp::LockUse::begin_for(std::sync::Arc::clone(&self.shared), name.into(), ttl)
+                .map(Lock::new)
         }
     };
     (@candidacy) => {

@@ -1,0 +1,57 @@
+//! `bruit agent --dev`: a cluster that is new by construction, and can therefore skip the start-up waits.
+//!
+//! Its name is random, so no earlier process can hold one of its locks.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::SocketAddr;
+use std::sync::LazyLock;
+
+use crate::base::failure::Failure;
+use crate::cli::{AgentArgs, ConfigArgs, Elect};
+use crate::config::ResolvedOptions;
+
+/// The default member name, and the start of the cluster name.
+pub(super) const NAME: &str = "dev";
+
+/// It is chosen once, so that a reload finds no change. The operating system seeds `RandomState`.
+static CLUSTER: LazyLock<String> =
+    LazyLock::new(|| format!("{NAME}-{:016x}", RandomState::new().hash_one(())));
+
+/// Refuses the options that contradict `--dev`, and returns the arguments for its settings.
+pub(super) fn config_args(args: &AgentArgs, given: &ResolvedOptions) -> Result<ConfigArgs, Failure> {
+    let has_cluster = args.config.cluster.as_ref().is_some_and(|name| !name.is_empty());
+    let conflicts = [
+        ("--cluster", has_cluster),
+        ("`cluster` in the --config file", given.file.as_ref().is_some_and(|file| file.names("cluster"))),
+        ("--join", !args.join.is_empty()),
+        ("--peers-file", args.peers_file.is_some()),
+        ("--multicast", args.multicast.is_some()),
+        ("--advertise", args.advertise.is_some()),
+        ("--state", args.state.is_some()),
+        ("--voters", !args.voters.is_empty()),
+        ("--elect bully", args.elect == Some(Elect::Bully)),
+    ];
+    match conflicts.into_iter().find(|(_, is_given)| *is_given) {
+        Some((option, _)) => Err(conflict(option)),
+        None => Ok(ConfigArgs { cluster: Some(CLUSTER.clone()), preset: args.config.preset, config: None }),
+    }
+}
+
+pub(super) fn conflict(option: &str) -> Failure {
+    Failure::Usage(format!(
+        "{option} cannot be used with --dev, which starts a new cluster of one member on loopback, without \
+         state; omit one of them"
+    ))
+}
+
+/// Returns the loopback address to bind.
+pub(super) fn bind(given: &str) -> Result<String, Failure> {
+    let addr =
+        if given.is_empty() { "127.0.0.1:0".to_owned() } else { given.replace("localhost:", "127.0.0.1:") };
+    if addr.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback()) {
+        return Ok(addr);
+    }
+    Err(Failure::Usage(format!(
+        "--bind is {given:?}, but --dev needs a loopback address with a port, such as 127.0.0.1:7946"
+    )))
+}

@@ -1,0 +1,142 @@
+//! Why a client waits for a lock, and for how long at most.
+
+use std::time::Duration;
+
+use bruit_udp::core::quorum::Reason;
+use bruit_udp::core::{MemberState, Node, NodeId, Rejected, Time};
+use bruit_udp::{Leadership, LockState};
+
+use crate::base::duration::{millis, span};
+use crate::base::label::node_label;
+use crate::base::seats::votes;
+use crate::member::errors;
+use crate::protocol::warnings;
+
+pub(super) const NO_LEASES: &str =
+    "the voters grant no leases; start them with --voters, or with --elect lease";
+
+/// The kinds of obstacle, which decide how `--try` and `--wait` fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// The leader has not responded yet.
+    NoResponse,
+    /// The lock has a holder.
+    Held,
+    /// It is not known whether the lock has a holder.
+    Unknown,
+    /// The cluster has no locks yet, or the node does not take the request yet.
+    Rejected,
+}
+
+/// Why a request has not been granted yet.
+#[derive(Debug)]
+pub(super) struct Obstacle {
+    pub(super) kind: Kind,
+    /// Contains no countdown, so that each reason is reported once.
+    pub(super) reason: String,
+    /// Continues the reason with the remaining time, if that is known.
+    remaining: String,
+}
+
+impl Obstacle {
+    pub(super) fn new(kind: Kind, reason: impl Into<String>) -> Self {
+        Self { kind, reason: reason.into(), remaining: String::new() }
+    }
+
+    fn with_time(self, words: &str, time: Duration) -> Self {
+        Self { remaining: format!("{words} {}", span(millis(time))), ..self }
+    }
+
+    pub(super) fn text(&self) -> String {
+        format!("{}{}", self.reason, self.remaining)
+    }
+
+    /// This agent keeps the lock for `--min-hold`.
+    pub(super) fn min_hold(left: Duration) -> Self {
+        Self::new(Kind::Held, "the --min-hold of an earlier command keeps it").with_time(" for another", left)
+    }
+
+    /// Why this member's request is not granted. `state` is `None` if another local client is ahead.
+    pub(super) fn of(node: &Node, name: &str, state: Option<LockState>, now: Time, uptime: Duration) -> Self {
+        let locks = node.locks();
+        let member_state = locks.state(name);
+        // Without a request of the member, the client ahead has lost the lock and its job is stopping.
+        if state.is_none() && !matches!(member_state, Some(LockState::Waiting { .. })) {
+            return Self::new(Kind::Held, "another client of this agent holds it");
+        }
+        let leader = match node.election().leadership() {
+            Leadership::Leading { .. } => node_label(node, node.id()),
+            Leadership::Following { leader, .. } => node_label(node, leader),
+            Leadership::Vacant => return Self::no_leader(node, uptime),
+            nobody @ (Leadership::NoQuorum | _) => return Self::new(Kind::Unknown, nobody.to_string()),
+        };
+        match member_state {
+            Some(LockState::Waiting { holder: Some(holder) }) => Self::held(node, holder),
+            Some(LockState::Waiting { holder: None }) if locks.is_answered(name) => {
+                Self::held_back(&leader, locks.failover_wait(now))
+            }
+            _ => {
+                let reason = format!(
+                    "no response from the leader {leader}: check the link with `bruit ping {leader}`, and its \
+                     release with `bruit info` on that host (0.1.0 has no locks)"
+                );
+                Self::new(Kind::NoResponse, reason)
+            }
+        }
+    }
+
+    fn held(node: &Node, holder: NodeId) -> Self {
+        let name = node_label(node, holder);
+        if node.member(holder).is_none_or(|member| member.state != MemberState::Down) {
+            return Self::new(Kind::Held, format!("{name} holds it"));
+        }
+        // The holder's TTL is unknown, so this is the longest reservation: four leases and the clock drift.
+        Self::new(Kind::Held, format!("{name} holds it, but is down"))
+            .with_time("; unless it returns, its lock expires within", node.config().election.lease * 17 / 4)
+    }
+
+    fn held_back(leader: &str, left: Duration) -> Self {
+        if left.is_zero() {
+            return Self::new(Kind::Unknown, format!("the leader {leader} has not granted it yet"));
+        }
+        Self::new(Kind::Unknown, format!("the new leader {leader} waits for earlier locks to expire"))
+            .with_time(", for at most", left)
+    }
+
+    fn no_leader(node: &Node, uptime: Duration) -> Self {
+        let lease = node.config().election.lease;
+        if !node.election().has_candidate() {
+            Self::new(Kind::Unknown, "no leader, and no running voter stands for election")
+        } else if uptime < lease && votes(node, node.id()) {
+            Self::new(Kind::Unknown, "no leader yet: voters abstain after their start")
+                .with_time(", this one for another", lease - uptime)
+        } else {
+            Self::new(Kind::Unknown, "no leader yet: the voters are electing one")
+                .with_time(", which normally takes at most", lease * 3 / 2)
+        }
+    }
+}
+
+/// Why the cluster cannot grant any lock yet, although the node has queued the request.
+pub(super) fn unavailable(node: &Node, voters: &[String]) -> Option<String> {
+    let quorum = node.quorum();
+    match quorum.roster() {
+        _ if node.me().is_none() || quorum.reason() == Reason::NotJoined => {
+            Some(errors::in_words(node, &Rejected::NotJoined))
+        }
+        Some(roster) => (!roster.leased).then(|| NO_LEASES.to_owned()),
+        None if voters.is_empty() => None,
+        None => {
+            let missing = warnings::voters(node, voters).map(|missing| missing.text);
+            Some(missing.unwrap_or_else(|| "no roster yet: the voters are creating it".to_owned()))
+        }
+    }
+}
+
+pub(super) fn no_voters(node: &Node) -> String {
+    let name = node_label(node, node.id());
+    format!(
+        "locks need voters; start all agents with the same --voters list, or a single agent with --voters {name} \
+         (for a trial, with --dev)"
+    )
+}
