@@ -114,6 +114,9 @@ pub(crate) fn run(
         let usage = matches!(error, JoinError::BadSeed(_));
         if usage { Failure::Usage(format!("--join: {error}")) } else { Failure::refused(error) }
     })?;
+    if args.dev {
+        dev::await_leadership(&bruit);
+    }
     // Who asks sooner waits until there is something to ask.
     let answerer = RequestHandler {
         bruit: bruit.clone(),

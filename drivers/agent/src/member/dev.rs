@@ -5,6 +5,10 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
 use std::sync::LazyLock;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bruit_udp::Bruit;
 
 use crate::base::failure::Failure;
 use crate::cli::{AgentArgs, ConfigArgs, Elect};
@@ -12,6 +16,9 @@ use crate::config::ResolvedOptions;
 
 /// The default member name, and the start of the cluster name.
 pub(super) const NAME: &str = "dev";
+
+/// The longest time for which requests wait for the first election, which takes milliseconds.
+const LEADS_WITHIN: Duration = Duration::from_secs(1);
 
 /// It is chosen once, so that a reload finds no change. The operating system seeds `RandomState`.
 static CLUSTER: LazyLock<String> =
@@ -54,4 +61,12 @@ pub(super) fn bind(given: &str) -> Result<String, Failure> {
     Err(Failure::Usage(format!(
         "--bind is {given:?}, but --dev needs a loopback address with a port, such as 127.0.0.1:7946"
     )))
+}
+
+/// Waits until this member leads, so that even the first `bruit lock --try` succeeds.
+pub(super) fn await_leadership(bruit: &Bruit) {
+    let started = Instant::now();
+    while bruit.token().is_none() && started.elapsed() < LEADS_WITHIN {
+        thread::sleep(Duration::from_millis(2));
+    }
 }
