@@ -12,5 +12,6 @@ pub(crate) mod reply;
 pub(crate) mod roster;
 pub(crate) mod roster_ref;
 pub(crate) mod route;
+pub(crate) mod shard_set;
 pub(crate) mod stats;
 pub(crate) mod voters;

@@ -423,6 +423,11 @@ impl Store {
         }
     }
 
+    /// Whether another member has a newer version of some map than this node.
+    pub(crate) fn is_missing_maps(&self) -> bool {
+        self.pulls.len() > 0
+    }
+
     pub(crate) fn on_member_back(&mut self, cx: &Ctx<'_>) {
         self.frontiers.sync.on_member_back(cx);
     }

@@ -27,6 +27,7 @@ use crate::error::{ConfigError, Rejected};
 use crate::link::{Packed, Shares};
 use crate::membership::{Arrival, Membership};
 use crate::reconcile::{MEMBERS, TABLES};
+use crate::shards::{Services, Shards};
 use crate::wire::{Datagram, Kind, KvEntries, Message, Swim, Trust};
 use unconfirmed::Unconfirmed;
 use upper::CachedUpperLayers;
@@ -244,6 +245,7 @@ impl Subsystems {
         self.drain(cx);
         if self.siblings.next_wake().is_some_and(|at| at <= cx.now) {
             self.siblings.change().on_tick(self.membership.peers(), cx);
+            self.follow_shards(Shards::on_tick, cx);
         }
         while let Some(slot) = self.unconfirmed.pop_due(cx.now) {
             let messages = if slot == Slot::SeenSet { self.siblings.get().broadcast.blocked() } else { 0 };
@@ -272,6 +274,9 @@ impl Subsystems {
             siblings.change().follow_leader(true, membership.peers(), cx);
         }
         let siblings = siblings.change();
+        if let Command::Write(writes) | Command::WriteIfChanged(writes) = &command {
+            siblings.shards.must_not_own_keys(writes)?;
+        }
         let is_leaving = siblings.is_leaving();
         let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = siblings;
         match command {
@@ -281,7 +286,9 @@ impl Subsystems {
             {
                 membership.join_later(&seeds)
             }
-            Command::Join { .. } | Command::Lock(_) | Command::LockFor { .. } if is_leaving => {
+            Command::Join { .. } | Command::Lock(_) | Command::LockFor { .. } | Command::OpenShards(_)
+                if is_leaving =>
+            {
                 Err(Rejected::Leaving)
             }
             Command::Join { seeds } => {
@@ -349,7 +356,20 @@ impl Subsystems {
                 quorum.rosters.must_grant_leases()?;
                 Ok(siblings.locks_mut(cx).list(from, skip, membership.peers(), cx))
             }
-            Command::Unlock(name) => Ok(siblings.locks_mut(cx).unlock(&name, membership.peers(), cx)),
+            Command::Unlock(name) => {
+                siblings.shards.must_not_own_lock(&name)?;
+                siblings.locks_mut(cx).unlock_all(&[name], membership.peers(), cx);
+                Ok(Answer::Done)
+            }
+            Command::OpenShards(options) => {
+                let (shards, services) = siblings.shard_services(membership, cx);
+                shards.open(options, &services, cx)
+            }
+            Command::ReleaseShard { set, shard, token } => {
+                let (shards, mut services) = siblings.shard_services(membership, cx);
+                Ok(shards.release(&set, shard, token, &mut services, cx))
+            }
+            Command::CloseShards(set) => Ok(siblings.shards.close(&set, cx)),
             Command::NameVoters(voters) => quorum.name_voters(&voters),
             Command::Discovery(report) => {
                 let answer = membership.on_discovery(report, cx);
@@ -425,10 +445,12 @@ impl Subsystems {
         if store.has_to_send() || kv.has_to_send() || broadcast.has_arrived() {
             self.exchange_parcels(cx);
         }
-        let UpperLayers { broadcast, store, kv, queries, .. } = self.siblings.change();
+        let UpperLayers { broadcast, queries, .. } = self.siblings.change();
         while let Some((id, age, bytes)) = broadcast.next_question() {
             queries.on_question(id, age, &bytes, self.membership.peers(), cx);
         }
+        self.follow_shards(Shards::follow, cx);
+        let UpperLayers { broadcast, store, kv, .. } = self.siblings.change();
         if store.has_changes() {
             store.tell_changes(cx);
         }
@@ -452,6 +474,13 @@ impl Subsystems {
             drop(self.leave_at_once(within, cx));
         }
         self.drain(cx);
+    }
+
+    fn follow_shards(&mut self, call: fn(&mut Shards, &mut Services<'_>, &mut Ctx<'_>), cx: &mut Ctx<'_>) {
+        if !self.siblings.get().shards.is_idle() {
+            let (shards, mut services) = self.siblings.change().shard_services(&self.membership, cx);
+            call(shards, &mut services, cx);
+        }
     }
 
     fn follow_election(&mut self, cx: &mut Ctx<'_>) {

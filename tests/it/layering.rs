@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 /// The modules of `core/src`, the lowest first.
-const ORDER: [&str; 18] = [
+const ORDER: [&str; 20] = [
     "base",
     "status",
     "wire",
@@ -26,6 +26,8 @@ const ORDER: [&str; 18] = [
     "kv",
     "election",
     "locks",
+    "placement",
+    "shards",
 ];
 /// What holds the machines together, above all of them.
 const TOP: [&str; 4] = ["subsystems", "node", "explain", "readiness"];

@@ -15,6 +15,8 @@ pub(super) struct LockRequest {
     /// When the program has asked for the name.
     requested_at: Time,
     pub(super) ttl: Duration,
+    /// Whether a shard set has made the request. The application is then not notified of it.
+    pub(super) is_internal: bool,
     /// `None` once it has given the name up, until the leader has confirmed that.
     pub(super) state: Option<LockState>,
     /// Until when it holds the name, has time to stop its work, or repeats its unlock.
@@ -67,6 +69,7 @@ impl LockRequest {
         Self {
             requested_at: *last,
             ttl,
+            is_internal: false,
             state,
             until: Time::MAX,
             asked: None,

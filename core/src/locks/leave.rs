@@ -10,7 +10,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::counters::Reservation;
-use super::{LockState, Locks, Timer, notify_lost};
+use super::{LockState, Locks, Timer};
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::Peers;
@@ -71,7 +71,7 @@ impl Locks {
         for (name, own) in &mut self.own {
             own.released = None;
             if let Some(LockState::Held { token }) = own.state {
-                notify_lost(name, token, cx);
+                self.changes.report(name, own, LockState::Lost { token }, cx);
                 own.stop(token, cx.now + own.ttl / 3);
                 self.deadlines.arm_by(Timer::End, own.ends(), cx.now);
             }

@@ -86,17 +86,20 @@ impl<'a> View<'a> {
     /// Returns the locks that the application has released, and that the node is still confirming with the leader.
     /// See [`Command::Unlock`](crate::Command::Unlock).
     pub fn releasing(self) -> impl Iterator<Item = &'a str> {
-        let releasing =
-            self.locks.own.iter().filter(|(_, own)| own.released.is_some() && own.state.is_none());
+        let releasing = self
+            .locks
+            .own
+            .iter()
+            .filter(|(_, own)| own.released.is_some() && own.state.is_none() && !own.is_internal);
         releasing.map(|(name, _)| name.as_str())
     }
 
-    /// Returns the locks that this node holds or is waiting for.
+    /// Returns the locks that this node holds or is waiting for, except those of its shard sets.
     pub fn own(self) -> impl Iterator<Item = (&'a str, LockState)> {
         self.locks
             .own
             .iter()
-            .filter(|(_, own)| !own.is_stopping())
+            .filter(|(_, own)| !own.is_stopping() && !own.is_internal)
             .filter_map(|(name, own)| Some((name.as_str(), own.state?)))
     }
 }

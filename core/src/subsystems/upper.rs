@@ -19,10 +19,11 @@ use crate::election::Election;
 use crate::error::{ConfigError, Rejected};
 use crate::kv::Kv;
 use crate::locks::Locks;
-use crate::membership::Peers;
+use crate::membership::{Membership, Peers};
 use crate::query::Queries;
 use crate::quorum::Quorum;
 use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Partner, TABLES};
+use crate::shards::{Services, Shards};
 use crate::store::Store;
 use crate::wire::{KvSummary, LeaseTrailer, Message};
 
@@ -35,6 +36,7 @@ pub(crate) struct UpperLayers {
     pub(crate) queries: Queries,
     pub(crate) quorum: Quorum,
     pub(crate) election: Election,
+    pub(crate) shards: Shards,
     /// Private, so that every change passes through [`UpperLayers::locks_mut`].
     locks: Locks,
     /// False if this node imitates a release without lock summaries and TTLs.
@@ -70,6 +72,7 @@ impl CachedUpperLayers {
             queries: Queries::new(boot),
             quorum: Quorum::new(boot, &config.cluster)?,
             election: Election::new(boot, epoch, config, now)?,
+            shards: Shards::default(),
             locks: Locks::new(boot),
             has_summaries: true,
         };
@@ -103,6 +106,7 @@ impl CachedUpperLayers {
         quorum.check();
         election.check();
         locks.check();
+        self.siblings.shards.check();
         assert!(self.rest.is_none() || self.rest == self.siblings.rest(config), "who rests does not change");
     }
 
@@ -139,6 +143,7 @@ impl UpperLayers {
         // With a roster or an election they look at the members after each event.
         let rests = !quorum.has_roster()
             && !quorum.is_bootstrapping()
+            && self.shards.is_idle()
             && config.election.mode == ElectionMode::Off
             && broadcast.rests()
             && store.rests()
@@ -149,7 +154,7 @@ impl UpperLayers {
     fn next_wake(&self) -> Option<Time> {
         let tables = soonest(self.store.next_wake(), self.kv.next_wake());
         let messages = soonest(self.broadcast.next_wake(), self.queries.next_wake());
-        soonest(soonest(messages, tables), self.next_vote())
+        soonest(soonest(messages, tables), soonest(self.shards.next_wake(), self.next_vote()))
     }
 
     /// The time at which the quorum or the election has something to do.
@@ -235,6 +240,18 @@ impl UpperLayers {
         &mut self.locks
     }
 
+    /// Returns the shard sets and the subsystems that they use, with the locks checked against the clock.
+    pub(super) fn shard_services<'a>(
+        &'a mut self,
+        membership: &'a Membership,
+        cx: &mut Ctx<'_>,
+    ) -> (&'a mut Shards, Services<'a>) {
+        self.locks_mut(cx);
+        let Self { shards, quorum, store, locks, .. } = self;
+        let has_leader = locks.knows_leader() && quorum.rosters.must_grant_leases().is_ok();
+        (shards, Services { membership, quorum, store, locks, has_leader })
+    }
+
     /// The token of this node's lease, if it has one now. A bully leader has no lease.
     fn lease(&self, cx: &Ctx<'_>) -> Option<u64> {
         self.election.leads(cx.config, cx.now).filter(|_| cx.config.election.mode == ElectionMode::Lease)
@@ -247,6 +264,7 @@ impl UpperLayers {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
+        self.shards.must_not_own_lock(name)?;
         self.quorum.must_take_locks(peers, cx)?;
         self.locks_mut(cx).lock(name, ttl, peers, cx)
     }
@@ -255,7 +273,7 @@ impl UpperLayers {
     /// locks to the election, and the voters' acknowledgement back (rule E24).
     pub(super) fn follow_leader(&mut self, is_needed: bool, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let lease = self.lease(cx);
-        if is_needed || lease.is_some() || !self.locks.is_idle() {
+        if is_needed || lease.is_some() || !self.locks.is_idle() || !self.shards.is_idle() {
             let leader = self.election.leader(peers, cx);
             self.locks.follow(lease, || self.election.take_inherited(), cx);
             self.locks.follow_leader(leader, peers, cx);

@@ -1,0 +1,129 @@
+//! The record that each participant of a shard set publishes in its member map, and the names of keys and locks.
+//!
+//! ```text
+//! format u8  boot u64  count u16  weight u16  (shard u16)…      (big-endian; the top bit marks a wait)
+//! ```
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::id::{MemberState, NodeId};
+use crate::base::limits::SHARDS_MAX;
+use crate::membership::Membership;
+use crate::store::Maps;
+
+/// A record with another format is ignored.
+const FORMAT: u8 = 1;
+const WAITS: u16 = 0x8000;
+const KEY_PREFIX: &str = "bruit.shards/";
+const LOCK_PREFIX: &str = "bruit.";
+
+pub(super) fn key(set: &str) -> String {
+    format!("{KEY_PREFIX}{set}")
+}
+
+pub(super) fn set_of_key(key: &str) -> Option<&str> {
+    key.strip_prefix(KEY_PREFIX)
+}
+
+pub(super) fn lock(set: &str, shard: u16) -> String {
+    format!("{LOCK_PREFIX}{set}/{shard}")
+}
+
+pub(super) fn parse_lock(lock: &str) -> Option<(&str, u16)> {
+    let (set, shard) = lock.strip_prefix(LOCK_PREFIX)?.rsplit_once('/')?;
+    Some((set, shard.parse().ok()?))
+}
+
+pub(super) fn set_of_lock(lock: &str) -> Option<&str> {
+    parse_lock(lock).map(|(set, _)| set)
+}
+
+/// A member that has opened a shard set, as its member map describes it. This can lag behind the locks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Participant {
+    /// The id of the member.
+    pub id: NodeId,
+    /// The state of the member in the local view. A member that is Down may still hold the locks of its shards.
+    pub state: MemberState,
+    /// The number of shards with which the member has opened the set.
+    pub count: u16,
+    /// The weight of the member; 0 if it is draining.
+    pub weight: u16,
+    /// The shards that the member owns, in ascending order.
+    pub owned: Vec<u16>,
+    /// The shards for which the member is queued behind their owners, in ascending order.
+    pub awaited: Vec<u16>,
+}
+
+impl Participant {
+    /// Returns the shard of a key, according to this member's number of shards.
+    #[must_use]
+    pub fn shard_of(&self, key: impl AsRef<[u8]>) -> u16 {
+        crate::placement::shard_of(key.as_ref(), self.count)
+    }
+
+    pub(super) fn encode(&self, boot: u64) -> Vec<u8> {
+        let mut entries: Vec<(u16, u16)> = self.owned.iter().map(|shard| (*shard, 0)).collect();
+        entries.extend(self.awaited.iter().map(|shard| (*shard, WAITS)));
+        entries.sort_unstable();
+        let numbers =
+            [self.count, self.weight].into_iter().chain(entries.iter().map(|(shard, flag)| shard | flag));
+        [FORMAT].into_iter().chain(boot.to_be_bytes()).chain(numbers.flat_map(u16::to_be_bytes)).collect()
+    }
+
+    /// Returns `None` for a record of another format or of another process than `boot`.
+    fn decode(id: NodeId, state: MemberState, boot: u64, bytes: &[u8]) -> Option<Self> {
+        let rest = bytes.strip_prefix(&[FORMAT])?.strip_prefix(&boot.to_be_bytes())?;
+        let mut numbers = rest.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+        let count = numbers.next().filter(|count| (1..=SHARDS_MAX).contains(&usize::from(*count)))?;
+        let mut record =
+            Self { id, state, count, weight: numbers.next()?, owned: Vec::new(), awaited: Vec::new() };
+        for entry in numbers.take(count.into()).filter(|entry| entry & !WAITS < count) {
+            let list = if entry & WAITS == 0 { &mut record.owned } else { &mut record.awaited };
+            list.push(entry & !WAITS);
+        }
+        Some(record)
+    }
+}
+
+/// The records of the current processes of all members that have not left, ordered by id.
+pub(crate) fn participants(set: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Participant> {
+    let key = key(set);
+    let members = membership.members.members().filter(|member| member.state != MemberState::Left);
+    let records = members.filter_map(|member| {
+        Participant::decode(member.id, member.state, member.boot, &maps.get(member.id, &key)?.bytes)
+    });
+    records.collect()
+}
+
+/// The names of the sets that have a participant, in ascending order.
+pub(crate) fn set_names<'a>(maps: Maps<'a>, membership: &Membership) -> Vec<&'a str> {
+    let names = maps.keys(KEY_PREFIX).into_iter().filter_map(set_of_key);
+    names.filter(|name| !participants(name, maps, membership).is_empty()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_has_fixed_bytes_and_belongs_to_one_process() {
+        let (id, state) = (NodeId(1), MemberState::Alive);
+        let record = Participant { id, state, count: 64, weight: 2, owned: vec![1, 9], awaited: vec![3] };
+        let bytes = record.encode(7);
+        assert_eq!(bytes, [1, 0, 0, 0, 0, 0, 0, 0, 7, 0, 64, 0, 2, 0, 1, 0x80, 3, 0, 9]);
+        assert_eq!(Participant::decode(id, state, 8, &bytes), None);
+        let beyond_the_count = [&bytes[..], &[0, 64]].concat();
+        assert_eq!(Participant::decode(id, state, 7, &beyond_the_count), Some(record));
+    }
+
+    #[test]
+    fn a_set_name_may_contain_a_slash() {
+        assert_eq!(parse_lock(&lock("a/1", 2)), Some(("a/1", 2)));
+    }
+}

@@ -1,0 +1,183 @@
+//! One open shard set: the state of each shard whose lock this member has requested.
+//!
+//! ```text
+//! Waiting ── lock granted ─► Owned ── must move ─► Releasing ── released, or overdue ─► Stopping ─► unlocked
+//!                              └────────── lock expired ─┴────────────────────────────────►┘
+//! ```
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Services, ShardChange, ShardSet, ShardsState, record};
+use crate::api::action::Notice;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::config::Config;
+use crate::context::Ctx;
+use crate::locks::LockState;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Shard {
+    /// Queued behind `owner`. The request is confirmed once the leader has named that member as the holder.
+    Waiting {
+        owner: Option<NodeId>,
+        is_confirmed: bool,
+    },
+    Owned {
+        token: u64,
+    },
+    /// The application must release the shard by this time.
+    Releasing {
+        token: u64,
+        until: Time,
+    },
+    /// The work may still be stopping until this time. Any lock command would free the lock, so none is given
+    /// before (rule H2).
+    Stopping {
+        token: u64,
+        until: Time,
+        is_held: bool,
+    },
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct OpenSet {
+    pub(super) options: ShardSet,
+    pub(super) shards: BTreeMap<u16, Shard>,
+    /// The member to which requests for each shard should be sent, or [`NodeId::NOBODY`].
+    pub(super) routes: Vec<NodeId>,
+    /// Since when each shard without an owner has had none.
+    pub(super) unowned_since: BTreeMap<u16, Time>,
+    /// The state that was last reported.
+    pub(super) state: Option<ShardsState>,
+    /// When this member first knew a leader, and whether it has started to request shards.
+    pub(super) leader_since: Option<Time>,
+    pub(super) has_started: bool,
+    /// When the set was opened or a lock was lost. `rebalance_after` counts from then.
+    pub(super) unsettled_at: Time,
+    pub(super) draining_since: Option<Time>,
+    pub(super) is_closing: bool,
+    /// The longest TTL with which a lock of the set was requested.
+    pub(super) longest_ttl: Duration,
+    pub(super) last_review: Time,
+    pub(super) next_review: Option<Time>,
+}
+
+impl OpenSet {
+    pub(super) fn new(options: ShardSet, cx: &Ctx<'_>) -> Self {
+        let mut set = Self {
+            shards: BTreeMap::new(),
+            routes: alloc::vec![NodeId::NOBODY; options.count.into()],
+            unowned_since: BTreeMap::new(),
+            state: None,
+            leader_since: None,
+            has_started: false,
+            unsettled_at: cx.now,
+            draining_since: None,
+            is_closing: false,
+            longest_ttl: Duration::ZERO,
+            last_review: Time::ZERO,
+            next_review: None,
+            options,
+        };
+        set.review_soon(cx);
+        set
+    }
+
+    /// Changes the settings, and cancels a close.
+    pub(super) fn change(&mut self, options: ShardSet, cx: &Ctx<'_>) {
+        // Until the next review, a former `Drained` must not be taken for the result of the new weight.
+        if options.weight > 0 {
+            self.draining_since = None;
+            self.state =
+                self.state.filter(|state| !matches!(state, ShardsState::Draining | ShardsState::Drained));
+        }
+        (self.options, self.is_closing) = (options, false);
+        self.review_soon(cx);
+    }
+
+    pub(super) fn close(&mut self, cx: &Ctx<'_>) {
+        (self.options.weight, self.is_closing) = (0, true);
+        self.review_soon(cx);
+    }
+
+    pub(super) fn ttl(&self, config: &Config) -> Duration {
+        self.options.ttl.unwrap_or_else(|| config.election.lock_ttl())
+    }
+
+    /// Schedules a review. Reviews, and so writes of the record, are at least 1/250 of a lease apart.
+    pub(super) fn review_soon(&mut self, cx: &Ctx<'_>) {
+        self.review_by(self.last_review + cx.config.election.lease / 250, cx.now);
+    }
+
+    pub(super) fn review_by(&mut self, at: Time, now: Time) {
+        let at = at.max(now + Duration::from_nanos(1)).min(self.next_review.unwrap_or(Time::MAX));
+        self.next_review = Some(at).filter(|at| *at < Time::MAX);
+    }
+
+    /// Handles the end of the application's work on a shard. A token of an earlier ownership is ignored.
+    pub(super) fn release(&mut self, number: u16, released: u64, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
+        match self.shards.get(&number).copied() {
+            // Nobody has asked for it, so this member will get the shard again. The delay is a backoff.
+            Some(Shard::Owned { token }) if token == released => {
+                let until = cx.now + cx.config.election.lease / 5;
+                self.shards.insert(number, Shard::Stopping { token, until, is_held: true });
+            }
+            Some(Shard::Releasing { token, .. } | Shard::Stopping { token, .. }) if token == released => {
+                self.unlock(&[number], with, cx);
+            }
+            Some(_) | None => return,
+        }
+        self.review_soon(cx);
+    }
+
+    /// Releases the locks of these shards, or withdraws the requests for them.
+    pub(super) fn unlock(&mut self, numbers: &[u16], with: &mut Services<'_>, cx: &mut Ctx<'_>) {
+        numbers.iter().for_each(|number| _ = self.shards.remove(number));
+        let names: Vec<_> = numbers.iter().map(|number| record::lock(&self.options.name, *number)).collect();
+        with.locks.unlock_all(&names, with.membership.peers(), cx);
+    }
+
+    pub(super) fn on_lock(&mut self, number: u16, state: LockState, cx: &mut Ctx<'_>) {
+        let Some(shard) = self.shards.get(&number).copied() else { return };
+        let next = match (shard, state) {
+            (Shard::Waiting { owner, .. }, LockState::Waiting { holder }) => {
+                Shard::Waiting { owner, is_confirmed: holder.is_some() && holder == owner }
+            }
+            (Shard::Waiting { .. }, LockState::Held { token }) => {
+                self.notify(number, ShardChange::Gained { token }, cx);
+                Shard::Owned { token }
+            }
+            (Shard::Owned { token } | Shard::Releasing { token, .. }, LockState::Lost { .. }) => {
+                self.unsettled_at = cx.now;
+                self.notify(number, ShardChange::Lost { token }, cx);
+                Shard::Stopping { token, until: cx.now + self.time_to_stop(), is_held: false }
+            }
+            (Shard::Stopping { token, until, .. }, LockState::Lost { .. }) => {
+                Shard::Stopping { token, until, is_held: false }
+            }
+            _ => shard,
+        };
+        self.shards.insert(number, next);
+        self.review_soon(cx);
+    }
+
+    /// A third of the TTL. The TTL of the set may have changed since a lock was requested.
+    pub(super) fn time_to_stop(&self) -> Duration {
+        self.longest_ttl / 3
+    }
+
+    pub(super) fn notify(&self, shard: u16, change: ShardChange, cx: &mut Ctx<'_>) {
+        cx.out.notify(Notice::Shard { set: self.options.name.clone().into(), shard, change });
+    }
+
+    /// Reports the state if it has changed.
+    pub(super) fn report(&mut self, state: ShardsState, cx: &mut Ctx<'_>) {
+        if self.state.replace(state) != Some(state) {
+            cx.out.notify(Notice::Shards { set: self.options.name.clone().into(), state });
+        }
+    }
+}
