@@ -27,6 +27,7 @@ mod nodes;
 mod quorum;
 mod scene;
 mod seal;
+mod shards;
 mod simulator;
 mod steady;
 mod store;
@@ -53,6 +54,7 @@ use membership::{
 use messages::Messages;
 use quorum::{Lives, MajorityOnly, RosterNotices, Votes};
 use seal::{KeyMismatch, KeyringConvergence, ReplaySafety, Sealed, Secret};
+use shards::{Balance, FewMoves, OneOwner, ShardTokens, TimeToFinish};
 use simulator::{Bookkeeping, Causality, Codec, Conservation, SendRate, Silence};
 use store::{Copies, CurrentMaps, MapValidity, Watched};
 use world::World;
@@ -70,7 +72,7 @@ type BoxedCheck = Box<dyn for<'a> Check<CheckContext<'a>>>;
 
 /// All checks in the order in which they run. Those of the simulator come first, because an error of the simulator
 /// explains every other violation.
-const TABLE: [Row; 60] = [
+const TABLE: [Row; 65] = [
     ("CS2", "every datagram is accounted for", new::<Conservation>),
     ("CS3", "no datagram arrives too early", new::<Causality>),
     ("CS5", "a stopped process does nothing", new::<Silence>),
@@ -126,6 +128,11 @@ const TABLE: [Row; 60] = [
     ("CE7", "a lock holder has time to stop", new::<TimeToStop>),
     ("CE8", "leases and locks work under load", new::<LockProgress>),
     ("CE9", "a hand-over delays no unused lock", new::<Handover>),
+    ("CH1", "a shard has one owner at a time", new::<OneOwner>),
+    ("CH2", "shard fencing tokens increase", new::<ShardTokens>),
+    ("CH3", "a shard's owner has time to stop", new::<TimeToFinish>),
+    ("CH4", "shards end up owned and balanced", new::<Balance>),
+    ("CH5", "no more shards move than must", new::<FewMoves>),
     ("CF1", "encrypted members send no plaintext", new::<Sealed>),
     ("CF2", "encryption keys never leak", new::<Secret>),
     ("CF3", "a new key reaches all members", new::<KeyringConvergence>),

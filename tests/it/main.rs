@@ -29,6 +29,7 @@ mod released;
 mod rotation;
 mod sealed;
 mod settings;
+mod shards;
 mod store;
 mod support;
 mod sweep;

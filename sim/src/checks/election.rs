@@ -11,7 +11,7 @@ mod tokens;
 pub(super) use exclusion::Exclusion;
 pub(super) use handover::Handover;
 pub(super) use leaders::Leaders;
-pub(super) use locks::{Holders, LockLiveness, LockTokens};
+pub(super) use locks::{Holders, LockLiveness, LockTokens, are_judged};
 pub(super) use progress::LockProgress;
 pub(super) use stop::TimeToStop;
 pub(super) use tokens::Tokens;
@@ -22,17 +22,17 @@ use super::scene::CheckContext;
 use crate::base::Index;
 
 /// The fencing token of a process that leads now, by its own clock.
-fn token(index: Index, scene: &CheckContext<'_>) -> Option<u64> {
+pub(super) fn token(index: Index, scene: &CheckContext<'_>) -> Option<u64> {
     scene.node(index)?.election().token(scene.nodes.local_now(index))
 }
 
 /// The life of the roster that a process follows. A member that knows nothing of lives names none.
-fn life(index: Index, scene: &CheckContext<'_>) -> Life {
+pub(super) fn life(index: Index, scene: &CheckContext<'_>) -> Life {
     scene.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
 }
 
 #[cfg(test)]
-mod fixture {
+pub(super) mod fixture {
     use core::time::Duration;
 
     use bruit_core::quorum::{Roster, RosterChange, Seat};
@@ -40,19 +40,24 @@ mod fixture {
 
     use crate::checks::fixture::{config, node};
 
-    pub(super) fn leased() -> Config {
+    pub(in crate::checks) fn leased() -> Config {
         let mut config = config();
         config.election.mode = ElectionMode::Lease;
         config
     }
 
     /// A node that runs alone, with a lease that it has granted to itself, and a time after this one at which it has it.
-    pub(super) fn leader(id: u64, after: Duration) -> (Node, Duration) {
+    pub(in crate::checks) fn leader(id: u64, after: Duration) -> (Node, Duration) {
         leader_from(id, 1, Duration::ZERO, after)
     }
 
     /// The same for a node with this epoch that joins at `start`.
-    pub(super) fn leader_from(id: u64, epoch: u64, start: Duration, after: Duration) -> (Node, Duration) {
+    pub(in crate::checks) fn leader_from(
+        id: u64,
+        epoch: u64,
+        start: Duration,
+        after: Duration,
+    ) -> (Node, Duration) {
         let mut node = node(id, epoch, leased());
         let nodes = [(NodeId(id), Seat::voter(format!("n{id}")))].into();
         let roster = Roster { nodes, ..Roster::default() };

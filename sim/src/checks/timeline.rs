@@ -4,6 +4,7 @@ use core::fmt;
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
+use bruit_core::shards::ShardChange;
 use bruit_core::{Command, Member, MemberChange, Notice, Time, Write, wire};
 
 use crate::base::Index;
@@ -200,6 +201,12 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
             (detail >= Detail::Notices).then(|| format!("waits for the lock {name:?}"))
         }
         Notice::Lock { name, state: LockState::Lost { .. } } => Some(format!("has lost the lock {name:?}")),
+        Notice::Shard { set, shard, change } => Some(match change {
+            ShardChange::Gained { token } => format!("gains shard {shard} of {set:?}, with token {token}"),
+            ShardChange::Release { .. } => format!("must release shard {shard} of {set:?}"),
+            ShardChange::Lost { .. } | _ => format!("has lost shard {shard} of {set:?}"),
+        }),
+        Notice::Shards { set, state } => Some(format!("shard set {set:?}: {state}")),
         Notice::KvChanged => (detail >= Detail::Notices).then(|| "sees the KV store change".into()),
         Notice::Leadership(Leadership::Leading { token }) => Some(format!("leads, with token {token}")),
         Notice::Leadership(Leadership::Following { leader, .. }) => Some(format!("follows {leader}")),
@@ -254,6 +261,12 @@ fn describe_command(command: &Command) -> String {
     }
     if let Command::LockFor { name, ttl } = command {
         return format!("lock {name:?} with a TTL of {ttl:?}");
+    }
+    if let Command::OpenShards(set) = command {
+        return format!("open {} shards of {:?}, with weight {}", set.count, set.name, set.weight);
+    }
+    if let Command::ReleaseShard { set, shard, .. } = command {
+        return format!("release shard {shard} of {set:?}");
     }
     if let Command::NameVoters(_) = command {
         return "name the voters".to_owned();

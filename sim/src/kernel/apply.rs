@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use bruit_core::quorum::{Roster, RosterChange, Rule, Seat};
+use bruit_core::shards::ShardSet;
 use bruit_core::{Broadcast, Command, Expect, Query, Time, Write};
 
 use super::check::Violation;
@@ -123,6 +124,11 @@ impl<P: Process> Sim<P> {
                 self.is_new_cluster = true;
                 Ok(())
             }
+            Op::OpenShards { name, count, min_members, ttl } => {
+                let set = ShardSet::new(name, count).min_members(min_members);
+                self.open_shards(ttl.into_iter().fold(set, ShardSet::ttl))
+            }
+            Op::ShardWeight { node, weight } => self.set_shard_weight(node, weight),
             Op::HandOver { leaves, lasts } => self.hand_over(leaves, lasts),
             Op::KeyFile { node, keys, unsealed } => self.set_key_file(node, &keys, unsealed),
             Op::Rotate { node, now } => self.rotate_keys(node, now),

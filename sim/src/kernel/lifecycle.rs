@@ -151,7 +151,8 @@ impl<P: Process> Sim<P> {
         if is_idle && may_vote && self.is_new_cluster && self.cluster.now == Time::ZERO {
             self.command(index, Command::NewCluster)?;
         }
-        self.command(index, Command::Join { seeds })
+        self.command(index, Command::Join { seeds })?;
+        self.set_shard_weight(index, 1)
     }
 
     pub(super) fn name_voters(&mut self, index: Index) -> Result<(), Violation> {

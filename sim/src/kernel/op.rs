@@ -553,6 +553,27 @@ pub enum Op {
     /// Makes about half of all process starts vote and lead like version 0.1.1, which has no lock summaries and
     /// ignores the TTL of a lock. It applies to the whole run.
     Downgrades,
+    /// Makes every process open a shard set, now and at each later start. The simulator acts as the application:
+    /// it releases a shard within 100 ms of the request, and a lost one within its time to stop.
+    OpenShards {
+        /// The name of the set.
+        name: String,
+        /// The number of shards.
+        count: u16,
+        /// How many members must have opened the set before the first shard is assigned.
+        #[serde(default = "one")]
+        min_members: u32,
+        /// The time to live of the shards' locks. The default is three leases.
+        #[serde(default, with = "crate::base::span::option", skip_serializing_if = "Option::is_none")]
+        ttl: Option<Duration>,
+    },
+    /// Changes a member's weight in all its shard sets, until it restarts. Weight 0 drains it.
+    ShardWeight {
+        /// The member.
+        node: Index,
+        /// The new weight.
+        weight: u16,
+    },
 }
 
 const fn first_network() -> u8 {

@@ -49,6 +49,8 @@ pub struct Sim<P> {
     pub(crate) voters: u32,
     /// Whether the processes that start at time 0 are told that the cluster is new. With named voters, only these are.
     pub(crate) is_new_cluster: bool,
+    /// The shard sets that each process opens when it starts.
+    pub(super) shard_sets: Vec<bruit_core::shards::ShardSet>,
     pub(super) applied: Applied,
     /// The number of payloads made up so far.
     pub(super) serial: u64,
@@ -86,6 +88,7 @@ impl<P: Process + Clone> Clone for Sim<P> {
             answers: self.answers.clone(),
             epochs: self.epochs,
             voters: self.voters,
+            shard_sets: self.shard_sets.clone(),
             is_new_cluster: self.is_new_cluster,
             applied: self.applied.clone(),
             serial: self.serial,
@@ -117,6 +120,7 @@ impl<P: Process> Sim<P> {
             answers: Streams::new(seed, Purpose::Answers),
             epochs: Epochs::Boots,
             voters: 0,
+            shard_sets: Vec::new(),
             is_new_cluster: false,
             applied: Applied::default(),
             serial: 0,

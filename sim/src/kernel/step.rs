@@ -218,6 +218,9 @@ impl<P: Process> Sim<P> {
         if !self.engine.asked.is_empty() {
             self.answer_questions(index);
         }
+        if !self.engine.shard_changes.is_empty() {
+            self.finish_shards(index);
+        }
         if !self.engine.queried.is_empty() {
             self.respond(index);
         }

@@ -36,6 +36,8 @@ pub(crate) struct Engine {
     pub(crate) accepted: bool,
     /// The members about whose admission the node has asked in the present input.
     pub(crate) asked: Vec<NodeId>,
+    /// The changes of shards that the node has reported in the present input.
+    pub(crate) shard_changes: Vec<(String, u16, bruit_core::shards::ShardChange)>,
     /// The queries that the node was shown in the present input.
     pub(crate) queried: Vec<MessageId>,
     /// What was sent in the present input to those who speak in the name of others.
@@ -151,6 +153,7 @@ impl Engine {
             filter: None,
             accepted: false,
             asked: Vec::new(),
+            shard_changes: Vec::new(),
             queried: Vec::new(),
             stolen: Vec::new(),
             outbox: None,

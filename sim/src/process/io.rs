@@ -218,6 +218,9 @@ impl Io<'_> {
         if let Notice::AdmissionAsked { id } = notice {
             self.engine.asked.push(*id);
         }
+        if let Notice::Shard { set, shard, change } = notice {
+            self.engine.shard_changes.push((set.to_string(), *shard, *change));
+        }
         if let Notice::Query { id, .. } = notice {
             self.engine.queried.push(*id);
         }

@@ -101,6 +101,7 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::Request { node, .. }
         | Op::Thief { node, .. }
         | Op::ToggleLock { node, .. }
+        | Op::ShardWeight { node, .. }
         | Op::Expect { that: Assertion::Holds { node, .. } | Assertion::Leads(node), .. }
         | Op::Replace { former: node }
         | Op::Spawn { through: Some(node), .. }
@@ -136,6 +137,7 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::NewCluster
         | Op::HandOver { .. }
         | Op::Downgrades
+        | Op::OpenShards { .. }
         | Op::NameVoters { .. }
         | Op::Expect { .. }
         | Op::KeyFile { node: None, .. }

@@ -4,6 +4,7 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use bruit_core::shards::ShardSet;
 use bruit_core::{
     Answer, Broadcast, Command, Event, MessageId, Node, NodeId, Notice, Rejected, Time, Version, Write,
 };
@@ -164,6 +165,29 @@ impl Context<'_> {
     #[doc(alias = "fencing token")]
     pub fn token(&self, name: &str) -> Option<u64> {
         self.node.locks().token(name, self.now)
+    }
+
+    /// Opens a shard set, or changes its settings. [`Notice::Shard`] reports the shards that this member gains,
+    /// must release or has lost. The test needs [`voters`](crate::testing::Test::voters).
+    ///
+    /// # Errors
+    /// Fails if the set exceeds a limit, or is already open with a different number of shards.
+    pub fn open_shards(&mut self, set: ShardSet) -> Result<(), Rejected> {
+        self.command(Command::OpenShards(set)).map(drop)
+    }
+
+    /// Declares that the work on a shard has stopped, and hands the shard over. `token` is the token with which the
+    /// shard was gained.
+    pub fn release_shard(&mut self, set: &str, shard: u16, token: u64) {
+        // The node accepts this command at any time.
+        drop(self.command(Command::ReleaseShard { set: set.to_owned(), shard, token }));
+    }
+
+    /// Returns the fencing token if this member should work on the shard now. Call this method before each step
+    /// of the work.
+    #[must_use]
+    pub fn shard_token(&self, set: &str, shard: u16) -> Option<u64> {
+        self.node.shards(set)?.token(shard, self.now)
     }
 
     /// Schedules a call of [`App::wake`] after this time, replacing any earlier timer.

@@ -13,7 +13,7 @@ use crate::kernel::{Check, Happening, Memory, Violation};
 use crate::process::Status;
 
 /// Locks are given out by leases. Two processes of one voter can grant two, and two processes of one member have one lock.
-pub(super) fn are_judged(scene: &CheckContext<'_>) -> bool {
+pub(in crate::checks) fn are_judged(scene: &CheckContext<'_>) -> bool {
     scene.config.election.mode == ElectionMode::Lease && !scene.world.has_twins()
 }
 

@@ -57,6 +57,10 @@ impl MapValidity {
                 continue;
             };
             scene.judges();
+            // A shard set writes its record without a command.
+            if owner == inside.id() && key.starts_with("bruit.shards/") {
+                self.written.insert((owner, key.clone().into_owned(), of_bytes(&value.bytes)));
+            }
             if !self.written.contains(&(owner, key.clone().into_owned(), of_bytes(&value.bytes))) {
                 return Err(scene.violation(node, format!("{owner} never wrote the value of {key}")));
             }

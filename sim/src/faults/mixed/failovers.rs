@@ -1,4 +1,4 @@
-//! The parts of a mixed plan that test locks across changes of the leader (rules E24 and E25).
+//! The parts of a mixed plan that test locks and shards across changes of the leader (rules E24, E25 and H1).
 
 use core::time::Duration;
 
@@ -23,6 +23,9 @@ impl Builder {
         if self.random.chance(500_000) {
             self.act(Duration::ZERO, Op::NewCluster);
         }
+        if self.random.chance(600_000) {
+            self.shards(has_faults);
+        }
         if !has_faults {
             return self.quiet_hand_over();
         }
@@ -31,6 +34,24 @@ impl Builder {
         }
         if self.random.chance(600_000) {
             self.failovers();
+        }
+    }
+
+    /// All members share a shard set, and some change their weights. Without faults, the changes are far enough
+    /// apart for check CH5.
+    fn shards(&mut self, has_faults: bool) {
+        let (count, ttl) = (1 << self.number(1, 6), self.ttl());
+        let count = count - u16::from(self.random.chance(500_000));
+        self.act(Duration::ZERO, Op::OpenShards { name: "work".to_owned(), count, min_members: 1, ttl });
+        for change in 0..if has_faults { self.number(0, 6) } else { 2 } {
+            let at = if has_faults {
+                self.duration(Duration::ZERO, self.plan.safety - Duration::from_millis(1))
+            } else {
+                self.lease() * (8 + change * 2)
+            };
+            let (node, weight) = (self.node(), [0, 0, 1, 2, 5][self.random.position(5)]);
+            self.act(at, Op::ShardWeight { node, weight });
+            self.plan.safety = self.plan.safety.max(at + self.lease() * 2 * u32::from(!has_faults));
         }
     }
 

@@ -42,7 +42,7 @@ impl Op {
     ];
 
     /// The names of the other operations that plans draw.
-    pub(crate) const MORE_NAMES: [&'static str; 21] = [
+    pub(crate) const MORE_NAMES: [&'static str; 23] = [
         "kv",
         "voters",
         "former",
@@ -64,6 +64,8 @@ impl Op {
         "new-cluster",
         "hand-over",
         "downgrades",
+        "open-shards",
+        "shard-weight",
     ];
 
     /// Returns the name of the operation in scenarios and plans.
@@ -129,6 +131,8 @@ impl Op {
             Self::NewCluster => "new-cluster",
             Self::HandOver { .. } => "hand-over",
             Self::Downgrades => "downgrades",
+            Self::OpenShards { .. } => "open-shards",
+            Self::ShardWeight { .. } => "shard-weight",
         }
     }
 
@@ -165,6 +169,7 @@ impl Op {
             | Self::Translate { node, .. }
             | Self::Request { node, .. }
             | Self::ToggleLock { node, .. }
+            | Self::ShardWeight { node, .. }
             | Self::Thief { node, .. } => vec![*node],
             Self::BreakLink { from, to, .. } => vec![*from, *to],
             Self::Every { ops, .. } => ops.iter().flat_map(Self::subjects).collect(),
@@ -195,6 +200,7 @@ impl Op {
             | Self::NewCluster
             | Self::HandOver { .. }
             | Self::Downgrades
+            | Self::OpenShards { .. }
             | Self::TinyLimits => Vec::new(),
         }
     }

@@ -1,0 +1,44 @@
+//! The application of the shard sets that a plan or a scenario opens.
+
+use core::time::Duration;
+
+use bruit_core::Command;
+use bruit_core::shards::{ShardChange, ShardSet};
+
+use super::{Op, Sim, Violation};
+use crate::base::{Index, mix};
+use crate::process::Process;
+
+/// The longest time that the application needs to finish its work on a shard that must move.
+const RELEASES_WITHIN: Duration = Duration::from_millis(100);
+
+impl<P: Process> Sim<P> {
+    pub(super) fn open_shards(&mut self, set: ShardSet) -> Result<(), Violation> {
+        self.shard_sets.retain(|other| other.name != set.name);
+        self.shard_sets.push(set.clone());
+        (0..self.cluster.len())
+            .try_for_each(|index| self.command(Index::new(index), Command::OpenShards(set.clone())))
+    }
+
+    pub(super) fn set_shard_weight(&mut self, index: Index, weight: u16) -> Result<(), Violation> {
+        let mut sets = self.shard_sets.clone().into_iter();
+        sets.try_for_each(|set| self.command(index, Command::OpenShards(set.weight(weight))))
+    }
+
+    /// Schedules the release of the shards that the node has asked for, or has lost, in the present input.
+    pub(super) fn finish_shards(&mut self, node: Index) {
+        for (set, shard, change) in core::mem::take(&mut self.engine.shard_changes) {
+            let options = self.shard_sets.iter().find(|options| options.name == set);
+            let Some((options, inside)) = options.zip(self.cluster.node(node)) else { continue };
+            let ttl = options.ttl.unwrap_or_else(|| inside.config().election.lock_ttl());
+            let (token, longest) = match change {
+                ShardChange::Release { token } => (token, RELEASES_WITHIN),
+                ShardChange::Lost { token } => (token, ttl / 4),
+                ShardChange::Gained { .. } | _ => continue,
+            };
+            let thousandths = u32::try_from(mix(self.seed, token) % 1_000).expect("it is below 1,000");
+            let command = Command::ReleaseShard { set, shard, token };
+            self.schedule(self.cluster.now + longest / 1_000 * thousandths, Op::Command { node, command });
+        }
+    }
+}

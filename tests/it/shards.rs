@@ -1,0 +1,267 @@
+//! Shard sets under every check: how many shards move, how long they have no owner, and what that costs.
+//!
+//! With `--nocapture`, the tests print the figures of `docs/performance.md`.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bruit_core::shards::{ShardChange, ShardsState};
+use bruit_core::{Command, ElectionMode, Node, Notice, Time};
+use bruit_sim::checks::Checks;
+use bruit_sim::{Check, Cluster, Happening, Index, Memory, Op, Spawn, Violation};
+
+use crate::support::{Checked, Lan, ROUND_TRIP, lan, millis, secs};
+
+const SET: &str = "orders";
+/// A release is confirmed and then sent, and the grant follows: four messages of at most 10 ms.
+const GAP_MAX: Duration = millis(40);
+
+/// What has happened since the last [`Workers::take`].
+#[derive(Debug, Default)]
+struct Moves {
+    gained: usize,
+    /// For each move, the time from the release to the next owner.
+    gaps: Vec<Duration>,
+    released: BTreeMap<(String, u16), Time>,
+    bytes_sent: BTreeMap<Index, usize>,
+}
+
+struct Recorder(Arc<Mutex<Moves>>);
+
+impl Check<Cluster<Node>> for Recorder {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Checked {
+        let mut moves = self.0.lock().expect("no panic");
+        if let Happening::Command { command: Command::ReleaseShard { set, shard, .. }, .. } = happening {
+            moves.released.insert((set.clone(), *shard), cluster.now());
+        } else if let Happening::Sent { from, bytes, .. } = happening {
+            *moves.bytes_sent.entry(*from).or_default() += bytes.len();
+        } else if let Happening::Notice {
+            notice: Notice::Shard { set, shard, change: ShardChange::Gained { .. } },
+            ..
+        } = happening
+        {
+            let gap = moves.released.remove(&(set.to_string(), *shard)).map(|at| cluster.now().since(at));
+            moves.gaps.extend(gap);
+            moves.gained += 1;
+        }
+        Ok(())
+    }
+}
+
+struct Workers {
+    lan: Lan,
+    moves: Arc<Mutex<Moves>>,
+}
+
+impl Workers {
+    /// A new cluster with three voters, in which all members have opened these sets and own their shares.
+    fn new(seed: u64, members: u32, sets: &[(&str, u16)], ttl: Option<Duration>) -> Result<Self, Violation> {
+        let mut config = lan();
+        (config.election.mode, config.election.durable) = (ElectionMode::Lease, true);
+        let own = config.clone();
+        let mut lan = Lan::judged(seed, &config, move |_| own.clone(), Checks::new(&config, ROUND_TRIP, 0))?;
+        let moves = Arc::new(Mutex::new(Moves::default()));
+        lan.sim.check(Recorder(Arc::clone(&moves)));
+        lan.sim.apply(Op::NameVoters { voters: 3 })?;
+        lan.sim.apply(Op::NewCluster)?;
+        for &(name, count) in sets {
+            lan.sim.apply(Op::OpenShards { name: name.to_owned(), count, min_members: members, ttl })?;
+        }
+        (0..members)
+            .try_for_each(|_| lan.sim.spawn(Spawn::new().join(bruit_sim::Join::First(3))).map(drop))?;
+        let mut workers = Self { lan, moves };
+        workers.until_balanced(secs(10))?;
+        workers.lan.sim.run_for(secs(11))?;
+        let shards: usize = sets.iter().map(|(_, count)| usize::from(*count)).sum();
+        assert_eq!(workers.take().gained, shards, "each shard is assigned once");
+        Ok(workers)
+    }
+
+    fn take(&self) -> Moves {
+        core::mem::take(&mut self.moves.lock().expect("no panic"))
+    }
+
+    /// Runs until all shards have an owner and the shares are exact. Returns how long that took.
+    #[track_caller]
+    fn until_balanced(&mut self, within: Duration) -> Result<Duration, Violation> {
+        let start = self.lan.sim.now();
+        while !is_balanced(self.lan.sim.cluster()) {
+            assert!(self.lan.sim.now().since(start) < within, "not balanced within {within:?}");
+            self.lan.sim.run_for(millis(50))?;
+        }
+        Ok(self.lan.sim.now().since(start))
+    }
+
+    fn owned(&self, index: Index) -> usize {
+        self.lan.node(index.0).shards(SET).map_or(0, |set| set.owned().count())
+    }
+
+    fn leader(&self) -> Index {
+        self.lan.sim.cluster().leaders().next().expect("a leader")
+    }
+
+    /// Drains a member, and lets it leave and exit.
+    fn stop(&mut self, node: Index) -> Checked {
+        self.lan.sim.apply(Op::ShardWeight { node, weight: 0 })?;
+        let is_drained = |cluster: &Cluster<Node>| {
+            cluster
+                .node(node)
+                .and_then(|node| node.shards(SET))
+                .is_some_and(|set| set.state() == ShardsState::Drained)
+        };
+        self.lan.until(secs(7), is_drained)?;
+        self.lan.sim.command(node, Command::Leave { within: secs(1) })?;
+        self.lan.sim.run_for(millis(300))?;
+        self.lan.sim.crash(node)
+    }
+}
+
+fn is_balanced(cluster: &Cluster<Node>) -> bool {
+    let mut sets = BTreeMap::<_, Vec<_>>::new();
+    for set in cluster.nodes().flat_map(|(_, node)| node.open_shards()).filter(|set| set.options().weight > 0)
+    {
+        sets.entry((&set.options().name, usize::from(set.options().count)))
+            .or_default()
+            .push(set.owned().count());
+    }
+    sets.iter().all(|((_, count), shares)| {
+        let exact = count / shares.len()..=count.div_ceil(shares.len());
+        shares.iter().sum::<usize>() == *count && shares.iter().all(|share| exact.contains(share))
+    })
+}
+
+#[test]
+#[ignore = "long"]
+fn a_join_and_a_drain_move_the_minimum_with_short_gaps() -> Checked {
+    for seed in 0..3 {
+        let mut workers = Workers::new(seed, 6, &[(SET, 64)], None)?;
+        workers.lan.sim.spawn(Spawn::new())?;
+        let joined = workers.until_balanced(millis(11_500))?;
+        let join = workers.take();
+        let (leaving, share) = (workers.leader(), workers.owned(workers.leader()));
+        workers.stop(leaving)?;
+        workers.until_balanced(millis(100))?;
+        let drain = workers.take();
+        assert_eq!((join.gained, drain.gained), (64 / 7, share));
+        let longest = join.gaps.iter().chain(&drain.gaps).max();
+        println!("join after {joined:?}; longest gap {longest:?}");
+        assert!(longest <= Some(&GAP_MAX), "{longest:?}");
+        workers.lan.rest()?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "long"]
+fn a_pause_moves_nothing_and_a_crash_moves_the_share_when_its_locks_expire() -> Checked {
+    for (ttl, expiry) in [(None, millis(20_420)), (Some(secs(9)), millis(12_260))] {
+        let mut workers = Workers::new(1, 6, &[(SET, 64)], ttl)?;
+        workers.lan.sim.pause(Index(4))?;
+        workers.lan.sim.run_for(ttl.unwrap_or(secs(15)) * 2 / 3)?;
+        workers.lan.sim.resume(Index(4), bruit_sim::Release::InboxFirst)?;
+        workers.lan.sim.run_for(secs(20))?;
+        assert_eq!(workers.take().gained, 0);
+        for (node, election) in [(Index(5), secs(0)), (workers.leader(), secs(7))] {
+            let share = workers.owned(node);
+            workers.lan.sim.crash(node)?;
+            // A successor rounds the reservation up to whole leases.
+            let expiry = if election.is_zero() {
+                expiry
+            } else {
+                millis(5_110) * (1 + expiry.as_secs() as u32 / 5).min(4)
+            };
+            let took = workers.until_balanced(election + expiry + secs(1))?;
+            println!("TTL {ttl:?}, election {election:?}: balanced {took:?} after the crash");
+            assert_eq!(workers.take().gained, share);
+        }
+    }
+    Ok(())
+}
+
+/// Restarts all members one after the other. Returns the moves per shard, and the gaps in ascending order.
+fn rolling_restart(seed: u64, members: u32, pause: Duration) -> Result<(f64, Vec<Duration>), Violation> {
+    let mut workers = Workers::new(seed, members, &[(SET, 64)], None)?;
+    for node in (0..members).map(Index) {
+        workers.stop(node)?;
+        workers.lan.sim.restart(node, Memory::Disk)?;
+        workers.lan.sim.run_for(pause)?;
+    }
+    workers.until_balanced(secs(40))?;
+    let Moves { gained, mut gaps, .. } = workers.take();
+    gaps.sort_unstable();
+    Ok((f64::from(u32::try_from(gained).expect("a few")) / 64.0, gaps))
+}
+
+#[test]
+#[ignore = "long"]
+fn a_rolling_restart_moves_each_shard_about_once() -> Checked {
+    let (moves, gaps) = rolling_restart(1, 6, secs(6))?;
+    assert!(
+        moves <= 1.5 && gaps.last() <= Some(&secs(1)),
+        "{moves} moves per shard, gaps up to {:?}",
+        gaps.last()
+    );
+    Ok(())
+}
+
+#[test]
+#[ignore = "deep"]
+fn rolling_restarts_have_no_long_gaps() -> Checked {
+    for (members, pause, seeds) in [(6, secs(6), 0..30), (6, secs(2), 0..30), (20, secs(6), 0..6)] {
+        let runs: Vec<_> =
+            seeds.map(|seed| rolling_restart(seed, members, pause)).collect::<Result<_, _>>()?;
+        let most = runs.iter().map(|(moves, _)| *moves).fold(0.0, f64::max);
+        let mut gaps: Vec<_> = runs.iter().flat_map(|(_, gaps)| gaps).collect();
+        gaps.sort_unstable();
+        let (median, longest) = (gaps[gaps.len() / 2], gaps[gaps.len() - 1]);
+        let long = gaps.iter().filter(|gap| ***gap > secs(1)).count();
+        println!(
+            "{members} members, {pause:?} apart: at most {most} moves per shard; gaps {median:?} to {longest:?}, {long} of {} above 1 s",
+            gaps.len()
+        );
+        assert!(most <= 1.5 && (pause < secs(6) || long == 0));
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "deep"]
+fn the_largest_set_costs_the_leader_at_most_70_kb_per_second() -> Checked {
+    for members in [5, 100] {
+        let mut workers = Workers::new(1, members, &[(SET, 4_096)], None)?;
+        workers.lan.sim.run_for(secs(10))?;
+        let rate = workers.take().bytes_sent[&workers.leader()] / 10;
+        println!("{members} members: the leader sends {rate} B/s");
+        assert!(rate <= 70_000);
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "deep"]
+fn three_large_sets_work_together() -> Checked {
+    let mut workers = Workers::new(1, 5, &[(SET, 2_048), ("users", 2_048), ("mail", 2_048)], None)?;
+    workers.stop(workers.leader())?;
+    workers.until_balanced(secs(1))?;
+    assert!(workers.take().gained <= 3 * 410);
+    workers.lan.rest()
+}
+
+#[test]
+#[ignore = "deep"]
+fn the_shards_of_a_crashed_leader_delay_about_half_of_all_other_locks() -> Checked {
+    let mut workers = Workers::new(1, 5, &[(SET, 4_096)], None)?;
+    workers.lan.sim.crash(workers.leader())?;
+    workers.lan.sim.run_for(secs(10))?;
+    (0..500).try_for_each(|name| workers.lan.sim.command(Index(4), Command::Lock(format!("job-{name}"))))?;
+    let mut held_after = |time| {
+        workers.lan.sim.run_for(time)?;
+        let (node, now) = (workers.lan.node(4), workers.lan.sim.cluster().local_now(Index(4)));
+        Ok(node.locks().own().filter(|(name, _)| node.locks().token(name, now).is_some()).count())
+    };
+    let (early, late) = (held_after(secs(1))?, held_after(secs(17))?);
+    println!("{early} of 500 other locks are granted without a wait");
+    assert!((175..=275).contains(&early) && late == 500, "{early}, then {late}");
+    Ok(())
+}
