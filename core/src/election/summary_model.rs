@@ -429,15 +429,14 @@ fn check(rosters: &'static [Set], old: Set, budget: [u8; 4]) {
 #[test]
 #[ignore = "long"]
 fn a_successor_inherits_a_held_lock_despite_restarts_and_late_requests() {
-    check(&[0b111], 0, [1, 2, 1, 1]);
-    check(&[0b111], 0, [2, 1, 1, 1]);
+    check(&[0b111], 0, [2, 2, 2, 1]);
 }
 
 // Rule E24.
 #[test]
 #[ignore = "long"]
 fn a_held_lock_is_passed_on_by_new_and_old_leaders() {
-    check(&[0b111], 0, [2, 0, 0, 2]);
+    check(&[0b111], 0, [2, 0, 1, 2]);
     check(&[0b111], 0b010, [1, 1, 0, 2]);
 }
 
@@ -445,7 +444,7 @@ fn a_held_lock_is_passed_on_by_new_and_old_leaders() {
 #[test]
 #[ignore = "long"]
 fn a_successor_inherits_a_held_lock_when_a_voter_is_added() {
-    check(&[0b0111, 0b1111], 0, [2, 0, 1, 1]);
+    check(&[0b0111, 0b1111], 0, [3, 0, 1, 1]);
 }
 
 // Rules E2 and E24.

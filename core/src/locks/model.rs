@@ -422,7 +422,7 @@ fn one_member_at_a_time_holds_a_name_under_tokens_that_rise() {
 #[ignore = "long"]
 fn inherited_counts_protect_colliding_names_across_three_leaders() {
     const MEMBERS: &[Member] = &[holder("x", LONG), holder("y", LONG), waiter("y", SHORT)];
-    check(MEMBERS, [2, 1, 1, 2, 0], false, 8);
+    check(MEMBERS, [3, 1, 1, 2, 0], false, 8);
     check(MEMBERS, [2, 1, 0, 2, 3], false, 8);
 }
 

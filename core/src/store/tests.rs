@@ -540,7 +540,7 @@ fn a_write_crosses_a_healed_partition_within_three_seconds() {
     lan.command(2, Command::Write(Vec::from([Write::put("k", "v")])));
     lan.run(25_000);
     lan.broken.clear();
-    let has_healed = |lan: &Lan| lan.states(13).iter().all(|(_, state)| *state == crate::MemberState::Alive);
+    let has_healed = |lan: &Lan| lan.states(13).iter().all(|(_, state)| *state == MemberState::Alive);
     assert!(!has_healed(&lan));
     while !has_healed(&lan) {
         lan.run(100);
