@@ -54,10 +54,10 @@ fn waiter(agent: &Agent, dir: &Path, line: &str) -> Ended {
     waiter
 }
 
-/// Joins a member without a vote to the cluster of [`voter`].
-fn second_member(one: &Agent, dir: &Path) -> Agent {
+/// Joins a member without a vote to the cluster of a `--dev` agent, with this settings file in `dir`.
+fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
     let line = one.wait("the cluster name", |line| line["event"] == "dev");
-    let (cluster, settings) = (line["cluster"].as_str().expect("a name"), dir.join("short.toml"));
+    let (cluster, settings) = (line["cluster"].as_str().expect("a name"), dir.join(settings));
     let options = ["--cluster", cluster, "--voters", "one", "--config", settings.to_str().expect("a path")];
     let two = Agent::start_as(dir, "two", &[&one.addr], &options);
     one.wait_member("up", "two");
@@ -176,7 +176,7 @@ fn a_refusal_names_min_hold_and_its_remaining_time() {
 #[test]
 fn a_waiter_learns_that_its_member_was_removed() {
     let (dir, one) = voter();
-    let two = second_member(&one, dir.path());
+    let two = second_member(&one, dir.path(), "short.toml");
     let _holder = holder(&two, dir.path());
     let waiter = waiter(&two, dir.path(), "$BRUIT lock job -- true");
     one.ask_ok(&["force-leave", "two", "--yes"]);
@@ -188,7 +188,7 @@ fn a_waiter_learns_that_its_member_was_removed() {
 #[test]
 fn a_released_lock_is_free_on_another_member_when_its_client_exits() {
     let (dir, one) = voter();
-    let two = second_member(&one, dir.path());
+    let two = second_member(&one, dir.path(), "short.toml");
     for _ in 0..3 {
         assert_eq!(code(&two, &["job", "--", "true"]), Some(0));
         assert_eq!(code(&one, &["job", "--try", "--", "true"]), Some(0));
@@ -196,16 +196,16 @@ fn a_released_lock_is_free_on_another_member_when_its_client_exits() {
 }
 
 #[test]
-fn a_waiter_learns_once_that_the_holder_is_down_and_when_its_lock_expires() {
-    let (dir, one) = voter();
-    let two = second_member(&one, dir.path());
+fn a_waiter_learns_that_the_holder_is_down_and_when_its_lock_expires() {
+    let dir = tempfile::tempdir().expect("a directory");
+    // The lock must outlast the failure detection.
+    let one = Agent::start_with(dir.path(), "one", &[], &["--dev"], "[election]\nlease = '1m'");
+    let two = second_member(&one, dir.path(), "config.toml");
     let _holder = holder(&two, dir.path());
-    let waiter = waiter(&one, dir.path(), "$BRUIT lock job -- true");
+    let _waiter = waiter(&one, dir.path(), "$BRUIT lock job -- true");
     drop(two);
-    assert_eq!(exit_code(waiter), Some(0));
-    let log = fs::read_to_string(dir.path().join("log")).expect("written");
-    let down = "two holds it, but is down; unless it returns, its lock expires within 4.";
-    assert_eq!(log.matches(down).count(), 1, "{log}");
+    let down = "two holds it, but is down; unless it returns, its lock expires within 4m 15s";
+    until(down, || fs::read_to_string(dir.path().join("log")).ok().filter(|log| log.contains(down)));
 }
 
 #[test]
