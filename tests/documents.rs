@@ -20,6 +20,7 @@ documents! {
     PageBroadcast: "../docs/broadcast.md",
     PageStore: "../docs/store.md",
     PageLeaderAndLocks: "../docs/leader-and-locks.md",
+    PageShards: "../docs/shards.md",
     PageAgent: "../docs/agent.md",
     PageAgentReference: "../docs/agent-reference.md",
     PageSettings: "../docs/settings.md",

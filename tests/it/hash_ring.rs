@@ -1,8 +1,8 @@
-//! A hash ring over the live members, like the one in `drivers/udp/examples/hash_ring.rs`.
+//! Placement on the live members, as in `drivers/udp/examples/hash_ring.rs`.
 
 use core::time::Duration;
 
-use bruit_core::{Config, Member, Node, NodeId, Time};
+use bruit_core::{Config, Node, NodeId, Time};
 use bruit_sim::{Index, Partition, Sim};
 
 use crate::support::Checked;
@@ -12,7 +12,8 @@ const KEYS: usize = 200;
 /// The owners of all keys, as this member sees them.
 fn owners(sim: &Sim<Node>, index: u32) -> Vec<NodeId> {
     let node = sim.cluster().node(Index(index)).expect("it runs");
-    (0..KEYS).map(|key| owner(node, &format!("key {key}")).expect("a member sees itself")).collect()
+    let placement = node.placement(|_| 1);
+    (0..KEYS).map(|key| placement.owners(format!("key {key}"), 1)[0]).collect()
 }
 
 #[test]
@@ -55,11 +56,4 @@ fn owners_change_only_with_the_members_that_go_and_return() -> Checked {
         }
     }
     Ok(())
-}
-
-/// The member that owns a key: of the live ones that with the greatest hash of its id and the key (rendezvous hashing). If a
-/// member goes, only its own keys move.
-fn owner(node: &Node, key: &str) -> Option<NodeId> {
-    let weight = |member: &Member<'_>| NodeId::from_name(&format!("{} {key}", member.id));
-    node.live_members().max_by_key(weight).map(|member| member.id)
 }

@@ -21,6 +21,14 @@ impl Shards {
     }
 }
 
+impl ShardSet {
+    /// Returns the shard of a key. The result depends only on the key and the number of shards, in every release.
+    #[must_use]
+    pub fn shard_of(&self, key: impl AsRef<[u8]>) -> u16 {
+        placement::shard_of(key.as_ref(), self.count)
+    }
+}
+
 impl<'a> View<'a> {
     /// Returns the settings with which the set is open. The weight is 0 while the set is closing.
     #[must_use]
@@ -37,7 +45,7 @@ impl<'a> View<'a> {
     /// Returns the shard of a key. The result depends only on the key and the number of shards, in every release.
     #[must_use]
     pub fn shard_of(self, key: impl AsRef<[u8]>) -> u16 {
-        placement::shard_of(key.as_ref(), self.set.options.count)
+        self.set.options.shard_of(key)
     }
 
     /// Returns the member to which requests for a key should be sent. See [`owner_of`](Self::owner_of).

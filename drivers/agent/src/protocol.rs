@@ -17,6 +17,7 @@ pub(crate) mod queries;
 pub(crate) mod quorum;
 pub(crate) mod reload;
 pub(crate) mod rotation;
+pub(crate) mod shards;
 pub(crate) mod top;
 pub(crate) mod unknown_senders;
 pub(crate) mod warnings;
@@ -47,6 +48,7 @@ use crate::protocol::queries::{AnsweredView, AskView, EndView, QueriedView, Repl
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::reload::ReloadView;
 use crate::protocol::rotation::RotatedView;
+use crate::protocol::shards::{ShardOwnerView, ShardSetView};
 use crate::protocol::top::TopView;
 use crate::protocol::unknown_senders::StrangerView;
 use crate::protocol::warnings::WarningView;
@@ -217,6 +219,10 @@ pub(crate) enum Request {
     Locks {
         prefix: String,
     },
+    Shards {
+        name: Option<String>,
+        key: Option<String>,
+    },
     Roster {},
     SetRoster {
         roster: RosterFile,
@@ -367,6 +373,8 @@ pub(crate) enum Reply {
         text: String,
     },
     Locks(Vec<LockView>),
+    Shards(Vec<ShardSetView>),
+    ShardOwner(ShardOwnerView),
     Roster(RosterFile),
     /// `absent` are the names of nodes that are no members.
     Adopted {

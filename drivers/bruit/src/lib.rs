@@ -16,6 +16,8 @@
 //! | Detect the minority side of a partition | [`Bruit::quorum_state`] |
 //! | Elect a leader, with failover and fencing tokens | [`Builder::voters`], [`Bruit::token`] |
 //! | Run a job on one member at a time | [`Bruit::lock`] |
+//! | Spread work over the members, with one owner per shard | [`Bruit::shards`], [`ShardSet`] |
+//! | Choose members for a key (consistent hashing) | [`View::owners`], [`View::placement`] |
 //! | Encrypt traffic and rotate keys | [`Builder::keyring`], [`Bruit::rotate_keys`] |
 //! | Keep state across restarts | [`Builder::state_dir`] |
 //! | Use another transport, or test without a network | [`Builder::socket`], [`MemoryNetwork`] |

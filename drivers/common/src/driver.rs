@@ -11,6 +11,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bruit_core::locks::LockState;
+use bruit_core::shards::ShardsState;
 use bruit_core::{Action, Answer, Command, Event, Node, Notice, Outbox, Phase, PingId, Rejected, Slot, Time};
 
 use crate::clock::Clock;
@@ -28,11 +29,13 @@ mod locks;
 mod recorder;
 mod settings;
 mod setup;
+mod shards;
 
 use locks::LockUsers;
 use recorder::Recorder;
 pub use settings::{Settings, Started};
 use setup::Lookup;
+use shards::ShardUsers;
 
 /// The most datagrams for a new port that wait for [`Driver::take_sends_anew`].
 const SENDS_ANEW_MAX: usize = 64;
@@ -85,6 +88,7 @@ pub struct Driver {
     /// The time until which the driver's loop sleeps, unless it is woken.
     asleep_until: Time,
     lock_users: LockUsers,
+    shard_users: ShardUsers,
     /// True while the node runs. A panic in there leaves it half-way, and it must not be stepped again.
     stepping: bool,
 }
@@ -119,6 +123,7 @@ impl Driver {
             view: None,
             asleep_until: Time::MAX,
             lock_users: LockUsers::default(),
+            shard_users: ShardUsers::default(),
             stepping: false,
         }
     }
@@ -197,6 +202,7 @@ impl Driver {
             self.report_trouble(trouble);
         }
         let answer = self.perform(out, before);
+        self.release_untaken_shards(out);
         if self.node.phase() == Phase::Ended {
             self.readers.end();
         }
@@ -239,6 +245,8 @@ impl Driver {
             Notice::Member { .. } => self.view_version += 1,
             Notice::StoreChanged => self.store_version += 1,
             Notice::Lock { name, state: LockState::Lost { .. } } => self.on_lock_lost(name),
+            Notice::Shard { set, shard, change } => self.shard_users.on_change(set, *shard, *change),
+            Notice::Shards { set, state: ShardsState::Closed } => self.shard_users.on_closed(set),
             Notice::Pong { ping, round_trip, .. } => self.end_ping(*ping, Some(*round_trip)),
             Notice::PingFailed { ping, .. } => self.end_ping(*ping, None),
             Notice::LeftAside { life, .. } => {
@@ -401,6 +409,7 @@ impl Driver {
     /// last disk writes, and the writer thread needs the mutex to confirm them.
     pub fn stop(&mut self) -> LastWrites {
         self.readers.end();
+        self.shard_users.on_stop();
         self.recorder = Recorder::Off;
         LastWrites { _store: self.store.take() }
     }

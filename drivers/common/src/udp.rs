@@ -25,6 +25,7 @@ mod lock;
 mod multicast;
 mod new_port;
 mod setup;
+mod shards;
 mod shared;
 mod socket;
 mod stats;
@@ -41,6 +42,8 @@ pub use lock::LockUse;
 pub use multicast::{Interface, Multicast};
 #[doc(hidden)]
 pub use setup::{Opened, Setup, addresses};
+#[doc(hidden)]
+pub use shards::{ShardUse, ShardsUse, time_to_drain};
 #[doc(hidden)]
 pub use shared::{Shared, WakeUp};
 pub use stats::{DriverStats, Status};
@@ -62,12 +65,13 @@ pub mod exports {
     pub use bruit_core::quorum::{
         NodeStatus, QuorumState, Reason, Roster, RosterChange, RosterVersion, Rule, Seat,
     };
+    pub use bruit_core::shards::{ShardChange, ShardSet, ShardsState};
     pub use bruit_core::store::{Change, Holding, Snapshot, Value};
     pub use bruit_core::{
         Admission, AdmissionPolicy, Answer, Broadcast, BroadcastConfig, Command, Config, ConfigError,
         ElectionConfig, ElectionMode, Expect, Incarnation, Key, KeyId, Keyring, Member, MemberChange,
-        MemberState, MembershipConfig, MessageId, Node, NodeId, Notice, Obituary, Phase, PingId, Query,
-        QuorumConfig, Rejected, Reply, Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
+        MemberState, MembershipConfig, MessageId, Node, NodeId, Notice, Obituary, Phase, PingId, Placement,
+        Query, QuorumConfig, Rejected, Reply, Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
     };
 
     pub use crate::clock::Clock;

@@ -1,6 +1,8 @@
 //! The local view as a value: all members at one moment, shared by everybody who looks at them.
 
-use bruit_core::{Member, Node, NodeId};
+use std::sync::OnceLock;
+
+use bruit_core::{Member, Node, NodeId, Placement};
 
 /// An immutable snapshot of the local membership view.
 ///
@@ -12,11 +14,14 @@ pub struct View {
     version: u64,
     me: NodeId,
     members: Vec<Member<'static>>,
+    /// The placement with equal weights, built at its first use.
+    placement: OnceLock<Placement>,
 }
 
 impl View {
     pub(crate) fn of(node: &Node, version: u64) -> Self {
-        Self { version, me: node.id(), members: node.members().map(Member::into_owned).collect() }
+        let members = node.members().map(Member::into_owned).collect();
+        Self { version, me: node.id(), members, placement: OnceLock::new() }
     }
 
     /// Returns the number of member changes, of any kind, before this snapshot.
@@ -57,5 +62,23 @@ impl View {
     pub fn member_by_name(&self, name: &str) -> Option<&Member<'static>> {
         let of_name = self.members.iter().filter(|member| member.name == name);
         of_name.min_by_key(|member| !member.state.is_live())
+    }
+
+    /// Chooses `n` live members for a key, or all of them if there are fewer. The members have equal weights,
+    /// and are taken from different zones first.
+    ///
+    /// Members with the same view choose the same owners. This is not exclusive: see [`Placement`].
+    #[doc(alias("consistent hashing", "rendezvous hashing", "hash ring"))]
+    #[must_use]
+    pub fn owners(&self, key: impl AsRef<[u8]>, n: usize) -> Vec<&Member<'static>> {
+        let ids = self.placement.get_or_init(|| self.placement(|_| 1)).owners(key, n);
+        ids.into_iter().filter_map(|id| self.member(id)).collect()
+    }
+
+    /// Returns a placement of keys on the live members. `weight` returns the weight of a member, or 0 to
+    /// exclude it.
+    #[must_use]
+    pub fn placement(&self, mut weight: impl FnMut(&Member<'_>) -> u16) -> Placement {
+        Placement::new(self.live_members().map(|member| (member.id, &member.zone, weight(member))))
     }
 }

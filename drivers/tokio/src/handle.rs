@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bruit_core::{Command, NodeId, PingId, Rejected};
 use bruit_driver::Driver;
-use bruit_driver::udp::{GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, Shared, has_given_up_vote};
+use bruit_driver::udp::{
+    GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, Shared, has_given_up_vote, time_to_drain,
+};
 use tokio::sync::watch::Receiver;
 
 use crate::follow::Follow;
@@ -15,6 +17,7 @@ use crate::lock::Lock;
 use crate::messages::Messages;
 use crate::notices::Notices;
 use crate::responses::Responses;
+use crate::shards::Shards;
 use crate::views::{LiveViews, Views};
 use crate::wake::TaskWakeUp;
 use crate::watch::Watch;
@@ -32,8 +35,8 @@ use crate::watch::Watch;
 /// The methods are grouped by topic: [creating a node](#creating-a-node), [joining and
 /// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
 /// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
-/// election](#quorum-and-leader-election), [locks](#locks), [encryption](#encryption), and
-/// [monitoring](#monitoring).
+/// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards),
+/// [encryption](#encryption), and [monitoring](#monitoring).
 #[derive(Clone, Debug)]
 pub struct Bruit {
     shared: Arc<Shared<TaskWakeUp>>,
@@ -82,6 +85,9 @@ impl Bruit {
     /// Notifies the other members and waits up to `within` for acknowledgements. Returns whether enough
     /// members (`membership.leave_acks`) acknowledged the leave.
     ///
+    /// Open [shard sets](Self::shards) are drained first, for at most three quarters of `within`. The limits
+    /// below apply to the remaining time, and a shard that has not moved by then is lost like a lock.
+    ///
     /// Drop all locks before you leave. If a [`Lock`](crate::Lock) is still held, this method marks it as
     /// lost and waits for its release. The lock is released when you drop it, or after one lease duration
     /// (`election.lease`). If the lock is still not released after three quarters of `within`, the member
@@ -89,13 +95,19 @@ impl Bruit {
     /// version 0.1.1 releases the lock immediately instead.
     ///
     /// The leave starts when the future is first polled, and continues if the future is dropped. In that case
-    /// the node stops when its last handle is dropped.
+    /// the node stops when its last handle is dropped. If the future is dropped while shard sets are still
+    /// draining, the drain continues, but the member does not leave.
     ///
     /// # Errors
     ///
     /// Fails, without any effect, if the node has not started, is already leaving, or has stopped.
     #[doc(alias = "shutdown")]
     pub async fn leave(&self, within: Duration) -> Result<bool, Rejected> {
+        let started = self.clock().now();
+        if self.shared.drain_shards() {
+            self.wait(time_to_drain(within), |driver| driver.are_shards_drained().then_some(())).await;
+        }
+        let within = within.saturating_sub(self.clock().now().since(started));
         self.command(Command::Leave { within })?;
         let departed = self.wait(within.saturating_add(LEAVE_SLACK), Driver::departed).await;
         self.stop().await;
@@ -104,15 +116,17 @@ impl Bruit {
 
     /// Gives up this member's vote and leaves the cluster permanently.
     ///
-    /// Waits up to `within` for this member to be removed from the voters, then [leaves](Self::leave) even if
-    /// it is still a voter. With lease elections, the leader performs the removal. The removal takes several
+    /// Waits up to `within` for this member to be removed from the voters and for its shard sets to drain,
+    /// then [leaves](Self::leave) even if it is still a voter.
+    ///
+    /// With lease elections, the leader performs the removal. The removal takes several
     /// seconds, because voter changes are applied one at a time. Allow a minute for `within`.
     ///
     /// After a plain `leave`, a voter still counts towards the quorum size. Restarting all members therefore
     /// does not change the [roster](crate::Roster), which lists the voters.
     ///
-    /// If the future is dropped before it completes, the node gives up its vote but keeps running, and can
-    /// still [leave](Self::leave).
+    /// If the future is dropped before it completes, the node gives up its vote and its shards but keeps
+    /// running, and can still [leave](Self::leave).
     ///
     /// # Errors
     ///
@@ -121,7 +135,9 @@ impl Bruit {
     /// or has stopped. A plain `leave` may still succeed.
     pub async fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
         self.command(Command::GiveUpVote)?;
-        let _ = self.wait(within, |driver| has_given_up_vote(driver).then_some(())).await;
+        self.shared.drain_shards();
+        let is_ready = |driver: &Driver| has_given_up_vote(driver) && driver.are_shards_drained();
+        let _ = self.wait(within, |driver| is_ready(driver).then_some(())).await;
         let votes = self.read(|node| node.quorum().votes(node.id()));
         Ok(LeftForGood::new(self.leave(GOODBYE_WITHIN).await?, votes))
     }
@@ -267,14 +283,14 @@ impl Bruit {
 
 /// # Locks
 ///
-/// Use a lock to run one worker per shard, or a job on one member at a time.
+/// Use a lock to run a job on one member at a time.
 ///
 /// ```no_run
 /// # use std::time::Duration;
 /// # use bruit_tokio::Bruit;
 /// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
 /// # fn step(token: u64) {}
-/// let lock = bruit.lock("shard-17")?;
+/// let lock = bruit.lock("report")?;
 /// if lock.wait(Duration::from_secs(60)).await.is_some() {
 ///     while let Some(token) = lock.token() {
 ///         step(token); // the storage must reject lower fencing tokens
@@ -285,6 +301,30 @@ impl Bruit {
 /// ```
 impl Bruit {
     bruit_driver::leader_methods!(@locks);
+}
+
+/// # Shards
+///
+/// A shard set spreads work over the members. Each shard has at most one owner, and moves when members join,
+/// leave or fail. To choose members for a key without exclusion, use [`View::owners`](crate::View::owners).
+///
+/// ```no_run
+/// # use bruit_tokio::{Bruit, ShardSet};
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn step(shard: u16, token: u64) {}
+/// let mut shards = bruit.shards(ShardSet::new("orders", 64))?;
+/// while let Some(shard) = shards.next().await {
+///     tokio::spawn(async move {
+///         while let Some(token) = shard.token() {
+///             step(shard.number(), token).await; // the storage must reject lower fencing tokens
+///         }
+///     }); // dropping the shard hands it over
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::shard_methods!(@open);
 }
 
 /// # Encryption

@@ -14,7 +14,8 @@ macro_rules! at_the_root_of {
                 PersistSeen, Phase, PingId, QuorumConfig, QuorumState, Ratio, Reached, Reason, RecvError, Rejected,
                 Repair, Roster, RosterChange, RosterVersion, Rounds, Rule, Seat, Slot, Snapshot, Source, Standing,
                 StartError, Stats, Status, StoreConfig, StoreUpdate, Tags, Time, Traced, Trouble, Value,
-                ValueError, Version, View, Views, Write, bruit_core::limits, core::wire,
+                ValueError, Version, Placement, Shard, ShardChange, ShardSet, Shards, ShardsState,
+                View, Views, Write, bruit_core::limits, core::wire,
             };
         }
     )*};

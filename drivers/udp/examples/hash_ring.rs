@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::thread;
 use std::time::Instant;
 
-use bruit_udp::{Bruit, Config, Member, Node, NodeId};
+use bruit_udp::{Bruit, Config};
 
 const KEYS: [&str; 6] = ["apple", "beech", "cedar", "elm", "fir", "oak"];
 
@@ -35,17 +35,12 @@ fn wait_for(bruit: &Bruit, members: usize) -> Result<(), &'static str> {
     Ok(())
 }
 
+/// Prints two replicas for each key. When a member leaves or fails, only its keys move.
 fn show(bruit: &Bruit) {
-    println!("{} live members", bruit.live_members().len());
+    let view = bruit.view();
+    println!("{} live members", view.live_members().count());
     for key in KEYS {
-        let owner = bruit.read(|node| owner(node, key)).and_then(|id| bruit.member(id));
-        println!("  {key:<6} {}", owner.map_or("nobody".into(), |member| member.name));
+        let names: Vec<_> = view.owners(key, 2).iter().map(|member| &*member.name).collect();
+        println!("  {key:<6} {}", names.join(", "));
     }
-}
-
-/// Returns the owner of a key: the live member with the highest hash of its id and the key (rendezvous
-/// hashing). When a member leaves or fails, only its keys move.
-fn owner(node: &Node, key: &str) -> Option<NodeId> {
-    let weight = |member: &Member<'_>| NodeId::from_name(&format!("{} {key}", member.id));
-    node.live_members().max_by_key(weight).map(|member| member.id)
 }

@@ -6,12 +6,15 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bruit_core::{Command, NodeId, Rejected};
-use bruit_driver::udp::{GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, Shared, has_given_up_vote};
-use bruit_driver::{Messages, Notices, Responses};
+use bruit_driver::udp::{
+    GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, Shared, has_given_up_vote, time_to_drain,
+};
+use bruit_driver::{Driver, Messages, Notices, Responses};
 
 use crate::follow::Follow;
 use crate::kv::Kv;
 use crate::lock::Lock;
+use crate::shards::Shards;
 use crate::views::{LiveViews, Views};
 use crate::wake::{ThreadWakeUp, wait};
 
@@ -27,8 +30,8 @@ use crate::wake::{ThreadWakeUp, wait};
 /// The methods are grouped by topic: [creating a node](#creating-a-node), [joining and
 /// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
 /// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
-/// election](#quorum-and-leader-election), [locks](#locks), [encryption](#encryption), and
-/// [monitoring](#monitoring).
+/// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards),
+/// [encryption](#encryption), and [monitoring](#monitoring).
 #[derive(Clone, Debug)]
 pub struct Bruit {
     shared: Arc<Shared<ThreadWakeUp>>,
@@ -76,6 +79,9 @@ impl Bruit {
     /// Notifies the other members and waits up to `within` for acknowledgements. Returns whether enough
     /// members (`membership.leave_acks`) acknowledged the leave.
     ///
+    /// Open [shard sets](Self::shards) are drained first, for at most three quarters of `within`. The limits
+    /// below apply to the remaining time, and a shard that has not moved by then is lost like a lock.
+    ///
     /// Drop all locks before you leave. If a [`Lock`](crate::Lock) is still held, this method marks it as
     /// lost and waits for its release. The lock is released when you drop it, or after one lease duration
     /// (`election.lease`). If the lock is still not released after three quarters of `within`, the member
@@ -87,6 +93,11 @@ impl Bruit {
     /// Fails, without any effect, if the node has not started, is already leaving, or has stopped.
     #[doc(alias = "shutdown")]
     pub fn leave(&self, within: Duration) -> Result<bool, Rejected> {
+        let started = self.clock().now();
+        if self.shared.drain_shards() {
+            drop(wait(&self.shared, time_to_drain(within), Driver::are_shards_drained));
+        }
+        let within = within.saturating_sub(self.clock().now().since(started));
         self.command(Command::Leave { within })?;
         let patience = within.saturating_add(LEAVE_SLACK);
         let departed = wait(&self.shared, patience, |driver| driver.departed().is_some()).departed();
@@ -96,8 +107,10 @@ impl Bruit {
 
     /// Gives up this member's vote and leaves the cluster permanently.
     ///
-    /// Waits up to `within` for this member to be removed from the voters, then [leaves](Self::leave) even if
-    /// it is still a voter. With lease elections, the leader performs the removal. The removal takes several
+    /// Waits up to `within` for this member to be removed from the voters and for its shard sets to drain,
+    /// then [leaves](Self::leave) even if it is still a voter.
+    ///
+    /// With lease elections, the leader performs the removal. The removal takes several
     /// seconds, because voter changes are applied one at a time. Allow a minute for `within`.
     ///
     /// After a plain `leave`, a voter still counts towards the quorum size. Restarting all members therefore
@@ -110,7 +123,9 @@ impl Bruit {
     /// or has stopped. A plain `leave` may still succeed.
     pub fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
         self.command(Command::GiveUpVote)?;
-        drop(wait(&self.shared, within, has_given_up_vote));
+        self.shared.drain_shards();
+        let is_ready = |driver: &Driver| has_given_up_vote(driver) && driver.are_shards_drained();
+        drop(wait(&self.shared, within, is_ready));
         let votes = self.read(|node| node.quorum().votes(node.id()));
         Ok(LeftForGood::new(self.leave(GOODBYE_WITHIN)?, votes))
     }
@@ -251,14 +266,14 @@ impl Bruit {
 
 /// # Locks
 ///
-/// Use a lock to run one worker per shard, or a job on one member at a time.
+/// Use a lock to run a job on one member at a time.
 ///
 /// ```no_run
 /// # use std::time::Duration;
 /// # use bruit_udp::Bruit;
 /// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
 /// # fn step(token: u64) {}
-/// let lock = bruit.lock("shard-17")?;
+/// let lock = bruit.lock("report")?;
 /// if lock.wait(Duration::from_secs(60)).is_some() {
 ///     while let Some(token) = lock.token() {
 ///         step(token); // the storage must reject lower fencing tokens
@@ -269,6 +284,29 @@ impl Bruit {
 /// ```
 impl Bruit {
     bruit_driver::leader_methods!(@locks);
+}
+
+/// # Shards
+///
+/// A shard set spreads work over the members. Each shard has at most one owner, and moves when members join,
+/// leave or fail. To choose members for a key without exclusion, use [`View::owners`](crate::View::owners).
+///
+/// ```no_run
+/// # use bruit_udp::{Bruit, ShardSet};
+/// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// # fn step(shard: u16, token: u64) {}
+/// for shard in bruit.shards(ShardSet::new("orders", 64))? {
+///     std::thread::spawn(move || {
+///         while let Some(token) = shard.token() {
+///             step(shard.number(), token); // the storage must reject lower fencing tokens
+///         }
+///     }); // dropping the shard hands it over
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    bruit_driver::shard_methods!(@open);
 }
 
 /// # Encryption

@@ -57,6 +57,7 @@ mod follow;
 mod handle;
 mod kv;
 mod lock;
+mod shards;
 mod views;
 mod wake;
 
@@ -67,4 +68,5 @@ pub use follow::{Follow, KvWatch};
 pub use handle::Bruit;
 pub use kv::Kv;
 pub use lock::Lock;
+pub use shards::{Shard, Shards};
 pub use views::{LiveViews, Views};

@@ -11,6 +11,7 @@ mod processes;
 mod random;
 mod runner;
 mod schedule;
+mod worker;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,9 @@ use crate::options::{Internal, Options};
 pub(crate) fn run(options: Options) -> io::Result<ExitCode> {
     match &options.internal {
         Some(Internal::Job(job)) => job::run(job).map(|()| ExitCode::SUCCESS),
+        Some(Internal::Worker(options)) => worker::run(options)
+            .map(|()| ExitCode::SUCCESS)
+            .map_err(|error| io::Error::other(error.to_string())),
         Some(Internal::Exec { program, args }) => Err(processes::exec_tethered(program, args)),
         None => test(&options),
     }

@@ -1,6 +1,7 @@
 //! The command line.
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -9,9 +10,10 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 /// Run bruit agents under load and a seeded schedule of faults.
 ///
 /// The load is broadcasts, queries, KV writes and contended locks, some with
-/// short TTLs. The faults are kills, graceful and rolling restarts, pauses and
-/// wiped disks. As root, each agent runs in its own network namespace, which
-/// adds partitions, bridges, broken links and packet loss. That needs ip, nft,
+/// short TTLs. A worker beside each agent serves its share of 256 shards.
+/// The faults are kills, graceful and rolling restarts, pauses and wiped disks.
+/// As root, each agent runs in its own network namespace, which adds
+/// partitions, bridges, broken links and packet loss. That needs ip, nft,
 /// nsenter and unshare.
 ///
 /// Exit codes: 0 nothing was found; 1 something was found; 2 the test could
@@ -81,6 +83,9 @@ pub(crate) enum Internal {
     /// Run as the command of `bruit lock`.
     #[command(hide = true)]
     Job(JobOptions),
+    /// Run the sharded service.
+    #[command(hide = true)]
+    Worker(WorkerOptions),
     /// Execute a command that the kernel kills when the test exits.
     #[command(hide = true)]
     Exec {
@@ -97,4 +102,13 @@ pub(crate) struct JobOptions {
     pub(crate) hold_ms: u64,
     #[arg(long)]
     pub(crate) ignore_sigterm: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct WorkerOptions {
+    pub(crate) dir: PathBuf,
+    pub(crate) agent: usize,
+    pub(crate) preset: Preset,
+    pub(crate) bind: SocketAddr,
+    pub(crate) seeds: Vec<SocketAddr>,
 }

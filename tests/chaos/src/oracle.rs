@@ -6,6 +6,7 @@ mod ledger;
 mod locks;
 mod progress;
 mod report;
+mod shards;
 #[cfg(test)]
 mod tests;
 mod world;
@@ -18,6 +19,7 @@ use self::ledger::Ledger;
 use self::locks::Locks;
 use self::progress::{Progress, Task};
 pub(crate) use self::report::{Check, Report};
+use self::shards::Shards;
 use self::world::World;
 
 /// The agents with an index below this number are the voters.
@@ -25,6 +27,11 @@ pub(crate) const VOTERS: usize = 5;
 
 /// The locks for which all agents contend.
 pub(crate) const SHARED_LOCKS: [&str; 2] = ["shared-1", "shared-2"];
+
+/// The number of shards that the workers share.
+pub(crate) const SHARDS: u16 = 256;
+/// The work on a shard is a [`Job`] whose lock has this prefix.
+pub(crate) const SHARD_PREFIX: &str = "shard-";
 
 /// The time limits. Each is a multiple of the documented time, so that a busy machine causes no findings.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +63,7 @@ impl Limits {
 pub(crate) struct Oracle {
     world: World,
     locks: Locks,
+    shards: Shards,
     broadcasts: Broadcasts,
     progress: Progress,
     pub(crate) ledger: Ledger,
@@ -67,6 +75,7 @@ impl Oracle {
         Self {
             world: World::new(agents, limits),
             locks: Locks::default(),
+            shards: Shards::default(),
             broadcasts: Broadcasts::default(),
             progress: Progress::default(),
             ledger: Ledger::default(),
@@ -85,6 +94,11 @@ impl Oracle {
         let (world, report) = (&self.world, &mut self.report);
         match event {
             Event::Changed(change) => self.on_change(at, change),
+            Event::JobStarted(job) if job.is_shard() => {
+                self.shards.on_start(job.clone());
+                self.locks.on_start(world, report, job);
+            }
+            Event::ShardEnded(job) => self.shards.on_end(job),
             Event::JobStarted(job) => {
                 self.progress.succeeded(at, Task::Lock(job.agent, job.lock.clone()));
                 self.locks.on_start(world, report, job);
@@ -150,6 +164,17 @@ impl Oracle {
     /// Returns whether all agents have listed the same KV table since `since`.
     pub(crate) fn has_converged(&self, since: Time) -> bool {
         self.ledger.has_converged(&self.world, since)
+    }
+
+    /// Returns whether all shards are owned, and the workers' shares differ by at most one.
+    pub(crate) fn are_shards_balanced(&self) -> bool {
+        self.shards.are_balanced(&self.world)
+    }
+
+    /// Runs the final check of the shards, and returns the number of shards on each host.
+    pub(crate) fn finish_shards(&mut self, now: Time) -> Vec<usize> {
+        self.shards.finish(&self.world, &mut self.report, now);
+        self.shards.shares(&self.world)
     }
 
     /// Runs the final checks. All faults and writes must have ended, and the agents had time to converge.

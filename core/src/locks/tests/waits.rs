@@ -13,9 +13,9 @@ use crate::base::id::{NodeId, Slot, hash64};
 use crate::config::Config;
 use crate::error::Rejected;
 use crate::lan::{Lan, boot};
-use crate::wire::{Kind, LockSummary, describe};
 use crate::node::Node;
 use crate::quorum::Voters;
+use crate::wire::{Kind, LockSummary, describe};
 
 const LEAVE: Command = Command::Leave { within: Duration::from_secs(1) };
 

@@ -225,6 +225,17 @@ pub(crate) enum ClientCommand {
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
+    /// Show shard sets and their owners.
+    ///
+    /// Applications open shard sets with the library. This command reads what they publish in their member maps,
+    /// which can lag behind the locks.
+    Shards {
+        /// Only the set with this name.
+        name: Option<String>,
+        /// Show the shard of this key, and its owner.
+        #[arg(long, requires = "name")]
+        key: Option<String>,
+    },
     /// Show the current leader.
     ///
     /// Agents elect a leader if they run with --elect or --voters.

@@ -16,8 +16,8 @@ const TOPICS: [(&str, &[&str]); 9] = [
     ("KV store (shared by the cluster)", &["kv"]),
     ("Member maps (one per member)", &["put", "get", "delete", "keys", "watch", "snapshot"]),
     (
-        "Locks, leader election and quorum",
-        &["lock", "locks", "leader", "resign", "elect", "status", "roster", "domains"],
+        "Locks, shards, leader election and quorum",
+        &["lock", "locks", "shards", "leader", "resign", "elect", "status", "roster", "domains"],
     ),
     ("Encryption", &["keygen", "keyring"]),
     ("Tools (no agent needed)", &["estimate", "replay", "archived", "completions", "man", "version"]),

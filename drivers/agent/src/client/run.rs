@@ -197,6 +197,7 @@ fn request(ask: &ClientCommand) -> Result<(Request, Duration), Failure> {
             Request::Watch { prefix: prefix.clone(), initial: *initial }
         }
         ClientCommand::Locks { prefix } => Request::Locks { prefix: prefix.clone() },
+        ClientCommand::Shards { name, key } => Request::Shards { name: name.clone(), key: key.clone() },
         ClientCommand::Join { .. }
         | ClientCommand::Kv { .. }
         | ClientCommand::Query(_)

@@ -16,6 +16,7 @@ use crate::protocol::member::{MemberView, RouteView};
 use crate::protocol::messages::{LevelView, MessageView, shortened};
 use crate::protocol::probation::ListedView;
 use crate::protocol::quorum::DomainView;
+use crate::protocol::shards::{owner_text, shards_text};
 use crate::protocol::unknown_senders::strangers_text;
 use crate::protocol::words::tags_text;
 use crate::protocol::{NumberView, PeerView, Reply, WhyView, probation};
@@ -85,6 +86,8 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Status(status) => status.text(),
         Reply::Health(health) => health.text(),
         Reply::Locks(locks) => locks_text(locks),
+        Reply::Shards(sets) => shards_text(sets),
+        Reply::ShardOwner(owner) => owner_text(owner),
         Reply::LockWaits { text } | Reply::LockBusy { text } | Reply::LockLost { text } => {
             format!("{text}\n")
         }

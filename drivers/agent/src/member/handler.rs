@@ -32,6 +32,7 @@ use crate::protocol::member::MemberView;
 use crate::protocol::messages::levels;
 use crate::protocol::probation::ListedView;
 use crate::protocol::quorum::{DomainView, StatusView};
+use crate::protocol::shards;
 use crate::protocol::top::TopView;
 use crate::protocol::warnings::WarningView;
 use crate::protocol::{
@@ -140,6 +141,9 @@ impl RequestHandler {
                 Ok(Reply::Done {})
             }
             Request::Locks { prefix } => self.locks(&prefix),
+            Request::Shards { name, key } => {
+                self.bruit.read(|node| shards::read(node, name.as_deref(), key.as_deref()))
+            }
             Request::Roster {} => {
                 let roster = bruit.read(|node| node.quorum().roster().map(RosterFile::of));
                 roster.map(Reply::Roster).ok_or_else(|| "there is no roster".to_owned())

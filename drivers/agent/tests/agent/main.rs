@@ -19,6 +19,7 @@ mod queries;
 mod quorum;
 mod rotation;
 mod service;
+mod shards;
 mod signals;
 mod store;
 #[cfg(target_os = "linux")]

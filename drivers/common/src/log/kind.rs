@@ -5,6 +5,7 @@
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::quorum::QuorumState;
+use bruit_core::shards::{ShardChange, ShardsState};
 use bruit_core::{MemberChange, Notice, broadcast::Reached};
 use tracing::Level;
 
@@ -108,6 +109,12 @@ fn of_node(notice: &Notice<'_>) -> Row {
         Notice::Lock { state: LockState::Lost { .. }, .. } => ("lock", Election, WARN),
         Notice::Lock { .. } => ("lock", Election, INFO),
         Notice::LockList { .. } => ("locks", Election, DEBUG),
+        Notice::Shard { change: ShardChange::Lost { .. }, .. } => ("shard", Election, WARN),
+        Notice::Shard { .. } => ("shard", Election, DEBUG),
+        Notice::Shards { state: ShardsState::OtherCount { .. } | ShardsState::OverQuota, .. } => {
+            ("shards", Election, WARN)
+        }
+        Notice::Shards { .. } => ("shards", Election, INFO),
         Notice::NoSharedKey { .. } => ("no-shared-key", Encryption, WARN),
         Notice::UnknownKey { .. } => ("unknown-key", Encryption, WARN),
         Notice::Unsealed { .. } => ("unsealed", Encryption, WARN),

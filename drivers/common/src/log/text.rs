@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
+use bruit_core::shards::{ShardChange, ShardsState};
 use bruit_core::text::quoted;
 use bruit_core::{Member, MessageId, Node, NodeId, Notice, broadcast::Reached};
 
@@ -96,6 +97,7 @@ fn subject(notice: &Notice<'_>) -> (Option<NodeId>, Option<SocketAddr>) {
         | Notice::NodeStatus { id, .. }
         | Notice::LeftAside { to: id, .. }
         | Notice::LivesMet { id, .. }
+        | Notice::Shards { state: ShardsState::OtherCount { member: id, .. }, .. }
         | Notice::NoSharedKey { id, .. } => (Some(*id), None),
         _ => (None, None),
     }
@@ -183,6 +185,7 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
         }
         other => quorum_text(other, label)
             .or_else(|| data_text(other, label))
+            .or_else(|| shard_text(other, label))
             .unwrap_or_else(|| format!("{other:?}")),
     }
 }
@@ -242,6 +245,30 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
         Notice::LivesMet { id, .. } => {
             format!("{} joined with a different roster, and adopts this member's roster", label(*id))
         }
+        _ => return None,
+    })
+}
+
+/// The words about shards.
+fn shard_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<String> {
+    Some(match notice {
+        Notice::Shard { set, shard, change } => {
+            let shard = format!("shard {shard} of {}", harmless(set));
+            match change {
+                ShardChange::Gained { token } => format!("gained {shard}, with token {token}"),
+                ShardChange::Release { .. } => format!("{shard} must move"),
+                _ => format!(
+                    "lost {shard}: no leader confirmed it in time, it was not released in time, or this \
+                     member is stopping"
+                ),
+            }
+        }
+        Notice::Shards { set, state: ShardsState::OtherCount { count, member } } => format!(
+            "shard set {}: different shard count: {} uses {count}; all members must use the same count",
+            harmless(set),
+            label(*member)
+        ),
+        Notice::Shards { set, state } => format!("shard set {}: {state}", harmless(set)),
         _ => return None,
     })
 }

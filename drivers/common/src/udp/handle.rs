@@ -4,6 +4,7 @@ mod broadcast;
 mod kv;
 mod leader;
 mod readers;
+mod shards;
 mod store;
 
 use std::time::Duration;

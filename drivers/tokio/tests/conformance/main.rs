@@ -10,6 +10,7 @@ mod multicast;
 mod network;
 mod readers;
 mod restart;
+mod shards;
 mod support;
 mod tcp;
 mod transport;
@@ -64,6 +65,11 @@ conformance! {
     locks::a_restart_cannot_declare_a_new_cluster,
     locks::a_leave_keeps_a_lock_until_its_handle_is_dropped,
     locks::a_lost_lock_blocks_its_name_only_for_its_time_to_stop,
+    shards::shards_are_shared_and_move_only_when_their_owner_drops_them,
+    shards::a_leave_drains_first_and_untaken_shards_do_not_delay_it,
+    shards::a_set_has_one_handle_and_closes_with_its_last_clone,
+    shards::an_isolated_owner_loses_its_shard_and_its_old_handle_stays_ended,
+    shards::all_views_choose_the_same_owners,
     network::pings_and_traces,
     network::members_with_a_key_from_a_file_and_from_memory_are_one_group,
     network::a_flood_stops_no_timer_and_no_command,

@@ -12,6 +12,7 @@ use rustix::process::Signal;
 use super::context::{Context, lock, open_log};
 use super::network::Network;
 use super::processes::{freeze, signal};
+use super::worker::Worker;
 use crate::oracle::{AgentId, Change, Check, Event, Scope, Time, VOTERS};
 
 #[derive(Debug)]
@@ -28,13 +29,15 @@ pub(super) struct Agent {
     id: AgentId,
     binary: PathBuf,
     state: State,
+    worker: Worker,
 }
 
 impl Agent {
     /// Returns an agent that starts at the first [`poll`](Self::poll).
     pub(super) fn new(context: Arc<Context>, id: AgentId) -> Self {
         let binary = context.bruit.clone();
-        let mut agent = Self { context, id, binary, state: State::Down { until: Time::ZERO } };
+        let worker = Worker::new(Arc::clone(&context), id);
+        let mut agent = Self { context, id, binary, state: State::Down { until: Time::ZERO }, worker };
         agent.switch_binary();
         agent
     }
@@ -103,10 +106,12 @@ impl Agent {
             },
             state @ (State::Down { .. } | State::Paused { .. }) => state,
         };
-        Ok(())
+        self.worker.poll()?;
+        if self.is_running() { self.worker.start(network) } else { Ok(()) }
     }
 
-    fn on_failure(&self, what: &str) -> State {
+    fn on_failure(&mut self, what: &str) -> State {
+        self.worker.stop();
         self.context.find(Check::AgentExit, format!("{0} {what}; see {0}.log", self.id));
         self.record(Change::Killed(self.id));
         State::Down { until: self.context.now() + self.context.limits.lease }
@@ -134,6 +139,7 @@ impl Agent {
         let mut clients = lock(&self.context.clients[self.id.0]);
         clients.binary = None;
         let mut roots = vec![child.id()];
+        roots.extend(self.worker.pid());
         if scope == Scope::Host {
             roots.extend(&clients.pids);
         }
@@ -144,6 +150,7 @@ impl Agent {
         let Some(child) = self.take_running() else { return };
         self.record(Change::Paused(self.id, scope));
         let pids = self.freeze(&child, scope);
+        self.worker.on_pause(duration);
         self.state = State::Paused { child, pids, until: self.context.now() + duration };
     }
 
@@ -153,6 +160,7 @@ impl Agent {
         self.record(Change::Stopping(self.id));
         signal(self.freeze(&child, scope), Signal::KILL);
         child.wait()?;
+        self.worker.kill()?;
         self.record(Change::Killed(self.id));
         self.state = State::Down { until: self.context.now() + downtime };
         Ok(())
@@ -165,6 +173,7 @@ impl Agent {
         }
         self.kill(Scope::Host, downtime)?;
         self.record(Change::Wiped(self.id));
+        self.worker.wipe()?;
         let state = self.context.path(self.id, "state");
         if state.exists() { fs::remove_dir_all(state) } else { Ok(()) }
     }
@@ -181,6 +190,7 @@ impl Agent {
         self.record(Change::Stopping(self.id));
         lock(&self.context.clients[self.id.0]).binary = None;
         signal([child.id()], Signal::TERM);
+        self.worker.stop();
         self.state =
             State::Stopping { child, deadline: self.context.now() + self.context.limits.progress, downtime };
     }

@@ -54,6 +54,8 @@ impl Namespace {
 #[derive(Debug)]
 pub(super) struct Network {
     pub(super) addrs: Vec<SocketAddr>,
+    /// Each worker has the IP address of its agent, so network faults affect both.
+    pub(super) worker_addrs: Vec<SocketAddr>,
     /// The namespaces of the agents, followed by that of the switch. Empty on loopback.
     namespaces: Vec<Namespace>,
 }
@@ -62,8 +64,13 @@ impl Network {
     pub(super) fn loopback(agents: usize) -> io::Result<Self> {
         // An address of its own keeps other programs from taking an agent's port while the agent is down.
         let [.., high, low] = std::process::id().to_be_bytes();
-        let bind = |host| UdpSocket::bind((Ipv4Addr::new(127, high, low, host), 0))?.local_addr();
-        Ok(Self { addrs: (2..).take(agents).map(bind).collect::<io::Result<_>>()?, namespaces: Vec::new() })
+        let bind = |host| UdpSocket::bind((Ipv4Addr::new(127, high, low, host), 0));
+        let two_ports = |host| {
+            let (agent, worker) = (bind(host)?, bind(host)?);
+            Ok((agent.local_addr()?, worker.local_addr()?))
+        };
+        let (addrs, worker_addrs) = (2..).take(agents).map(two_ports).collect::<io::Result<_>>()?;
+        Ok(Self { addrs, worker_addrs, namespaces: Vec::new() })
     }
 
     pub(super) fn namespaces(context: &Context) -> io::Result<Self> {
@@ -82,7 +89,8 @@ impl Network {
             namespaces.push(host);
         }
         namespaces.push(switch);
-        let network = Self { addrs, namespaces };
+        let worker_addrs = addrs.iter().map(|addr| SocketAddr::new(addr.ip(), addr.port() + 1)).collect();
+        let network = Self { addrs, worker_addrs, namespaces };
         // Fail early if nft is missing.
         network.apply(context, &Links::default())?;
         Ok(network)

@@ -99,6 +99,12 @@ impl Runner {
         let since = self.context.now() + self.context.limits.lease;
         self.context.record(Event::WritesEnded);
         self.wait_until(limit, |runner| runner.context.oracle().has_converged(since))?;
+        // Flap damping delays the return of a member that has failed repeatedly.
+        self.wait_until(self.context.limits.progress * 3, |runner| {
+            runner.context.oracle().are_shards_balanced()
+        })?;
+        let shares = self.context.oracle().finish_shards(self.context.now());
+        self.context.log(&format!("shards per worker: {shares:?}"));
         self.context.oracle().finish(self.context.now());
         Ok(())
     }

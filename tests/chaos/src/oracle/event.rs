@@ -23,8 +23,9 @@ impl fmt::Display for AgentId {
 /// The processes that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
+    /// The agent and its worker.
     Agent,
-    /// The agent, its `bruit lock` clients and their jobs.
+    /// The agent, its worker, its `bruit lock` clients and their jobs.
     Host,
 }
 
@@ -36,13 +37,19 @@ pub(crate) struct Links {
     pub(crate) loss_percent: u8,
 }
 
-/// One run of a command under a lock.
+/// One run of a command under a lock, or the work on a shard during one ownership.
 #[derive(Clone, Debug)]
 pub(crate) struct Job {
     pub(crate) lock: String,
     pub(crate) agent: AgentId,
     pub(crate) token: u64,
     pub(crate) started: Time,
+}
+
+impl Job {
+    pub(super) fn is_shard(&self) -> bool {
+        self.lock.starts_with(super::SHARD_PREFIX)
+    }
 }
 
 impl fmt::Display for Job {
@@ -80,6 +87,8 @@ pub(crate) enum Change {
 pub(crate) enum Event {
     Changed(Change),
     JobStarted(Job),
+    /// A worker has stopped its work on a shard.
+    ShardEnded(Job),
     /// The kernel refused `job` the `flock` of its lock.
     Overlap {
         job: Job,

@@ -14,9 +14,9 @@ pub(super) struct Locks {
 
 impl Locks {
     pub(super) fn on_start(&mut self, world: &World, report: &mut Report, job: Job) {
-        report.count("jobs");
+        report.count(if job.is_shard() { "shard starts" } else { "jobs" });
         if let Some(earlier) = self.latest.get(&job.lock).filter(|earlier| job.token <= earlier.token) {
-            if job.token < earlier.token && world.were_jobs_paused(job.agent, job.started) {
+            if job.token < earlier.token && world.was_paused(&job, job.started) {
                 return report.excuse(Excuse::PausedJob);
             }
             // A job starts some time after its grant, so the wipe may precede the earlier job.
@@ -36,8 +36,7 @@ impl Locks {
 }
 
 pub(super) fn on_overlap(world: &World, report: &mut Report, at: Time, job: &Job, holder: Option<&Job>) {
-    let is_fenced =
-        |stale: &Job, valid: &Job| stale.token < valid.token && world.were_jobs_paused(stale.agent, at);
+    let is_fenced = |stale: &Job, valid: &Job| stale.token < valid.token && world.was_paused(stale, at);
     if holder.is_some_and(|holder| is_fenced(holder, job) || is_fenced(job, holder)) {
         return report.excuse(Excuse::PausedJob);
     }

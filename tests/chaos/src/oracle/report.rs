@@ -15,6 +15,7 @@ pub(crate) enum Check {
     TokenOrder,
     LockLost,
     LockProgress,
+    ShardsUnbalanced,
     WriteLost,
     WriteNotReplicated,
     TablesDiffer,
@@ -83,7 +84,7 @@ impl Report {
     }
 
     pub(crate) fn progress_line(&self) -> String {
-        let counts = ["faults", "jobs", "confirmed writes", "broadcasts", "queries"]
+        let counts = ["faults", "jobs", "shard starts", "confirmed writes", "broadcasts", "queries"]
             .map(|what| format!("{} {what}", self.counted(what)));
         format!("{}, {} findings", counts.join(", "), self.total_findings())
     }

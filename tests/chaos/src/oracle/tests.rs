@@ -276,3 +276,42 @@ fn with_voters_of_another_release_only_an_overlap_is_a_finding() {
     mixed().lose_lock(36).holds();
     mixed().overlap(10, 4).fails(Check::OverlappingJobs);
 }
+
+fn shard(at: u64, agent: AgentId, number: u16, token: u64) -> Job {
+    Job { lock: format!("{SHARD_PREFIX}{number}"), ..job(at, agent, token) }
+}
+
+/// A cluster whose workers have equal shares. `A` owns shard 0, and has the one remaining shard.
+fn sharded() -> History {
+    let start = |number| Event::JobStarted(shard(1, AgentId(usize::from(number) % AGENTS), number, 4));
+    (0..SHARDS).fold(cluster(), |history, number| history.event(1, start(number)))
+}
+
+#[test]
+fn a_shard_has_one_owner_unless_the_one_with_the_lower_token_is_paused() {
+    let overlap = |token| Event::Overlap { job: shard(9, B, 0, token), holder: Some(shard(1, A, 0, 4)) };
+    let paused = || sharded().change(2, Change::Paused(A, Scope::Agent));
+    sharded().event(9, overlap(5)).assert(&[Check::OverlappingJobs], &[]);
+    paused().event(9, overlap(5)).assert(&[], &[Excuse::PausedJob]);
+    paused().event(9, overlap(3)).assert(&[Check::OverlappingJobs], &[]);
+}
+
+#[test]
+fn the_tokens_of_a_shard_increase() {
+    sharded().event(9, Event::JobStarted(shard(9, B, 0, 5))).holds();
+    sharded().event(9, Event::JobStarted(shard(9, B, 0, 3))).assert(&[Check::TokenOrder], &[]);
+}
+
+#[test]
+fn all_shards_are_owned_and_balanced_at_the_end() {
+    let finish = |mut history: History| {
+        history.0.finish_shards(secs(99));
+        history
+    };
+    let end = |agent, number| sharded().event(9, Event::ShardEnded(shard(1, agent, number, 4)));
+    finish(end(A, 0).event(9, Event::JobStarted(shard(9, B, 0, 5)))).holds();
+    let uneven = end(B, 1).event(9, Event::JobStarted(shard(9, A, 1, 5)));
+    for bad in [end(A, 0), sharded().crash(9, A), uneven] {
+        finish(bad).assert(&[Check::ShardsUnbalanced], &[]);
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{AgentId, Change, Limits, Links, Scope, Time, VOTERS};
+use super::{AgentId, Change, Job, Limits, Links, Scope, Time, VOTERS};
 
 #[derive(Debug, Default)]
 struct Host {
@@ -14,8 +14,8 @@ struct Host {
     lost_state: Time,
     /// The agent's disk contains everything that the agent had at this time.
     durable_until: Time,
-    /// The pauses that included jobs. One that is in force ends at `Time::MAX`.
-    job_pauses: Vec<Range<Time>>,
+    /// A pause that is in force ends at `Time::MAX`.
+    pauses: Vec<(Scope, Range<Time>)>,
     wipes: Vec<Time>,
 }
 
@@ -65,13 +65,11 @@ impl World {
             }
             Change::Paused(agent, scope) => {
                 self.hosts[agent.0].running_since = None;
-                if scope == Scope::Host {
-                    self.hosts[agent.0].job_pauses.push(at..Time::MAX);
-                }
+                self.hosts[agent.0].pauses.push((scope, at..Time::MAX));
             }
             Change::Resumed(agent) => {
                 self.hosts[agent.0].running_since = Some(at);
-                if let Some(pause) = self.hosts[agent.0].job_pauses.last_mut() {
+                if let Some((_, pause)) = self.hosts[agent.0].pauses.last_mut() {
                     pause.end = pause.end.min(at);
                 }
             }
@@ -144,11 +142,12 @@ impl World {
         self.hosts[agent.0].durable_until
     }
 
-    /// Returns whether the agent's jobs were paused at `at`, or had only just been resumed.
-    pub(super) fn were_jobs_paused(&self, agent: AgentId, at: Time) -> bool {
+    /// Returns whether a job was paused at `at`, or had only just been resumed. Every pause includes the worker.
+    pub(super) fn was_paused(&self, job: &Job, at: Time) -> bool {
         let covers =
             |pause: &Range<Time>| pause.start <= at && at <= pause.end.saturating_add(self.limits.resume);
-        self.hosts[agent.0].job_pauses.iter().any(covers)
+        let mut pauses = self.hosts[job.agent.0].pauses.iter();
+        pauses.any(|(scope, pause)| (*scope == Scope::Host || job.is_shard()) && covers(pause))
     }
 
     pub(super) fn was_majority_wiped(&self, period: &Range<Time>) -> bool {

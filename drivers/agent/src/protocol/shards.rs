@@ -1,0 +1,131 @@
+//! Shard sets, as the member maps describe them. The agent opens no set.
+
+use std::collections::BTreeSet;
+
+use bruit_udp::core::Node;
+use bruit_udp::core::shards::Participant;
+use serde::{Deserialize, Serialize};
+
+use crate::base::label::{harmless, label, quoted};
+use crate::base::table::table;
+use crate::base::units::state_name;
+use crate::protocol::Reply;
+
+/// A shard set and its participants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ShardSetView {
+    name: String,
+    /// The number of shards that is in use.
+    count: u16,
+    /// The shards that no Alive or Suspect member owns.
+    unowned: Vec<u16>,
+    participants: Vec<ParticipantView>,
+}
+
+/// A member that has a set open.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ParticipantView {
+    id: String,
+    name: String,
+    state: String,
+    count: u16,
+    weight: u16,
+    owned: Vec<u16>,
+    awaited: Vec<u16>,
+}
+
+/// The shard of a key, and the member to which requests for it should be sent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ShardOwnerView {
+    shard: u16,
+    owner: Option<ParticipantView>,
+}
+
+/// Describes all sets, one set, or the owner of a key in one set.
+pub(crate) fn read(node: &Node, name: Option<&str>, key: Option<&str>) -> Result<Reply, String> {
+    let view = |participant: &Participant| ParticipantView::of(node, participant);
+    let mut sets = Vec::new();
+    for name in name.map_or_else(|| node.shard_set_names(), |name| vec![name]) {
+        let all = node.shard_participants(name);
+        let decider = decider(&all).ok_or_else(|| {
+            format!(
+                "unknown shard set {}: no member has it open; `bruit shards` lists the sets",
+                quoted(name)
+            )
+        })?;
+        let serving = || all.iter().filter(|it| it.count == decider.count);
+        if let Some(shard) = key.map(|key| decider.shard_of(key)) {
+            let owner = serving().filter(|it| it.owned.contains(&shard)).max_by_key(|it| it.state.is_live());
+            return Ok(Reply::ShardOwner(ShardOwnerView { shard, owner: owner.map(view) }));
+        }
+        let owned: BTreeSet<_> = serving().filter(|it| it.state.is_live()).flat_map(|it| &it.owned).collect();
+        let unowned = (0..decider.count).filter(|shard| !owned.contains(shard)).collect();
+        let mut participants: Vec<_> = all.iter().map(view).collect();
+        participants.sort_by(|a, b| a.name.cmp(&b.name));
+        sets.push(ShardSetView { name: name.to_owned(), count: decider.count, unowned, participants });
+    }
+    Ok(Reply::Shards(sets))
+}
+
+/// The participant whose count is in use: the owner of the lowest shard, or the first one with a weight.
+fn decider(participants: &[Participant]) -> Option<&Participant> {
+    let lowest = |it: &Participant| it.owned.first().copied().unwrap_or(u16::MAX);
+    participants.iter().min_by_key(|it| (!it.state.is_live(), lowest(it), it.weight == 0))
+}
+
+impl ParticipantView {
+    fn of(node: &Node, participant: &Participant) -> Self {
+        Self {
+            id: participant.id.to_string(),
+            name: node.member(participant.id).map(|member| member.name.into_owned()).unwrap_or_default(),
+            state: state_name(participant.state).to_owned(),
+            count: participant.count,
+            weight: participant.weight,
+            owned: participant.owned.clone(),
+            awaited: participant.awaited.clone(),
+        }
+    }
+
+    fn row(&self, count: u16) -> [String; 6] {
+        let note = match self.awaited.len() {
+            _ if self.count != count => format!("different shard count: {}", self.count),
+            0 => String::new(),
+            awaited => format!("waiting for {awaited} more"),
+        };
+        let (owned, weight) = (self.owned.len(), self.weight.to_string());
+        let share = format!("{}%", owned * 100 / usize::from(self.count.max(1)));
+        [label(&self.name, &self.id), self.state.clone(), weight, owned.to_string(), share, note]
+    }
+}
+
+/// The text of `bruit shards`: a heading and a table for each set.
+pub(crate) fn shards_text(sets: &[ShardSetView]) -> String {
+    let text = |ShardSetView { name, count, unowned, participants }: &ShardSetView| {
+        let rows: Vec<_> = participants.iter().map(|it| it.row(*count)).collect();
+        let table = table(["MEMBER", "STATE", "WEIGHT", "SHARDS", "SHARE", "NOTE"], &rows);
+        let owners = match unowned.len() {
+            0 => "all owned".to_owned(),
+            len => format!("{len} without a live owner: {}", ranges(unowned)),
+        };
+        format!("{}: {count} shards, {owners}\n{table}", harmless(name))
+    };
+    let texts: Vec<_> = sets.iter().map(text).collect();
+    if texts.is_empty() { "no member has a shard set open\n".to_owned() } else { texts.join("\n") }
+}
+
+/// The text of `bruit shards NAME --key KEY`.
+pub(crate) fn owner_text(ShardOwnerView { shard, owner }: &ShardOwnerView) -> String {
+    match owner {
+        Some(owner) => format!("shard {shard}: {} ({})\n", label(&owner.name, &owner.id), owner.state),
+        None => format!("shard {shard}: no owner\n"),
+    }
+}
+
+/// Formats ascending numbers, such as `0-2, 7`.
+fn ranges(shards: &[u16]) -> String {
+    let runs = shards.chunk_by(|a, b| a.checked_add(1) == Some(*b)).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    });
+    runs.collect::<Vec<_>>().join(", ")
+}

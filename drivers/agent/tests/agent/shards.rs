@@ -1,0 +1,46 @@
+//! `bruit shards` through the real binary.
+
+use std::time::Duration;
+
+use bruit_udp::{Bruit, Config, ShardSet};
+use serde_json::{Value, json};
+
+use crate::support::{Agent, until};
+
+/// A member of the agent's cluster. The member `a` is the only voter.
+fn member(agent: &Agent, name: &str) -> Bruit {
+    let builder = Bruit::builder(name, Config::local("test")).voters(["a"]).new_cluster();
+    let (bruit, _notices) = builder.start("127.0.0.1:0").expect("it starts");
+    bruit.join([&agent.addr]).expect("it joins");
+    bruit
+}
+
+#[test]
+fn the_agent_shows_shares_unowned_shards_other_counts_and_the_owner_of_a_key() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent = Agent::start_as(dir.path(), "viewer", &[], &[]);
+    assert_eq!(agent.ask_ok(&["shards"]), "no member has a shard set open\n");
+    let unknown = agent.ask(&["shards", "orders"]);
+    assert!(
+        !unknown.status.success() && String::from_utf8_lossy(&unknown.stderr).contains("unknown shard set")
+    );
+    assert_eq!(agent.ask(&["shards", "--key", "apple"]).status.code(), Some(2));
+
+    let [a, b] = ["a", "b"].map(|name| member(&agent, name));
+    let orders = a.shards(ShardSet::new("orders", 8).weight(3)).expect("it opens");
+    let _idle = a.shards(ShardSet::new("id\x1ble", 4).weight(0)).expect("it opens");
+    let _taken = orders.next_within(Duration::from_secs(30)).expect("a shard");
+    let _other = b.shards(ShardSet::new("orders", 16)).expect("it opens");
+    let expected = "orders: 8 shards, all owned\n\
+        MEMBER  STATE  WEIGHT  SHARDS  SHARE  NOTE\n\
+        a       alive  3       8       100%\n\
+        b       alive  1       0       0%     different shard count: 16\n";
+    let all =
+        until("the records arrive", || Some(agent.ask_ok(&["shards"])).filter(|it| it.ends_with(expected)));
+    assert!(all.contains(": 4 shards, 4 without a live owner: 0-3\n") && !all.contains('\x1b'), "{all}");
+
+    let owner = agent.ask_ok(&["shards", "orders", "--key", "beech"]);
+    assert_eq!(owner, format!("shard {}: a (alive)\n", orders.shard_of("beech")));
+    let reply: Value = serde_json::from_str(&agent.ask_ok(&["shards", "orders", "--json"])).expect("JSON");
+    assert_eq!(reply["shards"][0]["participants"][0]["owned"], json!([0, 1, 2, 3, 4, 5, 6, 7]));
+}

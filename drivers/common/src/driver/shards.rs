@@ -1,0 +1,126 @@
+//! The shard sets that the application uses through handles.
+//!
+//! The driver keeps the shards that the application has not taken yet, so a slow reader misses none. If such a
+//! shard must move or is lost, no work has started on it, and the driver releases it.
+
+#![cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers have handles"))]
+
+use std::collections::BTreeMap;
+use std::task::Waker;
+
+use bruit_core::shards::{self, ShardChange, ShardSet, ShardsState};
+use bruit_core::{Command, Event, Outbox, Phase, Rejected};
+
+use super::Driver;
+
+#[derive(Debug, Default)]
+struct HandledSet {
+    /// The number of the set's handle. `None` once the handle is dropped, while the set closes.
+    handle: Option<u64>,
+    /// The tokens of the shards that the application has not taken yet.
+    gained: BTreeMap<u16, u64>,
+    /// One waker for each shard that the application works on, so that other events wake none of its workers.
+    taken: BTreeMap<u16, Waker>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ShardUsers {
+    sets: BTreeMap<String, HandledSet>,
+    /// The releases that follow the present event.
+    releases: Vec<Command>,
+    last_handle: u64,
+}
+
+impl ShardUsers {
+    pub(super) fn on_change(&mut self, name: &str, shard: u16, change: ShardChange) {
+        let Some(set) = self.sets.get_mut(name) else { return };
+        if let ShardChange::Gained { token } = change {
+            set.gained.insert(shard, token);
+        } else if let Some(token) = set.gained.remove(&shard) {
+            self.releases.push(Command::ReleaseShard { set: name.to_owned(), shard, token });
+        } else if let Some(waker) = set.taken.remove(&shard) {
+            waker.wake();
+        }
+    }
+
+    pub(super) fn on_closed(&mut self, name: &str) {
+        self.sets.remove(name).into_iter().flat_map(|set| set.taken.into_values()).for_each(Waker::wake);
+    }
+
+    pub(super) fn on_stop(&self) {
+        self.sets.values().flat_map(|set| set.taken.values()).for_each(Waker::wake_by_ref);
+    }
+}
+
+impl Driver {
+    /// Opens a set, and returns the number of its handle. If the set is still closing, the close is cancelled.
+    pub(crate) fn open_shards(&mut self, options: ShardSet, out: &mut Outbox) -> Result<u64, Rejected> {
+        let name = options.name.clone();
+        let is_closing = self.shard_users.sets.get(&name).is_some_and(|set| set.handle.is_none());
+        if let Some(open) = self.running_shards(&name).filter(|_| !is_closing) {
+            return Err(Rejected::ShardsOpen { count: open.options().count, name });
+        }
+        self.give_shards(Command::OpenShards(options), out)?;
+        self.shard_users.last_handle += 1;
+        self.shard_users.sets.entry(name).or_default().handle = Some(self.shard_users.last_handle);
+        Ok(self.shard_users.last_handle)
+    }
+
+    pub(crate) fn close_shards(&mut self, name: &str, handle: u64, out: &mut Outbox) {
+        if let Some(set) = self.shard_users.sets.get_mut(name).filter(|set| set.handle == Some(handle)) {
+            set.handle = None;
+            // Only a node that has stopped rejects a close.
+            let _ = self.give_shards(Command::CloseShards(name.to_owned()), out);
+        }
+    }
+
+    /// Returns a set unless it is closed or the node has stopped.
+    pub(crate) fn running_shards(&self, name: &str) -> Option<shards::View<'_>> {
+        self.node.shards(name).filter(|_| !self.is_stopped())
+    }
+
+    /// Returns the set of a handle, but not a later set of the same name.
+    pub(crate) fn shards_of(&self, name: &str, handle: u64) -> Option<shards::View<'_>> {
+        self.shard_users.sets.get(name).filter(|set| set.handle == Some(handle))?;
+        self.running_shards(name)
+    }
+
+    pub(crate) fn has_gained_shard(&self, name: &str) -> bool {
+        self.shard_users.sets.get(name).is_some_and(|set| !set.gained.is_empty())
+    }
+
+    /// Takes a gained shard and its token. `ended` is woken, with the driver locked, when the work must stop.
+    pub(crate) fn take_shard(&mut self, name: &str, ended: Waker) -> Option<(u16, u64)> {
+        let set = self.shard_users.sets.get_mut(name)?;
+        let (shard, token) = set.gained.pop_first()?;
+        set.taken.insert(shard, ended);
+        Some((shard, token))
+    }
+
+    pub(super) fn release_untaken_shards(&mut self, out: &mut Outbox) {
+        for release in std::mem::take(&mut self.shard_users.releases) {
+            // Only a node that has stopped rejects a release.
+            let _ = self.give_shards(release, out);
+        }
+    }
+
+    /// Sets the weight of all open shard sets to 0, as the first step of a graceful leave. Returns whether the
+    /// caller should wait for [`are_shards_drained`](Self::are_shards_drained).
+    pub fn drain_shards(&mut self, out: &mut Outbox) -> bool {
+        let weighted = self.node.open_shards().map(shards::View::options).filter(|set| set.weight > 0);
+        let commands: Vec<_> = weighted.map(|set| Command::OpenShards(set.clone().weight(0))).collect();
+        self.node.phase() == Phase::Running
+            && commands.into_iter().all(|command| self.give_shards(command, out).is_ok())
+            && !self.are_shards_drained()
+    }
+
+    /// Returns whether this member can leave without causing a gap in any shard set.
+    #[must_use]
+    pub fn are_shards_drained(&self) -> bool {
+        self.node.open_shards().all(|set| set.state() == ShardsState::Drained)
+    }
+
+    pub(crate) fn give_shards(&mut self, command: Command, out: &mut Outbox) -> Result<(), Rejected> {
+        self.step(Event::Command(command), out).expect("a command is answered").map(drop)
+    }
+}

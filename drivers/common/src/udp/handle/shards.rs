@@ -1,0 +1,86 @@
+//! The non-blocking methods of shard sets and shards.
+
+/// Defines the non-blocking methods of a driver's handle (`@open`), its `Shards` (`@set`) or its `Shard`
+/// (`@shard`). The last two must have a field `inner` with a `ShardsUse` or a `ShardUse`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! shard_methods {
+    (@open) => {
+        /// Opens a shard set, so that this member takes its share of the shards. The returned handle yields
+        /// each shard that this member gains.
+        ///
+        /// Shards need [voters](crate::Builder::voters), as locks do. A set can be opened before the join.
+        ///
+        /// # Errors
+        ///
+        /// Fails with [`Rejected::ShardsOpen`](crate::Rejected::ShardsOpen) if the set is already open; clone
+        /// its handle instead. Also fails if a setting of the set exceeds its limit, or if the node is leaving
+        /// or has stopped.
+        #[doc(alias = "sharding", alias = "partitioning")]
+        pub fn shards(&self, set: $crate::core::shards::ShardSet) -> Result<Shards, $crate::core::Rejected> {
+            $crate::udp::ShardsUse::open(std::sync::Arc::clone(&self.shared), set).map(Shards::new)
+        }
+    };
+    (@set) => {
+        /// Returns the shard of a key. The result depends only on the key and the number of shards, in every
+        /// release.
+        #[must_use]
+        pub fn shard_of(&self, key: impl AsRef<[u8]>) -> u16 {
+            self.inner.options().shard_of(key)
+        }
+
+        /// Returns the member to which requests for a key should be sent. See [`owner_of`](Self::owner_of).
+        #[must_use]
+        pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<$crate::core::Member<'static>> {
+            self.owner_of(self.shard_of(key))
+        }
+
+        /// Returns the member that has published its ownership of a shard, even if that member is marked down.
+        ///
+        /// This is a hint for routing, and can be outdated. The receiver must check its [`Shard::token`].
+        #[must_use]
+        pub fn owner_of(&self, shard: u16) -> Option<$crate::core::Member<'static>> {
+            self.inner.owner_of(shard)
+        }
+
+        /// Changes this member's weight, to which its share of the shards is proportional. Weight 0 drains the
+        /// member.
+        ///
+        /// # Errors
+        ///
+        /// Fails if the set is closed, or if the node is leaving or has stopped.
+        pub fn set_weight(&self, weight: u16) -> Result<(), $crate::core::Rejected> {
+            self.inner.set_weight(weight)
+        }
+
+        /// Returns the state of the set on this member, which explains why it gains no shards.
+        #[must_use]
+        pub fn state(&self) -> $crate::core::shards::ShardsState {
+            self.inner.state(&self.inner.shared().lock())
+        }
+    };
+    (@shard) => {
+        /// Returns the number of the shard, from 0.
+        #[must_use]
+        pub const fn number(&self) -> u16 {
+            self.inner.number()
+        }
+
+        /// Returns the fencing token while the application should work on the shard. Returns `None` once the
+        /// shard must move or is lost, even directly after a pause of the process.
+        ///
+        /// Call this before each unit of work, and pass the token to the protected resource.
+        #[doc(alias = "fencing token")]
+        #[must_use]
+        pub fn token(&self) -> Option<u64> {
+            self.inner.token(&self.inner.shared().lock())
+        }
+
+        /// Returns the fencing token like [`token`](Self::token), but also while the shard must move. Use it
+        /// for the last writes before you drop the shard. Returns `None` if the shard is lost.
+        #[must_use]
+        pub fn final_token(&self) -> Option<u64> {
+            self.inner.final_token(&self.inner.shared().lock())
+        }
+    };
+}

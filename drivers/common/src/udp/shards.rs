@@ -1,0 +1,184 @@
+//! The handles of shard sets and shards, whichever way a driver waits.
+
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Duration;
+
+use bruit_core::shards::{ShardSet, ShardsState, View};
+use bruit_core::{Command, Member, Outbox, Rejected};
+
+use crate::driver::Driver;
+use crate::udp::shared::{Shared, WakeUp};
+
+impl<W: WakeUp> Shared<W> {
+    /// Starts to drain all shard sets, and returns whether to wait for [`Driver::are_shards_drained`].
+    pub fn drain_shards(&self) -> bool {
+        self.change_shards(Driver::drain_shards)
+    }
+
+    fn change_shards<R>(&self, change: impl FnOnce(&mut Driver, &mut Outbox) -> R) -> R {
+        self.change(|driver, out| {
+            let before = driver.notices_sent();
+            let result = change(driver, out);
+            if driver.notices_sent() != before {
+                self.wake_up().wake_callers(driver);
+            }
+            result
+        })
+    }
+}
+
+/// Returns how much of a leave's time limit the drain may use. The rest is for the leave's acknowledgements.
+#[must_use]
+pub fn time_to_drain(within: Duration) -> Duration {
+    within - within / 4
+}
+
+/// An open shard set. Dropping it drains and closes the set.
+#[derive(Debug)]
+pub struct ShardsUse<W: WakeUp> {
+    shared: Arc<Shared<W>>,
+    /// The settings at the time of opening.
+    options: ShardSet,
+    handle: u64,
+}
+
+impl<W: WakeUp> ShardsUse<W> {
+    /// Opens a set.
+    ///
+    /// # Errors
+    /// The set is already open, or the node rejects it or has stopped.
+    pub fn open(shared: Arc<Shared<W>>, options: ShardSet) -> Result<Self, Rejected> {
+        let handle = shared.change_shards(|driver, out| driver.open_shards(options.clone(), out))?;
+        Ok(Self { shared, options, handle })
+    }
+
+    /// Returns the state that the driver shares with the handles.
+    #[must_use]
+    pub const fn shared(&self) -> &Arc<Shared<W>> {
+        &self.shared
+    }
+
+    /// Returns the settings with which the set was opened.
+    #[must_use]
+    pub const fn options(&self) -> &ShardSet {
+        &self.options
+    }
+
+    fn view<'a>(&self, driver: &'a Driver) -> Option<View<'a>> {
+        driver.shards_of(&self.options.name, self.handle)
+    }
+
+    /// Returns the state of the set.
+    #[must_use]
+    pub fn state(&self, driver: &Driver) -> ShardsState {
+        self.view(driver).map_or(ShardsState::Closed, View::state)
+    }
+
+    /// Returns whether the set is drained or closed.
+    #[must_use]
+    pub fn has_drained(&self, driver: &Driver) -> bool {
+        matches!(self.state(driver), ShardsState::Drained | ShardsState::Closed)
+    }
+
+    /// Returns the member that has published its ownership of a shard.
+    #[must_use]
+    pub fn owner_of(&self, shard: u16) -> Option<Member<'static>> {
+        let driver = self.shared.lock();
+        driver.node().member(self.view(&driver)?.owner_of(shard)?).map(Member::into_owned)
+    }
+
+    /// Changes this member's weight.
+    ///
+    /// # Errors
+    /// The set is closed, or the node is leaving or has stopped.
+    pub fn set_weight(&self, weight: u16) -> Result<(), Rejected> {
+        self.shared.change_shards(|driver, out| {
+            let options = self.view(driver).ok_or(Rejected::Stopped)?.options().clone();
+            driver.give_shards(Command::OpenShards(options.weight(weight)), out)
+        })
+    }
+
+    /// Returns whether a caller that waits for a shard can stop, because there is one or the set is closed.
+    #[must_use]
+    pub fn is_ready(&self, driver: &Driver) -> bool {
+        self.view(driver).is_none() || driver.has_gained_shard(&self.options.name)
+    }
+
+    /// Takes a gained shard, if there is one. `ended` is woken, with the driver locked, when its work must stop.
+    pub fn take(&self, driver: &mut Driver, ended: Waker) -> Option<ShardUse<W>> {
+        let ttl = self.view(driver)?.options().ttl.unwrap_or(driver.node().config().election.lock_ttl());
+        let (number, token) = driver.take_shard(&self.options.name, ended)?;
+        Some(ShardUse {
+            shared: Arc::clone(&self.shared),
+            set: self.options.name.clone(),
+            number,
+            token,
+            ttl,
+        })
+    }
+}
+
+impl<W: WakeUp> Drop for ShardsUse<W> {
+    fn drop(&mut self) {
+        self.shared.change_shards(|driver, out| driver.close_shards(&self.options.name, self.handle, out));
+    }
+}
+
+/// One ownership of a shard. Dropping it releases the shard.
+#[derive(Debug)]
+pub struct ShardUse<W: WakeUp> {
+    shared: Arc<Shared<W>>,
+    set: String,
+    number: u16,
+    /// It distinguishes this ownership from a later one of the same member.
+    token: u64,
+    ttl: Duration,
+}
+
+impl<W: WakeUp> ShardUse<W> {
+    /// Returns the state that the driver shares with the handles.
+    #[must_use]
+    pub const fn shared(&self) -> &Arc<Shared<W>> {
+        &self.shared
+    }
+
+    /// Returns the number of the shard.
+    #[must_use]
+    pub const fn number(&self) -> u16 {
+        self.number
+    }
+
+    /// Returns how often a caller that waits must read the clock. A lock expires even if the node handles no
+    /// events.
+    #[must_use]
+    pub fn check_interval(&self) -> Duration {
+        self.ttl / 12
+    }
+
+    /// Returns the token if the application should work on the shard now.
+    #[must_use]
+    pub fn token(&self, driver: &Driver) -> Option<u64> {
+        let token = driver.running_shards(&self.set)?.token(self.number, driver.clock().now());
+        token.filter(|token| *token == self.token)
+    }
+
+    /// Returns the token if it is valid now, even if the shard must move.
+    #[must_use]
+    pub fn final_token(&self, driver: &Driver) -> Option<u64> {
+        let token = driver.running_shards(&self.set)?.final_token(self.number, driver.clock().now());
+        token.filter(|token| *token == self.token)
+    }
+}
+
+impl<W: WakeUp> Drop for ShardUse<W> {
+    fn drop(&mut self) {
+        let release = Command::ReleaseShard {
+            set: std::mem::take(&mut self.set),
+            shard: self.number,
+            token: self.token,
+        };
+        // Only a node that has stopped rejects a release.
+        let _ = self.shared.change_shards(|driver, out| driver.give_shards(release, out));
+    }
+}

@@ -1,0 +1,116 @@
+//! Shard sets, for tasks.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use bruit_core::Rejected;
+use bruit_core::shards::ShardsState;
+use bruit_driver::udp::{ShardUse, ShardsUse};
+use futures_core::Stream;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::wake::{StatusChanges, TaskWakeUp};
+
+/// An open shard set, returned by [`Bruit::shards`](crate::Bruit::shards).
+///
+/// Await the shards that this member gains one at a time, or use this type as a [`Stream`]. Clones refer to
+/// the same set, and each shard is yielded to one of them.
+///
+/// Dropping the last clone drains and closes the set. A `Shards` does not keep the node running.
+#[derive(Debug)]
+pub struct Shards {
+    inner: Arc<ShardsUse<TaskWakeUp>>,
+    changes: StatusChanges,
+}
+
+impl Shards {
+    pub(crate) fn new(inner: impl Into<Arc<ShardsUse<TaskWakeUp>>>) -> Self {
+        let inner = inner.into();
+        Self { changes: StatusChanges::new(inner.shared().wake_up()), inner }
+    }
+
+    bruit_driver::shard_methods!(@set);
+
+    /// Waits until this member gains a shard. Returns `None` once the set is closed or the node has stopped.
+    /// This method is cancel safe.
+    pub async fn next(&mut self) -> Option<Shard> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+
+    /// Sets this member's weight to 0, and waits up to `within` until it has handed over all its shards.
+    /// Returns whether it has. The set stays open, and [`set_weight`](Self::set_weight) ends the drain.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the set is closed, or if the node is leaving or has stopped.
+    pub async fn drain(&self, within: Duration) -> Result<bool, Rejected> {
+        self.set_weight(0)?;
+        let mut changes = StatusChanges::new(self.inner.shared().wake_up());
+        let has_drained = || self.inner.has_drained(&self.inner.shared().lock()).then_some(());
+        let _ = timeout(within, poll_fn(|cx| changes.poll(cx, has_drained))).await;
+        Ok(self.state() == ShardsState::Drained)
+    }
+}
+
+impl Clone for Shards {
+    fn clone(&self) -> Self {
+        Self::new(Arc::clone(&self.inner))
+    }
+}
+
+impl Stream for Shards {
+    type Item = Shard;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Shard>> {
+        let Self { inner: set, changes } = self.get_mut();
+        let take = || {
+            let mut driver = set.shared().lock();
+            set.is_ready(&driver).then(|| {
+                let ended = Arc::new(Ended::default());
+                set.take(&mut driver, Waker::from(Arc::clone(&ended))).map(|inner| Shard { inner, ended })
+            })
+        };
+        changes.poll(cx, take).map(Option::flatten)
+    }
+}
+
+/// A shard that this member has gained. Drop it when its work has stopped, which hands the shard over.
+///
+/// Once [`token`](Self::token) has returned `None`, it always does. If this member gains the shard again,
+/// [`Shards`] yields a new `Shard`.
+#[derive(Debug)]
+pub struct Shard {
+    inner: ShardUse<TaskWakeUp>,
+    ended: Arc<Ended>,
+}
+
+impl Shard {
+    bruit_driver::shard_methods!(@shard);
+
+    /// Waits until the shard must move or is lost. You must then stop its work and drop it. This method is
+    /// cancel safe.
+    pub async fn ended(&self) {
+        loop {
+            // Created before the check, so that it sees every later wake-up.
+            let woken = self.ended.0.notified();
+            if self.token().is_none() {
+                return;
+            }
+            let _ = timeout(self.inner.check_interval(), woken).await;
+        }
+    }
+}
+
+/// Wakes the tasks that wait for one shard.
+#[derive(Debug, Default)]
+struct Ended(Notify);
+
+impl Wake for Ended {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_waiters();
+    }
+}

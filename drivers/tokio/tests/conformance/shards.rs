@@ -1,0 +1,213 @@
+//! Shard sets and placement.
+
+use std::thread;
+use std::time::Duration;
+
+use bruit_tokio::{MemoryNetwork, Notice, Rejected, ShardChange, ShardSet, ShardsState};
+use tokio::runtime;
+
+use crate::support::{Kind, Node, Options, SOON, on_either, until};
+use crate::transport::{join_all, start_on};
+
+const LEASE: Duration = Duration::from_millis(600);
+
+/// A shard set on either driver.
+#[derive(Clone)]
+enum Shards {
+    Udp(bruit_udp::Shards),
+    Tokio(bruit_tokio::Shards, runtime::Handle),
+}
+
+/// A shard on either driver.
+enum Shard {
+    Udp(bruit_udp::Shard),
+    Tokio(bruit_tokio::Shard, runtime::Handle),
+}
+
+/// Evaluates an expression on the set or the shard of either driver.
+macro_rules! either {
+    ($kind:ident, $value:expr, $it:ident => $call:expr) => {
+        match $value {
+            $kind::Udp($it) => $call,
+            $kind::Tokio($it, _) => $call,
+        }
+    };
+}
+
+impl Shards {
+    fn open(node: &Node, set: ShardSet) -> Result<Self, Rejected> {
+        match node {
+            Node::Udp { bruit, .. } => bruit.shards(set).map(Self::Udp),
+            Node::Tokio { bruit, host, .. } => {
+                bruit.shards(set).map(|it| Self::Tokio(it, host.handle.clone()))
+            }
+        }
+    }
+
+    fn next(&mut self) -> Option<Shard> {
+        match self {
+            Self::Udp(shards) => shards.next_within(SOON).map(Shard::Udp),
+            Self::Tokio(shards, runtime) => {
+                let next = runtime.block_on(async { tokio::time::timeout(SOON, shards.next()).await });
+                next.expect("a shard or the end").map(|it| Shard::Tokio(it, runtime.clone()))
+            }
+        }
+    }
+
+    fn gain(&mut self) -> Shard {
+        self.next().expect("a shard")
+    }
+
+    fn drain(&self, within: Duration) -> Result<bool, Rejected> {
+        match self {
+            Self::Udp(shards) => shards.drain(within),
+            Self::Tokio(shards, runtime) => runtime.block_on(shards.drain(within)),
+        }
+    }
+
+    fn state(&self) -> ShardsState {
+        either!(Self, self, it => it.state())
+    }
+}
+
+impl Shard {
+    /// Returns the token and the final token.
+    fn tokens(&self) -> (Option<u64>, Option<u64>) {
+        either!(Self, self, it => (it.token(), it.final_token()))
+    }
+
+    fn number(&self) -> u16 {
+        either!(Self, self, it => it.number())
+    }
+
+    fn ended(&self) {
+        match self {
+            Self::Udp(shard) => shard.ended(),
+            Self::Tokio(shard, runtime) => runtime.block_on(shard.ended()),
+        }
+    }
+}
+
+/// Three members, of which the last is the only voter.
+fn cluster(kinds: [Kind; 3], network: &MemoryNetwork) -> [Node; 3] {
+    let options = Options { voters: Some((vec!["c"], LEASE)), new_cluster: true, ..Options::default() };
+    let nodes = [0, 1, 2].map(|i| start_on(kinds[i], ["a", "b", "c"][i], network.socket(), options.clone()));
+    join_all(&nodes);
+    nodes
+}
+
+/// A set whose owners have longer to release a shard than any test waits.
+fn set(count: u16) -> ShardSet {
+    ShardSet::new("orders", count).rebalance_after(Duration::ZERO).release_within(SOON * 4)
+}
+
+fn open(node: &Node, set: ShardSet) -> Shards {
+    Shards::open(node, set).expect("it opens")
+}
+
+pub(crate) fn shards_are_shared_and_move_only_when_their_owner_drops_them(kinds: [Kind; 3]) {
+    let [a, b, _c] = cluster(kinds, &MemoryNetwork::new());
+    let [mut on_a, mut on_b] = [&a, &b].map(|node| open(node, set(2).min_members(2)));
+    let (first, other) = (on_a.gain(), on_b.gain());
+    let (number, token) = (first.number(), first.tokens().0.expect("it is owned"));
+    assert_eq!(number + other.number(), 1);
+    let key =
+        (0..=u8::MAX).map(|key| [key]).find(|key| either!(Shards, &on_b, it => it.shard_of(key)) == number);
+    let owner = |set: &Shards| either!(Shards, set, it => it.owner(key.expect("a key"))).map(|it| it.id);
+    until("the route is known", || owner(&on_b) == Some(a.id()));
+
+    assert_eq!(on_a.drain(LEASE / 4), Ok(false));
+    first.ended();
+    assert_eq!((first.tokens(), on_a.state()), ((None, Some(token)), ShardsState::Draining));
+    drop(first);
+    assert_eq!(on_a.drain(SOON), Ok(true));
+    let moved = on_b.gain();
+    assert!(moved.number() == number && moved.tokens().0 > Some(token));
+    until("the route follows", || owner(&on_a) == Some(b.id()));
+
+    either!(Shards, &on_a, it => it.set_weight(1)).expect("it is open");
+    drop((moved, other));
+    assert!(on_a.gain().tokens().0.is_some());
+}
+
+pub(crate) fn a_leave_drains_first_and_untaken_shards_do_not_delay_it(kinds: [Kind; 3]) {
+    let [mut a, b, _c] = cluster(kinds, &MemoryNetwork::new());
+    let mut on_a = open(&a, set(8));
+    let taken = on_a.gain();
+    let owned = |node: &Node| node.read(|node| node.shards("orders").map(|set| set.owned().count()));
+    until("a owns all shards", || owned(&a) == Some(8));
+    let _on_b = open(&b, set(8).rebalance_after(SOON * 4));
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            taken.ended();
+            assert!(taken.tokens().1.is_some(), "the last writes have a token");
+        });
+        assert_eq!(a.leave(SOON), Ok(true));
+    });
+    until("b owns all shards", || owned(&b) == Some(8));
+    while let Some(notice) = a.try_recv() {
+        assert!(!matches!(notice.node(), Some(Notice::Shard { change: ShardChange::Lost { .. }, .. })));
+    }
+    assert!(on_a.next().is_none() && on_a.state() == ShardsState::Closed);
+}
+
+pub(crate) fn a_set_has_one_handle_and_closes_with_its_last_clone(kinds: [Kind; 3]) {
+    let [a, _b, _c] = cluster(kinds, &MemoryNetwork::new());
+    let mut clone = open(&a, set(1)).clone();
+    let refusal = Rejected::ShardsOpen { name: "orders".to_owned(), count: 1 };
+    assert_eq!(Shards::open(&a, set(1)).err(), Some(refusal));
+    let shard = clone.gain();
+    drop(clone);
+    shard.ended();
+    // The set is still closing, and a new handle cancels that.
+    let mut again = open(&a, set(1));
+    drop(shard);
+    drop((again.gain(), again));
+    until("the set is closed", || a.read(|node| node.shards("orders").is_none()));
+
+    let mut last = open(&a, set(2));
+    let shard = last.gain();
+    a.stop();
+    shard.ended();
+    assert!(shard.tokens() == (None, None) && last.next().is_none());
+}
+
+pub(crate) fn an_isolated_owner_loses_its_shard_and_its_old_handle_stays_ended(kinds: [Kind; 3]) {
+    let network = MemoryNetwork::new();
+    let [a, _b, _c] = cluster(kinds, &network);
+    let mut on_a = open(&a, set(1).ttl(LEASE * 2));
+    let old = on_a.gain();
+    network.partition([a.local_addr()]);
+    old.ended();
+    network.heal();
+    let new = on_a.gain();
+    assert_eq!(old.tokens(), (None, None));
+    drop(old);
+    assert!(new.tokens().0.is_some(), "the old handle releases nothing");
+}
+
+pub(crate) fn all_views_choose_the_same_owners(kinds: [Kind; 3]) {
+    let nodes = cluster(kinds, &MemoryNetwork::new());
+    let expected = nodes[0].read(|node| node.placement(|_| 1)).owners("apple", 2);
+    for node in &nodes {
+        let view = on_either!(node, bruit => bruit.view());
+        assert_eq!(view.owners("apple", 2).iter().map(|it| it.id).collect::<Vec<_>>(), expected);
+        assert_eq!(view.placement(|it| (it.name == "b").into()).owners("apple", 2), [nodes[1].id()]);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn the_largest_set_is_yielded_once_and_drained() {
+    let network = MemoryNetwork::new();
+    let options = Options { voters: Some((vec!["a"], SOON / 6)), new_cluster: true, ..Options::default() };
+    let node = start_on(Kind::Udp, "a", network.socket(), options);
+    node.start().expect("it starts");
+    let mut shards = open(&node, set(4_096));
+    let mut gained: Vec<_> = (0..4_096).map(|_| shards.gain()).collect();
+    gained.sort_by_key(Shard::number);
+    assert!(gained.iter().map(Shard::number).eq(0..4_096));
+    assert_eq!(shards.drain(Duration::ZERO), Ok(false));
+    gained.into_iter().for_each(|shard| shard.ended());
+    assert_eq!(shards.drain(SOON), Ok(true));
+}

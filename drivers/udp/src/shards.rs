@@ -1,0 +1,110 @@
+//! Shard sets, for threads.
+
+use std::sync::{Arc, Condvar, PoisonError};
+use std::task::{Wake, Waker};
+use std::time::{Duration, Instant};
+
+use bruit_core::Rejected;
+use bruit_core::shards::ShardsState;
+use bruit_driver::udp::{ShardUse, ShardsUse};
+
+use crate::wake::{ThreadWakeUp, wait};
+
+/// An open shard set, returned by [`Bruit::shards`](crate::Bruit::shards).
+///
+/// As an iterator, it blocks until this member gains a shard, and ends when the set is closed or the node
+/// stops. Clones refer to the same set, and each shard is yielded to one of them.
+///
+/// Dropping the last clone drains and closes the set. A `Shards` does not keep the node running.
+#[derive(Clone, Debug)]
+pub struct Shards {
+    inner: Arc<ShardsUse<ThreadWakeUp>>,
+}
+
+impl Shards {
+    pub(crate) fn new(inner: ShardsUse<ThreadWakeUp>) -> Self {
+        Self { inner: Arc::new(inner) }
+    }
+
+    bruit_driver::shard_methods!(@set);
+
+    /// Waits up to `within` until this member gains a shard. Returns `None` on timeout, or if the set is
+    /// closed.
+    #[must_use = "dropping the shard hands it over"]
+    pub fn next_within(&self, within: Duration) -> Option<Shard> {
+        let ended = Arc::new(Ended::default());
+        let mut driver = wait(self.inner.shared(), within, |driver| self.inner.is_ready(driver));
+        let inner = self.inner.take(&mut driver, Waker::from(Arc::clone(&ended)))?;
+        Some(Shard { inner, ended })
+    }
+
+    /// Sets this member's weight to 0, and waits up to `within` until it has handed over all its shards.
+    /// Returns whether it has. The set stays open, and [`set_weight`](Self::set_weight) ends the drain.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the set is closed, or if the node is leaving or has stopped.
+    pub fn drain(&self, within: Duration) -> Result<bool, Rejected> {
+        self.set_weight(0)?;
+        let driver = wait(self.inner.shared(), within, |driver| self.inner.has_drained(driver));
+        Ok(self.inner.state(&driver) == ShardsState::Drained)
+    }
+}
+
+impl Iterator for Shards {
+    type Item = Shard;
+
+    fn next(&mut self) -> Option<Shard> {
+        self.next_within(Duration::MAX)
+    }
+}
+
+impl Iterator for &Shards {
+    type Item = Shard;
+
+    fn next(&mut self) -> Option<Shard> {
+        self.next_within(Duration::MAX)
+    }
+}
+
+/// A shard that this member has gained. Drop it when its work has stopped, which hands the shard over.
+///
+/// Once [`token`](Self::token) has returned `None`, it always does. If this member gains the shard again,
+/// [`Shards`] yields a new `Shard`.
+#[derive(Debug)]
+pub struct Shard {
+    inner: ShardUse<ThreadWakeUp>,
+    ended: Arc<Ended>,
+}
+
+impl Shard {
+    bruit_driver::shard_methods!(@shard);
+
+    /// Waits until the shard must move or is lost. You must then stop its work and drop it.
+    pub fn ended(&self) {
+        self.ended_within(Duration::MAX);
+    }
+
+    /// Waits up to `within` like [`ended`](Self::ended), and returns whether the shard has ended. Use it
+    /// instead of sleeping between units of work, so that a hand-over is not delayed.
+    pub fn ended_within(&self, within: Duration) -> bool {
+        let started = Instant::now();
+        let mut driver = self.inner.shared().lock();
+        while self.inner.token(&driver).is_some() {
+            let Some(left) = within.checked_sub(started.elapsed()) else { return false };
+            let pause = left.min(self.inner.check_interval());
+            driver = self.ended.0.wait_timeout(driver, pause).unwrap_or_else(PoisonError::into_inner).0;
+        }
+        true
+    }
+}
+
+/// Wakes the threads that wait for one shard. They wait with the driver's mutex.
+#[derive(Debug, Default)]
+struct Ended(Condvar);
+
+impl Wake for Ended {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_all();
+    }
+}

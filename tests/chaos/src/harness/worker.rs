@@ -1,0 +1,124 @@
+//! The sharded service of the example `shards`, which runs beside each agent as a member of its own.
+
+#[path = "../../../../drivers/bruit/examples/shards/service.rs"]
+mod service;
+
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Child, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+use std::{fs, io};
+
+use bruit::{Bruit, Config, ShardSet};
+use rustix::process::Signal;
+use signal_hook::consts::SIGTERM;
+
+use super::context::{Context, open_log};
+use super::job::ShardWitness;
+use super::network::Network;
+use super::processes::signal;
+use crate::options::{Preset, WorkerOptions};
+use crate::oracle::{AgentId, Check, SHARDS, Time, VOTERS};
+
+const STATE: &str = "worker-state";
+
+/// Runs the service in this process until SIGTERM.
+pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Error>> {
+    let stop = Arc::new(AtomicBool::new(false));
+    signal_hook::flag::register(SIGTERM, Arc::clone(&stop))?;
+    let (agent, dir) = (AgentId(options.agent), &options.dir);
+    let config = match options.preset {
+        Preset::Local => Config::local("chaos"),
+        Preset::Lan => Config::lan("chaos"),
+    };
+    let (bruit, notices) = Bruit::builder(format!("w{}", agent.0), config)
+        .voters((0..VOTERS).map(|voter| AgentId(voter).to_string()))
+        .state_dir(dir.join(format!("{agent}.{STATE}")))
+        .start(options.bind)?;
+    let shards = bruit.shards(ShardSet::new("chaos", SHARDS))?;
+    bruit.join(&options.seeds)?;
+    let storage = dir.join("shards");
+    fs::create_dir_all(&storage)?;
+    // A witness that fails must not go unnoticed.
+    service::run((bruit, notices), &shards, &storage, &stop, |shard, token, _| {
+        ShardWitness::start(dir, agent, shard, token).unwrap_or_else(|error| {
+            eprintln!("cannot witness shard {shard}: {error}");
+            std::process::exit(2)
+        })
+    })
+}
+
+/// The worker process of one host. It suffers every fault of the host's agent.
+#[derive(Debug)]
+pub(super) struct Worker {
+    context: Arc<Context>,
+    agent: AgentId,
+    child: Option<Child>,
+    /// When the process must have exited, if it has received SIGTERM.
+    deadline: Option<Time>,
+}
+
+impl Worker {
+    pub(super) fn new(context: Arc<Context>, agent: AgentId) -> Self {
+        Self { context, agent, child: None, deadline: None }
+    }
+
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.child.as_ref().map(Child::id)
+    }
+
+    /// Starts a process unless one is running or still draining.
+    pub(super) fn start(&mut self, network: &Network) -> io::Result<()> {
+        if self.child.is_some() {
+            return Ok(());
+        }
+        let (context, agent) = (&self.context, self.agent);
+        let log = open_log(&context.path(agent, "worker.log"))?;
+        let mut command = network.command(context, agent, context.program.as_os_str());
+        command.arg("worker").arg(&context.dir).args([&agent.0.to_string(), context.preset.name()]);
+        command.arg(network.worker_addrs[agent.0].to_string());
+        command.args(network.addrs.iter().map(ToString::to_string));
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        self.child = Some(context.children.spawn(&mut command)?);
+        Ok(())
+    }
+
+    /// Reports a process that has failed, or that does not exit.
+    pub(super) fn poll(&mut self) -> io::Result<()> {
+        let Some(child) = &mut self.child else { return Ok(()) };
+        let failure = match (child.try_wait()?, self.deadline) {
+            (None, Some(deadline)) if self.context.now() > deadline => {
+                "did not exit after SIGTERM".to_owned()
+            }
+            (None, _) => return Ok(()),
+            // A process that has only just started has no signal handler yet.
+            (Some(status), Some(_)) if status.success() || status.signal() == Some(SIGTERM) => {
+                return self.kill();
+            }
+            (Some(status), _) => format!("failed ({status})"),
+        };
+        self.context
+            .find(Check::AgentExit, format!("the worker on {0} {failure}; see {0}.worker.log", self.agent));
+        self.kill()
+    }
+
+    pub(super) fn stop(&mut self) {
+        signal(self.pid(), Signal::TERM);
+        self.deadline = self.pid().map(|_| self.context.now() + self.context.limits.progress);
+    }
+
+    pub(super) fn on_pause(&mut self, duration: Duration) {
+        self.deadline = self.deadline.map(|deadline| deadline + duration);
+    }
+
+    pub(super) fn kill(&mut self) -> io::Result<()> {
+        self.deadline = None;
+        self.child.take().map_or(Ok(()), |mut child| child.kill().and_then(|()| child.wait()).map(drop))
+    }
+
+    pub(super) fn wipe(&self) -> io::Result<()> {
+        let state = self.context.path(self.agent, STATE);
+        if state.exists() { fs::remove_dir_all(state) } else { Ok(()) }
+    }
+}
