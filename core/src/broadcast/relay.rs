@@ -13,13 +13,15 @@
 //! delegate that never responds is reported to the failure detector, and gets no parts until it sends
 //! something (rules C9 to C13).
 //!
-//! Files: [`ring`] (positions and splits), [`children`] (the parts that were given away), [`links`] (round trips and losses),
-//! [`window`] (how much is in flight), [`stall`] (whether the store replicates).
+//! Files: [`ring`] (positions and splits), [`task`] (one forward task), [`children`] (its delegated parts), [`delegates`]
+//! (who gets them), [`links`] (round trips and losses), [`window`] (bytes in flight), [`stall`] (whether the store replicates).
 
 mod children;
+mod delegates;
 pub(super) mod links;
 pub(super) mod ring;
 mod stall;
+mod task;
 mod window;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -30,19 +32,21 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::log::cache::{Cached, Handle};
-use super::queue::{COMPANY_OF_ANSWERS, Queue, Transmission, member_hash};
+use super::queue::member_hash;
 use super::store_payload::Flow;
 use super::{BroadcastCtx, Timer};
 use crate::base::collections::Slab;
-use crate::base::id::{MessageId, NodeId};
+use crate::base::id::NodeId;
 use crate::base::limits::ERRANDS_MAX;
 use crate::base::time::Time;
 use crate::config::{FirstPhase, PersistSeen};
 use crate::context::Signal;
-use crate::wire::{AckCount, ForwardTask, PUBLISH_BYTES, Payload, Progress, RingArc};
+use crate::wire::{AckCount, PUBLISH_BYTES, Payload, Progress, RingArc};
 use children::{Child, Children};
-use ring::{Part, Ring, Split, position};
-use stall::{Outcome, STALL_AFTER, Stall};
+use delegates::{add_child, await_answer, bridge_to, delegate, is_behind, send};
+use ring::{Ring, Split, position};
+use stall::{STALL_AFTER, Stall};
+use task::Task;
 use window::{AWAITED_FOR, Window};
 
 /// The number of parts of an arc, if the settings name none.
@@ -58,7 +62,7 @@ const SPLIT_PARTS: usize = 3;
 const TRIES: u8 = 12;
 /// For how long a member lags that needs something a third time. Twice is what any short stall of a process causes.
 const LAGS_FOR: Duration = Duration::from_millis(100);
-/// The number of forward tasks with one message that a node does.
+/// The number of forward tasks that a node accepts for one message, apart from those as a bridge.
 const TASKS_OF_ONE: u8 = 3;
 /// Own messages wait while so many forward tasks and children are remembered. Those that a late member lacks have left the window.
 const OPEN_MAX: usize = 3 * ERRANDS_MAX;
@@ -98,71 +102,6 @@ pub(super) struct Relay {
     /// How long that phase of the last one took.
     took: Duration,
     stall: Stall,
-}
-
-/// One forward task: to bring a message to an arc.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Task {
-    /// Who gave it; `None` for an own message.
-    giver: Option<Key>,
-    id: Payload,
-    handle: Handle,
-    /// The number of children that have not ended, and of those among them that have not been late.
-    open: u32,
-    prompt: u32,
-    /// Whether the message must be durable here before the task can end.
-    awaits_disk: bool,
-    ended: bool,
-    /// Whether the giver has asked for its end, on which a report may wait. Parcels have none.
-    asked: bool,
-    /// Whether it goes to chosen members, and not to all.
-    is_addressed: bool,
-    /// Whether it is the first phase of an own message, which ends here when all that remains is late.
-    holds: bool,
-    /// The bytes that the message takes of the window until then.
-    counted: Option<usize>,
-    /// Where it stands among all bytes that have gone through the window; 0 if it has not.
-    offset: u64,
-    tally: AckCount,
-}
-
-impl Task {
-    fn new(giver: Option<Key>, id: Payload, handle: Handle) -> Self {
-        let tally = AckCount::default();
-        Self {
-            giver,
-            id,
-            handle,
-            open: 0,
-            prompt: 0,
-            awaits_disk: false,
-            ended: false,
-            asked: false,
-            is_addressed: false,
-            holds: false,
-            counted: None,
-            offset: 0,
-            tally,
-        }
-    }
-
-    /// What the end of a task of this node says about the replication of the store.
-    const fn outcome(&self) -> Option<Outcome> {
-        match (self.id.is_broadcast(), !self.is_addressed, self.tally.count) {
-            (false, true, 0) => Some(Outcome::WriteFailed),
-            (false, false, 0) => Some(Outcome::RepairFailed),
-            (false, false, _) => Some(Outcome::Repaired),
-            (false, true, _) | (true, ..) => None,
-        }
-    }
-
-    fn progress(&self) -> Progress {
-        match *self {
-            Self { ended: true, ref tally, .. } => Progress::Done(tally.clone()),
-            Self { awaits_disk: true, .. } => Progress::Waits,
-            _ => Progress::Held,
-        }
-    }
 }
 
 /// An own message that waits until others have arrived.
@@ -321,8 +260,8 @@ impl Relay {
     ) {
         // A process resumed from a snapshot generates the same numbers for different messages. A leaf of the
         // relay tree keeps no task for the message. A store payload may have been dropped and received again.
-        let is_first =
-            id.is_broadcast() && tools.log.cache.get(handle).is_some_and(|cached| cached.relays == 0);
+        let is_unsent = |cached: &Cached| cached.relays == 0 && cached.bridged == 0;
+        let is_first = id.is_broadcast() && tools.log.cache.get(handle).is_some_and(is_unsent);
         let place = if is_first { None } else { self.given.get(&key) };
         let known = place.and_then(|place| self.tasks.get_mut(*place));
         if let Some(task) = known.filter(|task| task.id == id) {
@@ -341,8 +280,8 @@ impl Relay {
             // A leaf of the relay tree keeps no state.
             return self.tell_end(key, AckCount::one(tools.queue.own()), false, tools);
         }
-        cached.relays = cached.relays.saturating_add(1);
-        if !knows_all || cached.relays > TASKS_OF_ONE || self.tasks.len() >= ERRANDS_MAX {
+        self.ring.follow(tools.peers, me);
+        if !admit(cached, arc, &self.ring) || !knows_all || self.tasks.len() >= ERRANDS_MAX {
             let progress = if awaits_disk { Progress::Full } else { Progress::Declined };
             return tools.queue.answer(key.0, key.1, progress, tools.cx.now);
         }
@@ -711,6 +650,19 @@ impl Relay {
     }
 }
 
+/// Counts a forward task against the limits of its message, and returns whether it is within them (rule C12).
+///
+/// A bridge gets one task for each part that lies behind it. These are free until they have covered the ring once.
+fn admit(message: &mut Cached, arc: RingArc, ring: &Ring) -> bool {
+    if !ring.is_on(arc) && usize::from(message.bridged) < ring.members().len() {
+        let members = u16::try_from(ring.count(arc)).unwrap_or(u16::MAX);
+        message.bridged = message.bridged.saturating_add(members);
+        return message.bridged < u16::MAX;
+    }
+    message.relays = message.relays.saturating_add(1);
+    message.relays <= TASKS_OF_ONE
+}
+
 fn fanout(tools: &BroadcastCtx<'_, '_>) -> u8 {
     match tools.settings().first {
         FirstPhase::Relay { fanout } => fanout,
@@ -719,100 +671,4 @@ fn fanout(tools: &BroadcastCtx<'_, '_>) -> u8 {
         | FirstPhase::Push { .. }
         | FirstPhase::None => FAN_OUT,
     }
-}
-
-/// Whether the delegate of a child is not on its arc, but reaches the members there.
-fn is_behind(child: &Child, tools: &BroadcastCtx<'_, '_>) -> bool {
-    !child.arc.contains(position(child.to, tools.peers.zone(child.to)))
-}
-
-/// The member that reaches a silent one for this node. Until the probes have found that one, or have doubts, any member may.
-fn bridge_to(silent: NodeId, tools: &mut BroadcastCtx<'_, '_>) -> Option<NodeId> {
-    let now = tools.cx.now;
-    let lately = now - tools.timeout(silent) * u32::from(TRIES);
-    // In an overload, more messages make all later still (rule D3).
-    if tools.peers.is_heard_since(silent, lately) || !tools.queue.lateness(now).is_zero() {
-        return None;
-    }
-    let BroadcastCtx { peers, links, rng, .. } = tools;
-    let is_fit = |id| peers.is_responsive(id) && !links.is_silent(id);
-    let any = || peers.is_responsive(silent).then(|| peers.partner(rng, is_fit))?.map(|other| other.id);
-    peers.bridge_to(silent).or_else(any)
-}
-
-/// The delegate of a part. Consecutive messages of an origin have the same ones, so that they share datagrams; after 64 of
-/// them the load moves (rule B17).
-fn delegate(ring: &Ring, part: &Part, id: Payload, tools: &BroadcastCtx<'_, '_>) -> NodeId {
-    const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
-    let id = MessageId::from(id);
-    let series = id.origin.0 ^ id.epoch.rotate_left(32) ^ part.arc.first ^ (id.seq / 64).wrapping_mul(ODD);
-    let mixed = series.wrapping_mul(ODD);
-    let draw = (mixed ^ mixed >> 32).wrapping_mul(ODD);
-    let is_fit = |id| tools.peers.is_responsive(id) && !tools.links.is_silent(id);
-    ring.delegate(part, draw, |id| is_fit(id) && tools.peers.bridge_to(id).is_none())
-}
-
-/// Adds a child to its forward task under a random number that no other one has, and sends it the message.
-fn add_child(
-    mut child: Child,
-    task: &mut Task,
-    children: &mut Children,
-    window: &mut Window,
-    tools: &mut BroadcastCtx<'_, '_>,
-) {
-    (task.open, task.prompt) = (task.open + 1, task.prompt + 1);
-    loop {
-        let tag = u32::try_from(tools.rng.next_u64() >> 32).expect("half of the bits");
-        let is_new = children.add(tag, || {
-            send(tag, &mut child, task, None, window, tools);
-            child
-        });
-        if is_new {
-            return;
-        }
-    }
-}
-
-/// Sends a child its message, these fragments of it, or an offer, and sets the time of the next try.
-fn send(
-    tag: u32,
-    child: &mut Child,
-    task: &Task,
-    pieces: Option<u128>,
-    window: &mut Window,
-    tools: &mut BroadcastCtx<'_, '_>,
-) {
-    let all = tools.log.cache.get(task.handle).map_or(0, Cached::pieces);
-    // A long message is offered when it is repeated: the member says which fragments it lacks.
-    let repeats_long = child.sends > 0 && all > 1;
-    let pieces =
-        pieces.map_or(if child.offers || child.held || repeats_long { 0 } else { all }, |some| some & all);
-    let errand = ForwardTask::Relay { tag, arc: child.arc };
-    let transmission = Transmission { handle: task.handle, errand, pieces };
-    let due = tools.cx.now + tools.settings().batch;
-    // Nothing that waits has the number of a new child.
-    let is_new = child.sends == 0 && !child.held;
-    let queue = if is_new { Queue::add } else { Queue::send };
-    let start = queue(tools.queue, child.to, transmission, due, &mut tools.log.cache);
-    tools.cx.stats.broadcasts_unqueued += u64::from(start.is_none());
-    let start = start.unwrap_or(due).max(tools.cx.now);
-    if task.counted.is_some() {
-        window.on_sent(child.to);
-    }
-    await_answer(child, start, tools);
-}
-
-/// Counts a try that begins at `start`, and sets the time of the next one.
-fn await_answer(child: &mut Child, start: Time, tools: &mut BroadcastCtx<'_, '_>) {
-    let timeout = tools.timeout(child.to);
-    let timeout = match child.sends {
-        0..=2 => timeout,
-        3 => timeout * 3 / 2,
-        4 => timeout * 2,
-        _ => timeout * 3,
-    };
-    // The answer may wait for company there.
-    let due = start + timeout + COMPANY_OF_ANSWERS;
-    (child.sent, child.sends, child.due) = (start, child.sends.saturating_add(1), due);
-    tools.arm_by(Timer::Relay, child.due);
 }

@@ -248,7 +248,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "nobody-is-asked-to-pass-a-message-on",
         checks: &["B17"],
-        patches: &[(RELAY, "ring.is_on(arc)", "!ring.is_on(arc)")],
+        patches: &[(RELAY, "&& ring.is_on(arc)", "&& !ring.is_on(arc)")],
         by: By::Scenario(
             "broadcast::relays::who_reaches_a_member_that_the_sender_does_not_brings_it_the_message",
         ),
@@ -257,7 +257,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "what-is-under-way-never-goes-round",
         checks: &["B17"],
         patches: &[(
-            RELAY,
+            "core/src/broadcast/relay/delegates.rs",
             "peers.bridge_to(silent).or_else(any)",
             "peers.bridge_to(silent).and_then(|_| any())",
         )],

@@ -56,8 +56,10 @@ pub(crate) struct Cached {
     pub(crate) hops: u8,
     /// Whether the application does not see the origin (rule B5).
     pub(crate) hidden: bool,
-    /// The number of errands for which this node has relayed the message.
+    /// The number of forward tasks that this node was given for the message.
     pub(crate) relays: u8,
+    /// The number of members to which this node has forwarded the message as a bridge.
+    pub(crate) bridged: u16,
     stage: Stage,
     /// Whether it is an own message in its first phase. What is sent afterwards is repair, which holds nothing.
     begins: bool,
@@ -96,6 +98,7 @@ impl Cached {
             hops,
             hidden,
             relays: 0,
+            bridged: 0,
             stage: Stage::Pinned,
             begins: false,
             holds: 0,

@@ -120,6 +120,11 @@ impl Ring {
         arc.contains(self.own)
     }
 
+    /// The number of other members on an arc.
+    pub(in crate::broadcast) fn count(&self, arc: RingArc) -> usize {
+        self.part(arc.first, arc.last).len()
+    }
+
     pub(in crate::broadcast) fn members(&self) -> &[(u64, NodeId)] {
         &self.members
     }

@@ -4,7 +4,7 @@
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
-use bruit_core::quorum::QuorumState;
+use bruit_core::quorum::{QuorumState, Reason};
 use bruit_core::shards::{ShardChange, ShardsState};
 use bruit_core::{MemberChange, Notice, broadcast::Reached};
 use tracing::Level;
@@ -98,6 +98,7 @@ fn of_node(notice: &Notice<'_>) -> Row {
         Notice::KvNotHandedOver { .. } => ("kv-left", Store, WARN),
         Notice::KvForgetful { .. } => ("kv-forgetful", Store, WARN),
         Notice::Standing { standing: QuorumState::Up | QuorumState::Down, .. } => ("standing", Quorum, INFO),
+        Notice::Standing { reason: Reason::NotRunning, .. } => ("standing", Quorum, DEBUG),
         Notice::Standing { .. } => ("standing", Quorum, WARN),
         Notice::NodeStatus { .. } => ("status", Quorum, INFO),
         Notice::Roster { .. } => ("roster", Quorum, INFO),

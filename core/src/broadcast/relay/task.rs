@@ -1,0 +1,73 @@
+//! The state of one forward task.
+
+use serde::{Deserialize, Serialize};
+
+use super::Key;
+use super::stall::Outcome;
+use crate::broadcast::log::cache::Handle;
+use crate::wire::{AckCount, Payload, Progress};
+
+/// The obligation to bring one message to an arc.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Task {
+    /// The member that delegated it, or `None` for a message of this node.
+    pub(super) giver: Option<Key>,
+    pub(super) id: Payload,
+    pub(super) handle: Handle,
+    /// The number of children that have not ended, and of those among them that have not been late.
+    pub(super) open: u32,
+    pub(super) prompt: u32,
+    /// Whether the message must be durable here before the task can end.
+    pub(super) awaits_disk: bool,
+    pub(super) ended: bool,
+    /// Whether the giver has asked for its end, on which a report may wait. Store payloads have none.
+    pub(super) asked: bool,
+    /// Whether it goes to chosen members, and not to all.
+    pub(super) is_addressed: bool,
+    /// Whether it is the first phase of an own message, which ends here when all that remains is late.
+    pub(super) holds: bool,
+    /// The bytes that the message takes of the window until then.
+    pub(super) counted: Option<usize>,
+    /// Where it stands among all bytes that have gone through the window; 0 if it has not.
+    pub(super) offset: u64,
+    pub(super) tally: AckCount,
+}
+
+impl Task {
+    pub(super) fn new(giver: Option<Key>, id: Payload, handle: Handle) -> Self {
+        let tally = AckCount::default();
+        Self {
+            giver,
+            id,
+            handle,
+            open: 0,
+            prompt: 0,
+            awaits_disk: false,
+            ended: false,
+            asked: false,
+            is_addressed: false,
+            holds: false,
+            counted: None,
+            offset: 0,
+            tally,
+        }
+    }
+
+    /// What the end of a task of this node says about the replication of the store.
+    pub(super) const fn outcome(&self) -> Option<Outcome> {
+        match (self.id.is_broadcast(), !self.is_addressed, self.tally.count) {
+            (false, true, 0) => Some(Outcome::WriteFailed),
+            (false, false, 0) => Some(Outcome::RepairFailed),
+            (false, false, _) => Some(Outcome::Repaired),
+            (false, true, _) | (true, ..) => None,
+        }
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        match *self {
+            Self { ended: true, ref tally, .. } => Progress::Done(tally.clone()),
+            Self { awaits_disk: true, .. } => Progress::Waits,
+            _ => Progress::Held,
+        }
+    }
+}
