@@ -230,7 +230,7 @@ impl<P: Process> Sim<P> {
     pub(crate) fn schedule_all(&mut self, acts: &[Act]) -> Result<(), Violation> {
         let (before, later): (Vec<&Act>, Vec<&Act>) =
             acts.iter().partition(|act| act.at.is_zero() && act.op.is_for_starts());
-        before.into_iter().try_for_each(|act| self.apply(act.op.clone()))?;
+        before.into_iter().try_for_each(|act| (self.applier)(self, act.op.clone()))?;
         later.into_iter().for_each(|act| self.schedule(Time::ZERO + act.at, act.op.clone()));
         Ok(())
     }

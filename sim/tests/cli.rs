@@ -36,6 +36,7 @@ fn a_usage_error_names_the_mistake() {
     refuses(&["fly"], "unrecognized subcommand");
     refuses(&["sweep", "--seeds", "5..5"], "not a range of seeds");
     refuses(&["run", "nowhere.toml"], "nowhere.toml");
+    refuses(&["--checks", "run", "tour"], "only to the tour");
     refuses(&["run", "tour", "--nodes", "0"], "`nodes` is 0");
     refuses(&["run", "--nodes", "5"], "SCENARIO");
     refuses(&["run", "playground.html#nodes=8&9s=fly:n1"], "use crash:n4");
@@ -73,6 +74,14 @@ fn the_tour_is_the_same_each_time() {
     assert_eq!(tour("5"), tour("5"));
 }
 
+#[test]
+#[ignore = "long"]
+fn the_tour_lists_its_checks_only_on_request() {
+    assert_eq!(tour("1").matches('✓').count(), 1);
+    let listed = String::from_utf8(bruit_sim(&["--checks"]).stdout).expect("it is text");
+    assert!(bruit_sim::checks::promises().all(|(_, promise)| listed.contains(promise)), "{listed}");
+}
+
 /// Removes the codes of colours: `ESC [ ... m`.
 fn without_colours(text: &str) -> String {
     let mut parts = text.split("\u{1b}[");
@@ -82,11 +91,12 @@ fn without_colours(text: &str) -> String {
 
 #[test]
 #[ignore = "long"]
-fn the_tour_fits_80_columns_with_colours_and_without() {
+fn the_tour_fits_80_columns_and_50_lines_with_colours_and_without() {
     for seed in ["1", "2", "18446744073709551614"] {
         let plain = tour(seed);
         let wide: Vec<&str> = plain.lines().filter(|line| line.chars().count() > 80).collect();
         assert!(wide.is_empty(), "seed {seed}: {wide:#?}");
+        assert!(plain.lines().count() <= 50, "{plain}");
         assert!(!plain.contains('\u{1b}'), "a pipe gets no colours");
         let coloured =
             command(&["--seed", seed]).env("CLICOLOR_FORCE", "1").output().expect("the binary runs");

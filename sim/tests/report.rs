@@ -1,5 +1,10 @@
 //! The report as a user meets it: the command writes a page, and a browser shows it.
 
+// The test that the playground page shows.
+#[rustfmt::skip]
+#[path = "playground/example.rs"]
+mod playground_example;
+
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::process::{Command, Output};

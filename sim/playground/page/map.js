@@ -1,139 +1,159 @@
-// The map: a row for each member, a cell for each one that it judges, and a column for each thing that members may know.
+// The map has a row for each member: its view of every member, whether it leads, its shards, and its messages, keys and locks.
 
-/** The latest answer of the simulator. */
+/** The latest response of the simulator. */
 let frame;
 let chosen = 0;
-/** The members have no names but their numbers. */
+/** For draw.js: the members have only numbers. */
 const run = { names: [], twins: [] };
 const isMember = (member) => frame.views[member] !== "";
 const view = (member) => Uint8Array.from(frame.views[member], Number);
 
-const LEFT_SIDE = 44, TOP = 30, THING = 17;
-/** The size of a cell, and of the map without its margins. */
-let cell = 20, size = 640;
-
-/**
- * The look of a cell, by what the observer holds of a member that runs, and of one that is down. Colour says whether it is right, and the height
- * what it holds.
- */
-const LOOKS = {
-  runs: { [SUSPECT]: ["l4", 0.5], [DOWN]: ["l1", 1], [LEFT]: ["l1", 1], [UNKNOWN]: ["hole", 1] },
-  gone: { [ALIVE]: ["l6", 1], [SUSPECT]: ["fact", 0.5], [DOWN]: ["fact", 1], [LEFT]: ["fact", 1], [UNKNOWN]: ["hole", 1] },
-};
+const LEFT_SIDE = 54, TOP = 40;
+/** The class and the relative height of a cell, by the observer's opinion. */
+const LOOKS = { [ALIVE]: ["up", 1], [SUSPECT]: ["l4", 0.5], [DOWN]: ["down", 1], [LEFT]: ["down", 1] };
+/** The sizes and positions in pixels, from `layOut`. */
+let box;
 
 function layOut() {
-  const count = frame.views.length;
-  const width = Math.max(map.clientWidth, 280);
-  const things = THING * (1 + frame.news.length) + 8;
-  cell = Math.min((width - LEFT_SIDE - things) / count, 680 / count, 48);
-  size = cell * count;
-  map.setAttribute("height", TOP + size + 4);
-  part("cells").setAttribute("transform", `translate(${LEFT_SIDE} ${TOP}) scale(${cell})`);
+  const count = frame.views.length, width = Math.max(map.clientWidth, 280), narrow = width < 640;
+  const column = narrow ? 16 : 58, rest = width - LEFT_SIDE - column * (1 + frame.news.length) - 8;
+  const room = narrow ? 300 : innerHeight - scrollY - map.getBoundingClientRect().top - TOP - 44;
+  const row = clamp(room / count, Math.min(22, 500 / count), 36);
+  const cell = Math.min((rest * (frame.shards ? 0.62 : 1)) / count, Math.max(36, 396 / count));
+  const leader = LEFT_SIDE + cell * count, shards = leader + column;
+  const lane = frame.shards ? Math.min(rest - cell * count, 300) : 0;
+  box = { narrow, column, row, cell, leader, shards, lane, things: shards + lane, bottom: TOP + row * count };
+  box.right = box.things + column * frame.news.length;
+  map.setAttribute("height", box.bottom + (frame.shards ? 34 : 4));
+  part("cells").setAttribute("transform", `translate(${LEFT_SIDE} ${TOP}) scale(${cell} ${row})`);
 }
 
-/** One path for each look: cells beside each other that look the same are one rectangle. */
+/** Draws one path for each look. Adjacent cells with the same look form one rectangle. */
 function paintCells() {
-  const paths = new Map([["up", ""]]);
-  const gap = cell >= 10 ? 0.08 : 0;
+  const paths = new Map([["hole", ""]]);
+  const gap = box.row >= 10 ? 0.06 : 0;
   const add = ([name, high], x, y, wide) => {
     paths.set(name, `${paths.get(name) || ""}M${x} ${y + 1 - high}h${wide}v${high - gap}h${-wide}z`);
   };
   frame.views.forEach((row, y) => {
-    if (row === "") return;
-    add(["up", 1], 0, y, row.length);
-    for (let x = 0; x < row.length; ) {
-      const look = (at) => LOOKS[isMember(at) ? "runs" : "gone"][row[at]];
-      const [here, from] = [look(x), x];
-      while (x < row.length && look(x) === here) x++;
-      if (here) add(here, from, y, x - from);
+    add(["hole", 1], 0, y, row.length);
+    for (const { 0: same, index } of row.matchAll(/(.)\1*/g)) {
+      if (LOOKS[same[0]]) add(LOOKS[same[0]], index, y, same.length);
     }
   });
   part("cells").replaceChildren();
   for (const [name, d] of paths) draw(part("cells"), "path", { class: name, d });
 }
 
-const middle = (member) => TOP + (member + 0.5) * cell;
+const middle = (member) => TOP + (member + 0.5) * box.row;
+const mark = (name, attributes, text) => draw(part("marks"), name, attributes, text);
+const write = (text, x, y, anchor, more) => mark("text", { x, y, "text-anchor": anchor, ...more }, text);
+const AXIS = { class: "axis" };
 
-/** The members that have room for a label, so many pixels for each. The chosen one always has. */
-function labelled(room) {
-  let free = 0;
+/** The members that get a label, if they are `step` pixels apart and a label needs `room`. The selected member always does. */
+function labelled(step, room) {
+  let free = -Infinity;
   return [...frame.views.keys()].filter((member) => {
-    const at = member * cell;
-    const fits = member === chosen || (at >= free && Math.abs(member - chosen) * cell >= room);
-    if (fits) free = at + room;
+    const fits = member === chosen || (member * step >= free && Math.abs(member - chosen) * step >= room);
+    if (fits) free = member * step + room;
     return fits;
   });
 }
 
 function paintMembers() {
-  const marks = part("marks");
-  const write = (member, place) => draw(marks, "text", { ...place, "font-weight": member === chosen ? 700 : 400 }, short(member));
-  for (const member of labelled(13)) write(member, { x: LEFT_SIDE - 6, y: middle(member) + 4, "text-anchor": "end" });
-  for (const member of labelled(30)) write(member, { x: LEFT_SIDE + (member + 0.5) * cell, y: TOP - 9, "text-anchor": "middle" });
-  if (cell >= 10) draw(marks, "path", { class: "gap", d: frame.views.map((_, x) => `M${LEFT_SIDE + x * cell} ${TOP}v${size}`).join("") });
-  frame.views.forEach((row, member) => {
-    if (row === "") draw(marks, "path", { class: "gone", d: `M${LEFT_SIDE} ${middle(member)}h${size}` });
+  const { cell, row, leader, bottom, right } = box, center = (LEFT_SIDE + leader) / 2;
+  const weight = (member) => ({ "font-weight": member === chosen ? 700 : 400 });
+  write("Observed member", center, 14, "middle", AXIS);
+  write("Observer: one view per row", 0, 0, "middle", { ...AXIS, transform: `translate(12 ${(TOP + bottom) / 2}) rotate(-90)` });
+  for (const member of labelled(row, 13)) write(short(member), LEFT_SIDE - 6, middle(member) + 4, "end", weight(member));
+  for (const member of labelled(cell, 26)) write(short(member), LEFT_SIDE + (member + 0.5) * cell, TOP - 8, "middle", weight(member));
+  if (cell >= 10) mark("path", { class: "gap", d: frame.views.map((_, x) => `M${LEFT_SIDE + x * cell} ${TOP}V${bottom}`).join("") });
+  frame.views.forEach((opinions, member) => {
+    if (row >= 10) mark("path", { class: "grid", d: `M${leader + 6} ${TOP + (member + 1) * row}H${right}`, opacity: 0.5 });
+    if (opinions !== "") return;
+    mark("path", { class: "gone", d: `M${LEFT_SIDE} ${middle(member)}H${leader}` });
+    if (row >= 12) write("crashed", center, middle(member) + 4, "middle", { class: "halo" });
   });
-  draw(marks, "rect", { class: "cursor", x: LEFT_SIDE - 1, y: TOP + chosen * cell - 1, width: size + 2, height: cell + 2 });
+  mark("rect", { class: "cursor", x: LEFT_SIDE - 1, y: TOP + chosen * row - 1, width: right - LEFT_SIDE + 2, height: row, rx: 3 });
 }
 
-/** Lines between neighbours whom the network does not connect. */
-function paintCut() {
+/** Draws lines between adjacent members that the network does not connect. */
+function paintPartition() {
   for (let member = 1; member < frame.sides.length; member++) {
     if (frame.sides[member] === frame.sides[member - 1]) continue;
-    const at = member * cell;
-    draw(part("marks"), "path", { class: "side", d: `M0 ${TOP + at}h${LEFT_SIDE + size}M${LEFT_SIDE + at} ${TOP - 6}v${size + 6}` });
+    const d = `M20 ${TOP + member * box.row - 1}H${box.right}M${LEFT_SIDE + member * box.cell} ${TOP - 6}V${box.bottom}`;
+    mark("path", { class: "side", d });
   }
 }
 
-/** A sign in the column of a thing: full for who has it, a ring for who waits. */
-function sign(parent, x, y, has) {
-  const radius = clamp(cell * 0.42, 1.5, 5);
-  if (has === "1") draw(parent, "circle", { class: "mark", cx: x, cy: y, r: radius });
-  if (has === "2") draw(parent, "circle", { class: "ring", cx: x, cy: y, r: radius });
+/** Draws the column of the leader, and one column for each recent message, key and lock. */
+function paintThings() {
+  const { narrow, column } = box, r = clamp(box.row * 0.42, 1.5, 5);
+  if (!narrow) write("Leader", box.leader + column / 2, 14, "middle", AXIS);
+  for (const leader of frame.leads) write("★", box.leader + column / 2, middle(leader - 1) + 5, "middle", { "font-size": 16 });
+  frame.news.forEach(({ kind, text, has }, i) => {
+    const cx = box.things + (i + 0.5) * column;
+    if (!narrow) write(kind[0].toUpperCase() + kind.slice(1), cx, 14, "middle", AXIS);
+    write(narrow ? "ABCD"[i] : clip(text.replace(/ = .*/, ""), 8), cx, TOP - 8, "middle");
+    [...has].forEach((one, member) => "12".includes(one) && mark("circle", { class: one === "1" ? "mark" : "ring", cx, cy: middle(member), r }));
+  });
 }
 
-/** The first column has who leads; the others have the latest messages, keys and locks. */
-function paintThings() {
-  const marks = part("marks");
-  const x = (column) => LEFT_SIDE + size + 12 + column * THING;
-  draw(marks, "text", { x: x(0), y: TOP - 9, "text-anchor": "middle" }, "★");
-  frame.leads.forEach((leader) => sign(marks, x(0), middle(leader - 1), "1"));
-  frame.news.forEach(({ has }, i) => {
-    draw(marks, "text", { x: x(i + 1), y: TOP - 9, "text-anchor": "middle" }, "ABCD"[i]);
-    [...has].forEach((one, member) => sign(marks, x(i + 1), middle(member), one));
+const unowned = () => [...Array(frame.shards).keys()].filter((shard) => !frame.shares.some(({ owns }) => owns.includes(shard)));
+
+/** Each shard keeps its element, so that it slides to its new owner. */
+function paintShards() {
+  const tiles = part("shards");
+  if (tiles.children.length !== frame.shards) {
+    tiles.replaceChildren();
+    for (let shard = 0; shard < frame.shards; shard++) {
+      const tile = draw(tiles, "g", {});
+      draw(tile, "rect", { rx: 2 });
+      draw(tile, "text", { y: 4 });
+    }
+  }
+  if (!frame.shards) return;
+  const place = (shards, y, name) => shards.forEach((shard, i) => {
+    const tile = tiles.children[shard], step = Math.min(25, box.lane / shards.length);
+    const width = step * 0.8, height = Math.min(box.row * 0.65, 20);
+    tile.setAttribute("class", name);
+    tile.style.transform = `translate(${box.shards + (i + 0.5) * step}px, ${y}px)`;
+    for (const [key, value] of Object.entries({ x: -width / 2, y: -height / 2, width, height })) tile.firstChild.setAttribute(key, value);
+    tile.lastChild.textContent = width >= 14 && height >= 12 ? shard : "";
   });
+  write("Shards", box.shards + 2, 14, "start", AXIS);
+  write("no owner", box.shards - 6, box.bottom + 22, "end", { class: "faint" });
+  frame.shares.forEach(({ owns }, member) => place(owns, middle(member) - 0.5, ""));
+  place(unowned(), box.bottom + 18, "free");
 }
 
 function paint() {
   layOut();
+  tellLegend();
   paintCells();
   part("marks").replaceChildren();
   paintMembers();
-  paintCut();
+  paintPartition();
   paintThings();
+  paintShards();
 }
 
 function tellLegend() {
   const legend = part("legend");
-  legend.replaceChildren();
-  const entry = (text, paintSign) => {
+  legend.replaceChildren("The observer considers a member:");
+  const entry = (text, shape, attributes) => {
     const place = html(legend, "span");
-    paintSign(draw(place, "svg", { viewBox: "0 0 16 8" }));
+    draw(draw(place, "svg", { viewBox: "0 0 16 8" }), shape, attributes);
     place.append(text);
   };
-  const box = (name, high = 1) => (icon) => {
-    draw(icon, "rect", { class: "up", width: 16, height: 8 });
-    draw(icon, "rect", { class: name, y: 8 - 8 * high, width: 16, height: 8 * high });
-  };
-  entry("considers it alive", box("up"));
-  entry("suspects it", box("l4", 0.5));
-  entry("wrongly considers it down", box("l1"));
-  entry("knows it is down", box("fact"));
-  entry("has not detected the crash yet", box("l6"));
-  entry("does not know it", box("hole"));
-  entry("has crashed", (icon) => draw(icon, "path", { class: "gone", d: "M0 4h16" }));
+  const cell = (text, [name, high]) => entry(text, "rect", { class: name, y: 8 - 8 * high, width: 16, height: 8 * high });
+  cell("alive", LOOKS[ALIVE]);
+  cell("suspect", LOOKS[SUSPECT]);
+  cell("down or unreachable", LOOKS[DOWN]);
+  cell("unknown", ["hole", 1]);
+  entry("partition", "path", { class: "side", d: "M0 4h16" });
+  html(legend, "span", frame.news.some(({ kind }) => kind === "lock") ? "● has it, ○ waits" : "● has it");
+  if (!box.narrow) return;
   html(legend, "span", "★ leader");
-  const words = { message: "has the message", key: "reads the key", lock: "holds the lock (○ waiting)" };
-  frame.news.forEach(({ kind, text }, i) => html(legend, "span", `${"ABCD"[i]} ${words[kind]} “${text}”`));
+  frame.news.forEach(({ kind, text }, i) => html(legend, "span", `${"ABCD"[i]}: ${kind} “${clip(text, 24)}”`));
 }

@@ -1,7 +1,9 @@
 // The page: time, what the buttons do, and what is told in words.
 
-/** A cluster that is cut in two and heals. */
-const STORY = "nodes=32&seed=7&8s=cut:n1..n12&24s=heal";
+/** The opening run: a member joins, another crashes, and the network is partitioned and heals. */
+const STORY = [
+  "nodes=10&seed=7&shards=30", "2s=join", "6s=say:n3:hello", "18s=crash:n6", "46s=cut:n9..n11", "52s=write:n2:colour:green", "76s=heal", "92s=start:n6",
+].join("&");
 const state = { at: 0, end: 0, playing: true, held: false, last: 0 };
 let program, simulator, shown = {};
 
@@ -44,6 +46,7 @@ function begin(text) {
   if (!ask(`open ${text}`)) return;
   state.end = Math.max(...frame.clicks.map(([at]) => at), 0);
   const { nodes, seed } = Object.fromEntries(new URLSearchParams(frame.address));
+  if (![...part("nodes").options].some(({ value }) => value === nodes)) html(part("nodes"), "option", nodes);
   part("nodes").value = nodes;
   part("seed").value = seed;
   seek(frame.until ?? 0);
@@ -99,11 +102,12 @@ function show(answer = frame) {
   state.at = Math.max(state.at, frame.at);
   state.end = Math.max(state.end, frame.at);
   part("main").hidden = false;
-  const { views, sides, news, leads, clicks } = frame;
-  renew("map", [views, sides, news, leads, chosen, map.clientWidth], paint);
-  renew("legend", news.map(({ kind, text }) => [kind, text]), tellLegend);
-  renew("verdict", [views, leads, frame.leaders, sides], tellVerdict);
-  renew("member", [chosen, views[chosen], views.map((row) => row === ""), frame.leaders, leads, sides, news], tellMember);
+  const { views, sides, news, leads, leaders, shares, clicks } = frame;
+  // Rewinding can remove a member that has joined.
+  chosen = Math.min(chosen, views.length - 1);
+  renew("verdict", [views, leads, leaders, sides, shares], tellVerdict);
+  renew("map", [views, sides, news, leads, shares, chosen, map.clientWidth, innerHeight], paint);
+  renew("member", [chosen, views[chosen], views.length, leaders, leads, sides, news, shares[chosen]], tellMember);
   renew("clicks", [clicks, clicks.filter(([at]) => at <= frame.at).length], tellClicks);
   renew("address", address(), writeAddress);
   part("time").max = Math.max(state.end, 30000);
@@ -114,22 +118,36 @@ function show(answer = frame) {
 
 function tellVerdict() {
   const members = [...frame.views.keys()].filter(isMember);
-  const wrong = members.filter((member) => mistakes(member).length).length;
+  const current = members.filter((member) => !mistakes(member).length).length;
+  const converged = members.length > 0 && current === members.length && !frame.sides;
+  let text = `Converging: ${current} of ${members.length} members have an up-to-date view`;
+  if (converged) text = `✓ All ${members.length} members have a correct view`;
+  if (frame.sides) text = `Network partition (${sides().join(" | ")}): each side keeps running with its own view`;
+  if (!members.length) text = "All members have crashed";
   const verdict = part("verdict");
-  verdict.className = wrong ? "bad" : "";
+  verdict.className = converged ? "" : "busy";
   verdict.replaceChildren();
-  const text = wrong ? `✗ ${wrong} of ${members.length} members have an incorrect view` : `✓ All ${members.length} members have a correct view`;
   html(verdict, "strong", text);
-  html(verdict, "div", `${leaders(members)} ${frame.sides ? "The network is partitioned." : ""}`);
-  renew("said", !wrong, () => (part("said").textContent = text));
+  html(verdict, "div", `${leadership()} ${ownership()}`);
+  renew("said", [converged, frame.sides], () => (part("said").textContent = text));
 }
 
-function leaders(members) {
-  const voters = [...frame.views.keys()].slice(0, 5);
-  if (!frame.leads.length) return `No leader. A leader needs a majority of the voters ${group(voters)}, and each vote is a lease of a few seconds.`;
-  const lost = members.filter((member) => !frame.leaders[member]);
-  const others = lost.length ? ` ${group(lost)} ${lost.length > 1 ? "know" : "knows"} no leader.` : "";
-  return `${group(frame.leads.map((leader) => leader - 1))} leads.${others}`;
+const sides = () => [...new Set(frame.sides)].map((side) => group([...frame.views.keys()].filter((member) => frame.sides[member] === side)));
+
+function leadership() {
+  const voters = group([...Array(Math.min(5, part("nodes").value)).keys()]);
+  if (!frame.leads.length) return `No leader: an election needs a majority of the voters (${voters}).`;
+  const leader = group(frame.leads.map((leader) => leader - 1));
+  return frame.sides ? `${leader} leads. Only a side with a majority of the voters (${voters}) can keep a leader.` : `${leader} leads.`;
+}
+
+function ownership() {
+  if (!frame.shards) return "";
+  const free = unowned().length, owned = frame.shares.reduce((sum, { owns }) => sum + owns.length, 0);
+  if (owned + free > frame.shards) return "✗ A shard has two owners. This is a bug in bruit.";
+  if (!free) return `Each of the ${frame.shards} shards has exactly one owner.`;
+  const why = frame.leads.length && owned ? "a new owner, until the former owner's lock has ended" : "an owner";
+  return `${free} ${free > 1 ? "shards wait" : "shard waits"} for ${why}.`;
 }
 
 function condition() {
@@ -139,22 +157,32 @@ function condition() {
   return leader ? `Running, and following ${short(leader - 1)}.` : "Running, with no known leader.";
 }
 
+const isDrained = () => frame.shares[chosen].weight === 0;
+
+function workload() {
+  const alive = view(chosen).filter((opinion) => opinion <= SUSPECT).length, owns = frame.shares[chosen].owns.length;
+  const shards = frame.shards ? `, and owns ${owns} of ${frame.shards} shards` : "";
+  return `It sees ${alive} of ${frame.views.length} members${shards}.`;
+}
+
 function tellMember() {
   const runs = isMember(chosen);
   const name = short(chosen);
   part("name").textContent = name;
-  part("state").textContent = condition();
+  part("state").textContent = `${condition()} ${runs ? workload() : ""}`;
+  part("drain").textContent = `${runs && isDrained() ? "Undrain" : "Drain"} ${name}`;
+  part("drain").hidden = !frame.shards;
+  part("drain").disabled = !runs;
+  part("join").disabled = frame.views.length === 100;
   part("crash").textContent = runs ? `Crash ${name}` : `Restart ${name}`;
   part("isolate").textContent = `Isolate ${name}`;
-  part("split").textContent = `Partition between ${name} and ${short(chosen + 1)}`;
+  part("split").textContent = `Partition below ${name}`;
   part("split").hidden = chosen + 1 === frame.views.length;
   // A button that is disabled would drop the focus.
   if (!frame.sides && document.activeElement === part("heal")) part("isolate").focus();
   part("heal").disabled = !frame.sides;
   document.querySelectorAll("form button").forEach((button) => (button.disabled = !runs));
   part("lock").lastChild.textContent = hasLock() ? "Unlock" : "Lock";
-  detail.replaceChildren();
-  if (runs) tellView(chosen);
 }
 
 const hasLock = () => {
@@ -163,7 +191,8 @@ const hasLock = () => {
 };
 
 const WORDS = {
-  crash: (of) => `${of} crashes`, start: (of) => `${of} restarts`, cut: (of) => `${of} partitioned from the others`, heal: () => "the network heals",
+  crash: (of) => `${of} crashes`, start: (of) => `${of} restarts`, cut: (of) => `a partition isolates ${of.replaceAll("..", " to ")}`,
+  heal: () => "the network heals", join: () => "a member joins", weight: (of, weight) => (weight === "0" ? `${of} drains` : `${of} sets its weight to ${weight}`),
   say: (of, text) => `${of} broadcasts “${text}”`, write: (of, key, value) => `${of} writes ${key} = ${value}`,
   lock: (of, name) => `${of} requests the lock “${name}”`, unlock: (of, name) => `${of} releases the lock “${name}”`,
 };
@@ -179,7 +208,7 @@ function tellClicks() {
   }
   // What is done now comes before what the run has in store.
   const last = [...list.querySelectorAll("button:not(.later)")].at(-1);
-  if (last) list.scrollTop += last.getBoundingClientRect().bottom - list.getBoundingClientRect().bottom;
+  if (last) list.scrollTop += last.getBoundingClientRect().bottom - list.getBoundingClientRect().bottom + 40;
 }
 
 const click = (word, ...texts) => ask(`click ${[word, ...texts.map(encodeURIComponent)].join(":")}`);
@@ -198,11 +227,13 @@ const acts = {
   before: () => choose(chosen - 1),
   after: () => choose(chosen + 1),
   crash: () => clickChosen(isMember(chosen) ? "crash" : "start"),
+  drain: () => clickChosen("weight", isDrained() ? 1 : 0),
+  join: () => click("join"),
   isolate: () => clickChosen("cut"),
   split: () => ask(`click cut:n1..${short(chosen)}`),
   heal: () => click("heal"),
   play: () => (state.playing ? halt() : frame && play()),
-  fresh: () => begin(`nodes=${part("nodes").value}&seed=${part("seed").value}`),
+  fresh: () => begin(`nodes=${part("nodes").value}&seed=${part("seed").value}&shards=${Math.min(3 * part("nodes").value, 200)}`),
 };
 for (const [name, act] of Object.entries(acts)) part(name).onclick = act;
 
@@ -227,7 +258,7 @@ map.addEventListener("keydown", (event) => {
   event.preventDefault();
   key(event.shiftKey ? 10 : 1);
 });
-map.addEventListener("click", (event) => choose(Math.floor((event.clientY - map.getBoundingClientRect().top - TOP) / cell)));
+map.addEventListener("click", (event) => choose(Math.floor((event.clientY - map.getBoundingClientRect().top - TOP) / box.row)));
 // Going back takes a moment with many members, so it waits until the slider is let go.
 part("time").oninput = (event) => {
   state.held = true;
@@ -239,7 +270,13 @@ part("time").onchange = (event) => {
 };
 part("nodes").onchange = acts.fresh;
 part("lock").oninput = () => tellMember();
-new ResizeObserver(() => frame && show()).observe(map);
+onresize = () => frame && show();
+new ResizeObserver(onresize).observe(map);
+// The URL's fragment describes the run, so this link must not change it.
+part("to-test").onclick = (event) => {
+  event.preventDefault();
+  part("test").scrollIntoView();
+};
 onhashchange = () => begin(location.hash.slice(1));
 
 /** Unpacks the module that the page has. */

@@ -10,6 +10,7 @@ use bruit_playground::{PAGE_MAX, pack};
 const TARGET: &str = "wasm32-unknown-unknown";
 const FRAME: &str = include_str!("../page/page.html");
 const STYLE: &str = concat!(include_str!("../../src/report/page.css"), include_str!("../page/page.css"));
+const EXAMPLE: &str = include_str!("../../tests/playground/example.rs");
 const PROGRAM: &str = concat!(
     include_str!("../../src/report/draw.js"),
     include_str!("../page/unpack.js"),
@@ -26,6 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let page = FRAME
         .replace("{{style}}", STYLE)
         .replace("{{version}}", version.ok_or("Cargo.toml contains no version")?)
+        .replace("{{example}}", &EXAMPLE.replace('&', "&amp;").replace('<', "&lt;"))
         .replace("{{program}}", PROGRAM)
         .replace("{{module}}", &pack(&module)?);
     if page.len() > PAGE_MAX {

@@ -12,7 +12,7 @@ const HERE: &str = env!("CARGO_MANIFEST_DIR");
 const TARGET: &str = "wasm32-unknown-unknown";
 
 /// Everything that somebody can do, and a way back.
-const REQUESTS: [&str; 17] = [
+const REQUESTS: [&str; 22] = [
     "open nodes=12&seed=12345678901234567890&8s=cut:n1..n4",
     "run 7333",
     "run 16000",
@@ -28,6 +28,11 @@ const REQUESTS: [&str; 17] = [
     "click unlock:n2:door",
     "run 45000",
     "run 18000",
+    "open nodes=6&seed=3&shards=12&2s=join",
+    "run 15000",
+    "click weight:n2:0",
+    "click crash:n7",
+    "run 40000",
     "click fly",
     "open nodes=0",
 ];

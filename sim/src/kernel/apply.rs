@@ -22,22 +22,18 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn apply(&mut self, op: Op) -> Result<(), Violation> {
         match op {
-            Op::Spawn { count, through, seeds } => {
-                let first = if seeds == 0 { Join::Later } else { Join::First(seeds as usize) };
-                let join = through.map_or(first, Join::Through);
-                (0..count).try_for_each(|_| self.spawn(Spawn::new().join(join.clone())).map(drop))
-            }
-            Op::Cut { cut, in_flight, flap, lasts, gray } => {
-                let id = self.partition_with(&cut, in_flight, flap, gray)?;
-                if let Some(lasts) = lasts {
-                    self.schedule(self.cluster.now + lasts, Op::Heal { cut: id });
-                }
-                Ok(())
-            }
+            Op::Spawn { .. }
+            | Op::Cut { .. }
+            | Op::HealAll
+            | Op::Crash { .. }
+            | Op::Restart { .. }
+            | Op::Voters { .. }
+            | Op::NameVoters { .. }
+            | Op::Command { .. }
+            | Op::NewCluster
+            | Op::OpenShards { .. }
+            | Op::ShardWeight { .. } => self.apply_basic(op),
             Op::Heal { cut } => self.heal(cut),
-            Op::HealAll => self.heal_all(),
-            Op::Crash { node } => self.crash(node),
-            Op::Restart { node, memory } => self.restart(node, memory),
             Op::Pause { node } => self.pause(node),
             Op::Resume { node, release } => self.resume(node, release),
             Op::Move { node } => self.move_to_new_address(node),
@@ -113,33 +109,14 @@ impl<P: Process> Sim<P> {
                 let roster = self.roster(Index(0), voters, others, domains);
                 self.command(node, Command::ChangeRoster(RosterChange::Replace(roster)))
             }
-            Op::Voters { node, first, voters, force } => {
-                let change = if force { RosterChange::Force } else { RosterChange::Replace };
-                let roster = self.roster(first, voters, 0, 0);
-                self.command(node, Command::ChangeRoster(change(roster)))
-            }
             // These were read when the nodes were created.
             Op::Former { .. } | Op::Set { .. } | Op::TinyLimits | Op::Downgrades => Ok(()),
-            Op::NewCluster => {
-                self.is_new_cluster = true;
-                Ok(())
-            }
-            Op::OpenShards { name, count, min_members, ttl } => {
-                let set = ShardSet::new(name, count).min_members(min_members);
-                self.open_shards(ttl.into_iter().fold(set, ShardSet::ttl))
-            }
-            Op::ShardWeight { node, weight } => self.set_shard_weight(node, weight),
             Op::HandOver { leaves, lasts } => self.hand_over(leaves, lasts),
             Op::KeyFile { node, keys, unsealed } => self.set_key_file(node, &keys, unsealed),
             Op::Rotate { node, now } => self.rotate_keys(node, now),
             Op::Replay { count } => self.replay(count),
             Op::Leader { fault, lasts } => self.hit_leader(fault, lasts),
             Op::AddPeer { node, peer } => self.add_peer(node, peer),
-            Op::NameVoters { voters } => {
-                self.voters = voters;
-                (0..self.cluster.len()).try_for_each(|index| self.name_voters(Index::new(index)))
-            }
-            Op::Command { node, command } => self.command(node, command),
             Op::Face { nodes, network, family, only } => self.add_faces(&nodes, network, family, only),
             Op::Slip { node } => self.slip(node),
             Op::Translate { node, kind } => self.translate(node, kind),
@@ -166,6 +143,47 @@ impl<P: Process> Sim<P> {
                 self.cut_for(cut, (Time::ZERO + until).since(self.cluster.now))
             }
             Op::Expect { that, within } => self.expect(that, within),
+        }
+    }
+
+    /// Applies one of the operations that the playground uses. Its page then needs no code for the others.
+    pub(crate) fn apply_basic(&mut self, op: Op) -> Result<(), Violation> {
+        match op {
+            Op::Spawn { count, through, seeds } => {
+                let first = if seeds == 0 { Join::Later } else { Join::First(seeds as usize) };
+                let join = through.map_or(first, Join::Through);
+                (0..count).try_for_each(|_| self.spawn(Spawn::new().join(join.clone())).map(drop))
+            }
+            Op::Cut { cut, in_flight, flap, lasts, gray } => {
+                let id = self.partition_with(&cut, in_flight, flap, gray)?;
+                if let Some(lasts) = lasts {
+                    self.schedule(self.cluster.now + lasts, Op::Heal { cut: id });
+                }
+                Ok(())
+            }
+            Op::HealAll => self.heal_all(),
+            Op::Crash { node } => self.crash(node),
+            Op::Restart { node, memory } => self.restart(node, memory),
+            Op::Voters { node, first, voters, force } => {
+                let change = if force { RosterChange::Force } else { RosterChange::Replace };
+                let roster = self.roster(first, voters, 0, 0);
+                self.command(node, Command::ChangeRoster(change(roster)))
+            }
+            Op::NameVoters { voters } => {
+                self.voters = voters;
+                (0..self.cluster.len()).try_for_each(|index| self.name_voters(Index::new(index)))
+            }
+            Op::Command { node, command } => self.command(node, command),
+            Op::NewCluster => {
+                self.is_new_cluster = true;
+                Ok(())
+            }
+            Op::OpenShards { name, count, min_members, ttl } => {
+                let set = ShardSet::new(name, count).min_members(min_members);
+                self.open_shards(ttl.into_iter().fold(set, ShardSet::ttl))
+            }
+            Op::ShardWeight { node, weight } => self.set_shard_weight(node, weight),
+            _ => unreachable!("the caller passes only basic operations"),
         }
     }
 

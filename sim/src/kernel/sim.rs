@@ -37,6 +37,8 @@ pub struct Sim<P> {
     pub(super) engine: Engine,
     pub(super) checks: Vec<Box<dyn Check<Cluster<P>>>>,
     pub(super) factory: Factory<P>,
+    /// Applies the operations of a plan.
+    pub(crate) applier: Applier<P>,
     /// The scheduled operations by number; `None` once carried out.
     pub(super) plan: Vec<Option<Op>>,
     /// Datagrams that wait behind a cut until it heals.
@@ -61,6 +63,9 @@ pub struct Sim<P> {
 /// Creates the process of each start. It must depend on nothing but its argument.
 pub(super) type Factory<P> = Arc<dyn Fn(Boot) -> P + Send + Sync>;
 
+/// [`Sim::apply`], or a function that supports fewer operations.
+pub(crate) type Applier<P> = fn(&mut Sim<P>, Op) -> Result<(), Violation>;
+
 impl<P> fmt::Debug for Sim<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (seed, now, hash) = (self.seed, self.cluster.now, self.engine.hash.value());
@@ -81,6 +86,7 @@ impl<P: Process + Clone> Clone for Sim<P> {
             engine: self.engine.clone(),
             checks: Vec::new(),
             factory: Arc::clone(&self.factory),
+            applier: self.applier,
             plan: self.plan.clone(),
             held: self.held.clone(),
             late: self.late.clone(),
@@ -106,13 +112,18 @@ const LOOK_AT_LEAST_EVERY: Duration = Duration::from_millis(10);
 impl<P: Process> Sim<P> {
     /// Creates an empty cluster at time zero. `factory` creates the process at each start and restart.
     pub fn new(seed: u64, factory: impl Fn(Boot) -> P + Send + Sync + 'static) -> Self {
+        Self::with_applier(seed, Arc::new(factory), Self::apply)
+    }
+
+    pub(crate) fn with_applier(seed: u64, factory: Factory<P>, applier: Applier<P>) -> Self {
         let tie_key = Random::of(seed, Purpose::Tie, 0).next_u64();
         Self {
             seed,
             cluster: Cluster::new(seed),
             engine: Engine::new(seed, tie_key),
             checks: Vec::new(),
-            factory: Arc::new(factory),
+            factory,
+            applier,
             plan: Vec::new(),
             held: Vec::new(),
             late: Streams::new(seed, Purpose::Late),

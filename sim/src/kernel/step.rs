@@ -32,7 +32,7 @@ impl<P: Process> Sim<P> {
             Due::File(number) => self.file_durable(number)?,
             Due::Op(number) => {
                 let op = self.plan[number as usize].take().expect("an operation is carried out once");
-                self.apply(op)?;
+                (self.applier)(self, op)?;
             }
         }
         Ok(true)

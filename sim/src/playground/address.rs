@@ -6,27 +6,17 @@ use core::time::Duration;
 
 use bruit_core::{Command, Write};
 
-use super::MOMENT;
+use super::Run;
+use crate::base::Index;
 use crate::base::names::{parse, parse_group, print_group};
-use crate::base::{Index, span};
-use crate::faults::{Act, DELAY, Field, Plan, Preset, Setting};
+use crate::faults::Plan;
 use crate::kernel::{Memory, Op};
-use crate::network::{InFlight, Link, NetworkConfig, Partition};
-use crate::process::Epochs;
+use crate::network::{InFlight, Partition};
 
-/// The most members of a run: more do not fit on a screen.
-const NODES_MAX: u32 = 100;
-/// The longest run.
-pub(super) const UNTIL_MAX: Duration = Duration::from_secs(3_600);
 /// The most bytes of a message, of a value and of a name.
 const TEXT_MAX: usize = 100;
-/// For how long a run goes on after its last click, if its address does not say.
-const REST: Duration = Duration::from_secs(30);
-/// The first members vote, as soon as they have met.
-const VOTERS: u32 = 5;
-const ROSTER: Duration = Duration::from_secs(1);
 
-/// A run as an address has it.
+/// A run with a fixed number of members and no shards. [`Run`] reads every URL of the playground.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     /// The number of members, from 1 to 100.
@@ -93,7 +83,7 @@ impl Click {
         }
     }
 
-    fn nodes(&self) -> &[Index] {
+    pub(super) fn nodes(&self) -> &[Index] {
         match self {
             Self::Crash(node) | Self::Start(node) => core::slice::from_ref(node),
             Self::Say(node, _) | Self::Write(node, ..) => core::slice::from_ref(node),
@@ -141,7 +131,7 @@ impl FromStr for Click {
             _ => {
                 return Err(format!(
                     "`{text}` is not an action; use crash:n4, start:n4, cut:n1..n4, heal, \
-                     say:n4:TEXT, write:n4:KEY:VALUE, lock:n4:NAME or unlock:n4:NAME"
+                     say:n4:TEXT, write:n4:KEY:VALUE, lock:n4:NAME, unlock:n4:NAME, join or weight:n4:0"
                 ));
             }
         })
@@ -180,85 +170,32 @@ fn unescape(text: &str) -> Result<String, String> {
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "nodes={}&seed={}", self.nodes, self.seed)?;
-        self.clicks.iter().try_for_each(|(at, click)| write!(f, "&{}={click}", span::print(*at)))?;
-        self.until.map_or(Ok(()), |until| write!(f, "&until={}", span::print(until)))
+        Run::from(self.clone()).fmt(f)
     }
 }
 
 impl FromStr for Address {
     type Err = String;
 
-    /// Reads a whole address, or its part behind `#`.
+    /// Parses a URL, or its part after `#`.
     fn from_str(text: &str) -> Result<Self, String> {
-        let text = text.split_once('#').map_or(text, |(_, part)| part);
-        let mut address = Self::default();
-        for pair in text.split('&').filter(|pair| !pair.is_empty()) {
-            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let wrong = |what: &str| format!("`{pair}` in the URL: {what}");
-            let time = |text| span::parse(text).filter(|at| *at <= UNTIL_MAX);
-            match key {
-                "nodes" => address.nodes = value.parse().map_err(|_| wrong("expected a number"))?,
-                "seed" => address.seed = value.parse().map_err(|_| wrong("expected a number below 2^64"))?,
-                "until" => {
-                    address.until = Some(time(value).ok_or_else(|| wrong("expected a time up to 1h"))?);
-                }
-                _ => {
-                    let at = time(key)
-                        .ok_or_else(|| wrong("expected nodes=, seed=, until= or a time up to 1h"))?;
-                    let click = value.parse().map_err(|error: String| wrong(&error))?;
-                    address
-                        .clicks
-                        .insert(address.clicks.partition_point(|(other, _)| *other <= at), (at, click));
-                }
-            }
-        }
-        address.validate()?;
-        Ok(address)
+        let address = text.parse::<Run>()?.into_address();
+        address.ok_or_else(|| "the URL uses shards or joins; parse it as a `Run`".to_owned())
     }
 }
 
 impl Address {
-    /// Compares the number of members, and the members that are clicked on, with their limits.
+    /// See [`Run::validate`].
     ///
     /// # Errors
     /// There are too many members, or one does not exist.
     pub fn validate(&self) -> Result<(), String> {
-        if !(1..=NODES_MAX).contains(&self.nodes) {
-            return Err(format!("`nodes` is {}, and must be 1 to {NODES_MAX}", self.nodes));
-        }
-        let named = self.clicks.iter().flat_map(|(_, click)| click.nodes());
-        match named.max().filter(|node| node.0 >= self.nodes) {
-            Some(node) => Err(format!("there is no {node}, only n1 to n{}", self.nodes)),
-            None => Ok(()),
-        }
+        Run::from(self.clone()).validate()
     }
 
-    /// The same run as a fault plan: [`trial::run`](crate::faults::trial::run) judges it by all checks. At its end everything heals,
-    /// and the members must agree.
+    /// See [`Run::plan`].
     #[must_use]
     pub fn plan(&self) -> Plan {
-        let mut config = Preset::Lan.config("playground");
-        let leases = Setting { field: Field::Election, value: 2 };
-        leases.apply(&mut config);
-        let (node, first) = (Index(0), Index(0));
-        let roster = Op::Voters { node, first, voters: VOTERS.min(self.nodes), force: false };
-        let mut acts = vec![Act { at: ROSTER, op: roster }];
-        acts.extend(self.clicks.iter().map(|(at, click)| Act { at: *at, op: click.op() }));
-        let last = self.clicks.last().map_or(Duration::ZERO, |(at, _)| *at);
-        Plan {
-            seed: self.seed,
-            nodes: self.nodes,
-            preset: Preset::Lan,
-            settings: vec![leases],
-            epochs: Epochs::default(),
-            broadcast: config.broadcast,
-            zones: 1,
-            kinds: Vec::new(),
-            network: NetworkConfig::uniform(Link::with_delay(DELAY)),
-            safety: self.until.map_or(last + REST, |until| until.max(last + MOMENT)),
-            stay_down: Vec::new(),
-            acts,
-        }
+        Run::from(self.clone()).plan()
     }
 }

@@ -7,8 +7,9 @@ use bruit_core::locks::LockState;
 use bruit_core::{Node, Time};
 use serde::Serialize;
 
-use super::address::{Address, Click};
+use super::address::Click;
 use super::member::Member;
+use super::run::{Run, SET};
 use crate::base::Index;
 use crate::faults::trial::hash_text;
 use crate::kernel::{Cluster, Sim};
@@ -38,6 +39,17 @@ pub(super) struct Frame {
     /// Each group of members that reach each other, if the network is cut.
     sides: String,
     news: Vec<News>,
+    /// The size of the shard set.
+    shards: u16,
+    shares: Vec<Share>,
+}
+
+/// A member's part of the shard set.
+#[derive(Debug, Default, Serialize)]
+struct Share {
+    weight: u16,
+    /// The shards for which the member has a valid token, by its own clock.
+    owns: Vec<u16>,
 }
 
 /// A message, a key or a lock.
@@ -50,7 +62,7 @@ struct News {
 }
 
 impl Frame {
-    pub(super) fn of(sim: &Sim<Member>, address: &Address) -> Self {
+    pub(super) fn of(sim: &Sim<Member>, run: &Run) -> Self {
         let cluster = sim.cluster();
         let millis = |time: Duration| u64::try_from(time.as_millis()).expect("an hour at most");
         let leader = |node: &Node| match node.election().leadership() {
@@ -60,9 +72,9 @@ impl Frame {
         };
         let now = sim.now().since(Time::ZERO);
         Self {
-            address: Address { until: None, ..address.clone() }.to_string(),
-            clicks: address.clicks.iter().map(|(at, click)| (millis(*at), click.to_string())).collect(),
-            until: address.until.map(millis),
+            address: Run { until: None, ..run.clone() }.to_string(),
+            clicks: run.actions.iter().map(|(at, click)| (millis(*at), click.to_string())).collect(),
+            until: run.until.map(millis),
             at: millis(now),
             trace: sim.trace().seconds().last().copied().map(hash_text).unwrap_or_default(),
             datagrams: cluster.counters().sent,
@@ -70,7 +82,9 @@ impl Frame {
             leaders: cluster.indices().map(|index| cluster.node(index).map_or(0, leader)).collect(),
             leads: cluster.leaders().map(|index| cluster.id(index).0).collect(),
             sides: sides(cluster),
-            news: news(cluster, address, now),
+            news: news(cluster, run, now),
+            shards: run.shards,
+            shares: cluster.indices().map(|index| share(cluster, index).unwrap_or_default()).collect(),
         }
     }
 }
@@ -84,6 +98,12 @@ fn view(cluster: &Cluster<Member>, index: Index) -> String {
         row[of.get()] = member.state.into();
     }
     row.into_iter().map(|opinion| char::from(b'0' + opinion as u8)).collect()
+}
+
+fn share(cluster: &Cluster<Member>, index: Index) -> Option<Share> {
+    let (set, now) = (cluster.node(index)?.shards(SET)?, cluster.local_now(index));
+    let owns = (0..set.options().count).filter(|shard| set.final_token(*shard, now).is_some());
+    Some(Share { weight: set.options().weight, owns: owns.collect() })
 }
 
 /// For each member a letter, which those have in common that the network connects; empty if it connects all.
@@ -102,9 +122,11 @@ fn sides(cluster: &Cluster<Member>) -> String {
 }
 
 /// The latest messages, keys and locks, the last one first, and who has them.
-fn news(cluster: &Cluster<Member>, address: &Address, now: Duration) -> Vec<News> {
+fn news(cluster: &Cluster<Member>, run: &Run, now: Duration) -> Vec<News> {
     let mut all: Vec<News> = Vec::new();
-    for (_, click) in address.clicks.iter().rev().filter(|(at, _)| *at <= now) {
+    for click in
+        run.actions.iter().rev().filter(|(at, _)| *at <= now).filter_map(|(_, action)| action.click())
+    {
         let Some((kind, text)) = thing(click) else { continue };
         if all.len() == NEWS_MAX || all.iter().any(|news| (news.kind, &news.text) == (kind, &text)) {
             continue;

@@ -57,6 +57,25 @@ fn the_plan_of_an_address_has_the_trace_of_the_page_and_holds_all_checks() {
 }
 
 #[test]
+fn shards_move_when_a_member_joins_drains_crashes_or_is_isolated() {
+    let text = "nodes=5&seed=2&shards=12&2s=join&16s=weight:n1:0&20s=crash:n2&20s=cut:n6&until=55s";
+    let mut playground = Playground::start(text.parse().expect("a run"));
+    let mut frame = serde_json::Value::Null;
+    for (second, expected) in [(15, [2; 6]), (19, [0, 2, 2, 2, 3, 3]), (55, [0, 0, 0, 4, 4, 4])] {
+        frame = serde_json::from_str(&playground.ask(&format!("run {second}000"))).expect("it is JSON");
+        let owned = |member: usize| frame["shares"][member]["owns"].as_array().expect("a list").len();
+        let mut shares = [0, 1, 2, 3, 4, 5].map(owned);
+        shares.sort_unstable();
+        assert_eq!(shares, expected, "at {second} s");
+    }
+    assert_eq!(playground.run.to_string(), text);
+    let outcome = trial::run(&playground.run.plan(), Vec::new());
+    assert_eq!(outcome.verdict, trial::Verdict::Passed);
+    assert_eq!(frame["trace"], trial::hash_text(outcome.trace.seconds()[54]));
+    assert!(text.parse::<Address>().is_err_and(|error| error.contains("`Run`")));
+}
+
+#[test]
 fn a_wrong_address_is_refused_with_its_mistake() {
     for (text, part) in [
         ("nodes=101", "`nodes` is 101, and must be 1 to 100"),
@@ -69,6 +88,11 @@ fn a_wrong_address_is_refused_with_its_mistake() {
         ("9s=say:n1:%+1", "two hexadecimal digits"),
         ("9s=say:n1:%ff", "not UTF-8"),
         ("9s=say:n1:", "has 0 bytes"),
+        ("shards=257", "expected 0 to 256"),
+        ("9s=weight:n1:0", "needs a shard set"),
+        ("shards=8&9s=weight:n1", "such as weight:n4:0"),
+        ("nodes=100&9s=join", "limited to 100 members"),
+        ("9s=join&9s=crash:n9", "there is no n9"),
         ("9s=crash:n9", "there is no n9, only n1 to n8"),
     ] {
         let error = text.parse::<Address>().expect_err(text);

@@ -47,14 +47,3 @@ function mistakes(member, at, held = view(member, at)) {
   const isWrong = (other) => other !== member && !run.twins.includes(other) && isMember(other, at) !== held[other] <= SUSPECT;
   return [...held.keys()].filter(isWrong);
 }
-
-function tellView(member, at) {
-  html(detail, "h3", isMember(member, at) ? "Its view" : "Its last view");
-  const held = view(member, at);
-  const others = [...held.keys()].filter((other) => other !== member);
-  const wrong = isMember(member, at) ? mistakes(member, at, held) : [];
-  const tell = (text, members, name = "") => members.length && html(detail, "p", `${text} ${group(members)}`, { className: name });
-  tell("✗ Running, but not seen as alive:", wrong.filter((other) => held[other] > SUSPECT), "is-wrong");
-  tell("✗ Gone, but still seen as alive:", wrong.filter((other) => held[other] <= SUSPECT), "is-wrong");
-  ["Alive:", "Suspected:", "Down:", "Left:"].forEach((text, opinion) => tell(text, others.filter((other) => held[other] === opinion)));
-}

@@ -25,6 +25,17 @@ function condition(member, at) {
   return words.concat(faults.map((text) => `${text}.`)).join(" ");
 }
 
+function tellView(member, at) {
+  html(detail, "h3", isMember(member, at) ? "Its view" : "Its last view");
+  const held = view(member, at);
+  const others = [...held.keys()].filter((other) => other !== member);
+  const wrong = isMember(member, at) ? mistakes(member, at, held) : [];
+  const tell = (text, members, name = "") => members.length && html(detail, "p", `${text} ${group(members)}`, { className: name });
+  tell("✗ Running, but not seen as alive:", wrong.filter((other) => held[other] > SUSPECT), "is-wrong");
+  tell("✗ Gone, but still seen as alive:", wrong.filter((other) => held[other] <= SUSPECT), "is-wrong");
+  ["Alive:", "Suspected:", "Down:", "Left:"].forEach((text, opinion) => tell(text, others.filter((other) => held[other] === opinion)));
+}
+
 /** The last events of a member before a time, and the next ones. */
 function tellEvents(member, at) {
   const events = run.events.filter(([, node]) => node === member || node < 0).map(([when, , text]) => [when, text]);

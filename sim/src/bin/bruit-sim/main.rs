@@ -124,6 +124,9 @@ fn dispatch(arguments: Arguments, out: &mut StdoutLock<'static>) -> Result<Exit,
         let text = "--svg has no effect before a command; put it after the command: run tour --svg FILE";
         return Err(Failure::Usage(text.into()));
     }
+    if arguments.command.is_some() && arguments.tour.checks {
+        return Err(Failure::Usage("--checks applies only to the tour; use it without a command".into()));
+    }
     match arguments.command {
         None => tour::run(&arguments.tour, &mut AutoStream::auto(out)),
         Some(Request::Run(arguments)) => run::run(&arguments, out),

@@ -10,7 +10,7 @@ use bruit_core::{Node, Time};
 use bruit_sim::checks::timeline::{Detail, Line, Timeline};
 use bruit_sim::faults::trial::{self, Outcome, Verdict};
 use bruit_sim::faults::{Generator, Plan};
-use bruit_sim::playground::Address;
+use bruit_sim::playground::Run;
 use bruit_sim::report::Views;
 use bruit_sim::scenario::{self, Scenario};
 use bruit_sim::{Check, Cluster, checks};
@@ -111,13 +111,13 @@ impl Subject {
                     "--no-checks is for a scenario, not for a playground URL".to_owned(),
                 ));
             }
-            let mut address: Address = text.parse().map_err(Failure::Usage)?;
-            address.seed = arguments.seed.unwrap_or(address.seed);
-            address.nodes = arguments.nodes.unwrap_or(address.nodes);
-            address.validate().map_err(Failure::Usage)?;
-            let plan = address.plan();
-            let seen = address.until.unwrap_or(plan.safety);
-            return Ok((Self::Clicked(Box::new(plan), seen), address.seed));
+            let mut run: Run = text.parse().map_err(Failure::Usage)?;
+            run.seed = arguments.seed.unwrap_or(run.seed);
+            run.nodes = arguments.nodes.unwrap_or(run.nodes);
+            run.validate().map_err(Failure::Usage)?;
+            let plan = run.plan();
+            let seen = run.until.unwrap_or(plan.safety);
+            return Ok((Self::Clicked(Box::new(plan), seen), run.seed));
         }
         let mut scenario = super::scenario(path)?;
         scenario.nodes = arguments.nodes.unwrap_or(scenario.nodes);

@@ -1,4 +1,4 @@
-//! The tour: one cluster goes through several faults, and at the end each check reports its verdict.
+//! The tour: one cluster goes through several faults, under all checks.
 
 mod screen;
 mod story;
@@ -26,10 +26,13 @@ pub(super) struct Arguments {
     /// Write an SVG image to this file that shows which members see each other over time
     #[arg(long, value_name = "FILE")]
     pub(super) svg: Option<PathBuf>,
+    /// List each check of the tour and its result
+    #[arg(long)]
+    pub(super) checks: bool,
 }
 
 pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, Failure> {
-    let Arguments { seed, svg } = arguments;
+    let Arguments { seed, svg, checks } = arguments;
     let canvas = svg.as_deref().map(Canvas::open).transpose()?;
     let views = Views::default();
     let mut story = Story::new(*seed, views.clone());
@@ -47,7 +50,10 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
         canvas.fill(&views.picture(title, &format!("bruit-sim, seed {seed}"), story.sim().now()))?;
     }
     writeln!(out)?;
-    verdicts(violation.as_ref(), out)?;
+    verdict(violation.as_ref(), out)?;
+    if *checks {
+        list_checks(violation.as_ref(), out)?;
+    }
     writeln!(out)?;
     summary(&story, *seed, out)?;
     writeln!(out)?;
@@ -59,13 +65,19 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     Ok(if violation.is_some() { Exit::Violated } else { Exit::Held })
 }
 
-/// Prints what each check promises, in two columns, and whether that held.
-fn verdicts(violation: Option<&Violation>, out: &mut impl Write) -> io::Result<()> {
+/// Prints one line for all checks, and the violation if there is one.
+fn verdict(violation: Option<&Violation>, out: &mut impl Write) -> io::Result<()> {
+    let count = checks::promises().len();
+    let Some(violation) = violation else {
+        return writeln!(out, "{GOOD}✓{GOOD:#} {count} checks ran at every step, and all passed.");
+    };
+    writeln!(out, "{BAD}✗{BAD:#} {count} checks ran at every step, and one FAILED:")?;
+    paragraph(out, &format!("VIOLATION {violation}"))
+}
+
+/// Prints each check and its result, in two columns.
+fn list_checks(violation: Option<&Violation>, out: &mut impl Write) -> io::Result<()> {
     let promises: Vec<(&str, &str)> = checks::promises().collect();
-    match violation {
-        None => writeln!(out, "{} checks ran at every step, and all passed:", promises.len())?,
-        Some(_) => writeln!(out, "{} checks ran at every step, and one FAILED:", promises.len())?,
-    }
     let (left, right) = promises.split_at(promises.len().div_ceil(2));
     let width = left.iter().map(|(_, promise)| promise.chars().count()).max().unwrap_or(0);
     let mark = |id: &str| {
@@ -80,10 +92,6 @@ fn verdicts(violation: Option<&Violation>, out: &mut impl Write) -> io::Result<(
             }
             None => writeln!(out, "{} {promise}", mark(id))?,
         }
-    }
-    if let Some(violation) = violation {
-        writeln!(out)?;
-        paragraph(out, &format!("VIOLATION {violation}"))?;
     }
     Ok(())
 }
@@ -108,12 +116,14 @@ fn next(seed: u64, out: &mut impl Write) -> io::Result<()> {
     writeln!(out, "Try next:")?;
     for (command, what) in [
         (another.as_str(), "a different run"),
+        ("--checks", "the list of checks"),
         ("--svg cut.svg", "this run as an image"),
         ("run partition-heals", "a three-way partition"),
     ] {
         writeln!(out, "  cargo run --bin bruit-sim -- {command:<21} {what}")?;
     }
-    writeln!(out, "  cargo run --release --bin bruit-sim -- sweep       random faults, optimised")
+    writeln!(out, "  cargo run --release --bin bruit-sim -- sweep       random faults, optimised")?;
+    writeln!(out, "  open docs/playground.html in a browser             inject faults by hand")
 }
 
 #[cfg(test)]
@@ -125,9 +135,10 @@ mod tests {
         let text = "a reason of many words ".repeat(10);
         let violation = Violation::new("CM7", bruit_core::Time::ZERO, text);
         let mut out = anstream::StripStream::new(Vec::new());
-        verdicts(Some(&violation), &mut out).expect("memory takes everything");
+        verdict(Some(&violation), &mut out).expect("memory takes everything");
+        list_checks(Some(&violation), &mut out).expect("memory takes everything");
         let out = String::from_utf8(out.into_inner()).expect("it is text");
-        assert!(out.contains("✗ connected members agree") && out.matches('✗').count() == 1, "{out}");
+        assert!(out.contains("✗ connected members agree") && out.matches('✗').count() == 2, "{out}");
         assert!(out.contains("VIOLATION CM7 at 0.000s"), "{out}");
         assert!(out.lines().all(|line| line.chars().count() <= screen::WIDTH), "{out}");
     }
