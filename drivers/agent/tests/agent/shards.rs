@@ -24,7 +24,7 @@ fn the_agent_shows_shares_unowned_shards_other_counts_and_the_owner_of_a_key() {
     assert!(
         !unknown.status.success() && String::from_utf8_lossy(&unknown.stderr).contains("unknown shard set")
     );
-    assert_eq!(agent.ask(&["shards", "--key", "apple"]).status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&agent.ask(&["shards", "--key", "apple"]).stderr).contains("<NAME>"));
 
     let [a, b] = ["a", "b"].map(|name| member(&agent, name));
     let orders = a.shards(ShardSet::new("orders", 8).weight(3)).expect("it opens");
