@@ -16,12 +16,12 @@ let box;
 
 function layOut() {
   const count = frame.views.length, width = Math.max(map.clientWidth, 280), narrow = width < 640;
-  const column = narrow ? 16 : 58, rest = width - LEFT_SIDE - column * (1 + frame.news.length) - 8;
+  const column = narrow ? 16 : 58, rest = width - LEFT_SIDE - column * (1 + frame.news.length) - 14;
   const room = narrow ? 300 : innerHeight - scrollY - map.getBoundingClientRect().top - TOP - 44;
-  const row = clamp(room / count, Math.min(22, 500 / count), 36);
+  const row = clamp(room / count, Math.min(22, 440 / count), 36);
   const cell = Math.min((rest * (frame.shards ? 0.62 : 1)) / count, Math.max(36, 396 / count));
-  const leader = LEFT_SIDE + cell * count, shards = leader + column;
-  const lane = frame.shards ? Math.min(rest - cell * count, 300) : 0;
+  const leader = LEFT_SIDE + cell * count, shards = leader + column + (narrow ? 0 : 8);
+  const lane = frame.shards ? Math.min(rest - cell * count, 250) : 0;
   box = { narrow, column, row, cell, leader, shards, lane, things: shards + lane, bottom: TOP + row * count };
   box.right = box.things + column * frame.news.length;
   map.setAttribute("height", box.bottom + (frame.shards ? 34 : 4));
@@ -140,7 +140,7 @@ function paint() {
 
 function tellLegend() {
   const legend = part("legend");
-  legend.replaceChildren("The observer considers a member:");
+  legend.replaceChildren("Seen as:");
   const entry = (text, shape, attributes) => {
     const place = html(legend, "span");
     draw(draw(place, "svg", { viewBox: "0 0 16 8" }), shape, attributes);
@@ -152,7 +152,7 @@ function tellLegend() {
   cell("down or unreachable", LOOKS[DOWN]);
   cell("unknown", ["hole", 1]);
   entry("partition", "path", { class: "side", d: "M0 4h16" });
-  html(legend, "span", frame.news.some(({ kind }) => kind === "lock") ? "● has it, ○ waits" : "● has it");
+  html(legend, "span", "● has the message, key or lock   ○ waits");
   if (!box.narrow) return;
   html(legend, "span", "★ leader");
   frame.news.forEach(({ kind, text }, i) => html(legend, "span", `${"ABCD"[i]}: ${kind} “${clip(text, 24)}”`));

@@ -1,8 +1,8 @@
 // The page: time, what the buttons do, and what is told in words.
 
-/** The opening run: a member joins, another crashes, and the network is partitioned and heals. */
+/** The opening run: a member joins, another crashes, the network is partitioned and heals, and a member drains. */
 const STORY = [
-  "nodes=10&seed=7&shards=30", "2s=join", "6s=say:n3:hello", "18s=crash:n6", "46s=cut:n9..n11", "52s=write:n2:colour:green", "76s=heal", "92s=start:n6",
+  "nodes=10&seed=7&shards=30", "2s=join", "6s=say:n3:hello", "18s=crash:n6", "46s=cut:n9..n11", "52s=write:n2:colour:green", "76s=heal", "94s=weight:n4:0",
 ].join("&");
 const state = { at: 0, end: 0, playing: true, held: false, last: 0 };
 let program, simulator, shown = {};

@@ -1,13 +1,13 @@
 /** The bytes that `pack` in src/lib.rs has made this text of. */
 function unpack(text) {
-  const packed = new Uint8Array((text.length / 11) * 9);
-  for (let group = 0; group * 11 < text.length; group++) {
+  const packed = new Uint8Array((text.length / 15) * 13);
+  for (let group = 0; group * 15 < text.length; group++) {
     let number = 0n;
-    for (let place = 10; place >= 0; place--) {
-      const letter = text.charCodeAt(group * 11 + place);
-      number = number * 94n + BigInt(letter - (letter > 60 ? 33 : 32));
+    for (let place = 14; place >= 0; place--) {
+      const code = text.charCodeAt(group * 15 + place);
+      number = number * 124n + BigInt(code - 1 - (code > 10) - (code > 13) - (code > 60));
     }
-    for (let place = 0; place < 9; place++, number >>= 8n) packed[group * 9 + place] = Number(number & 255n);
+    for (let place = 0; place < 13; place++, number >>= 8n) packed[group * 13 + place] = Number(number & 255n);
   }
   return decodeLzma(packed);
 }

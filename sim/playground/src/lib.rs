@@ -1,4 +1,4 @@
-//! Packs the module into text for the page. `page/unpack.js` undoes it.
+//! Packs the module, the scripts and the styles into text for the page. `page/unpack.js` undoes it.
 //!
 //! What browsers unpack by themselves, gzip in base64, is half as long again.
 
@@ -9,10 +9,12 @@ use lzma_rust2::{LzmaOptions, LzmaWriter};
 /// The maximum size of the page in bytes.
 pub const PAGE_MAX: usize = 500_000;
 
-/// Digits are the printable letters of ASCII but `<`, which could end the element that holds them.
-const RADIX: u128 = 94;
+/// The ASCII characters that are not digits, in ascending order. HTML parsers replace NUL, tools convert line
+/// endings, and `<` could end the element that holds the text.
+const SKIPPED: [u8; 4] = *b"\0\n\r<";
+const RADIX: u128 = 124;
 /// So many bytes become so many digits.
-const GROUP: (usize, u32) = (9, 11);
+const GROUP: (usize, u32) = (13, 15);
 
 /// Compresses the bytes in the `.lzma` format, without position bits, and encodes the result as text.
 ///
@@ -31,7 +33,7 @@ pub fn pack(bytes: &[u8]) -> io::Result<String> {
 fn digits(group: &[u8]) -> impl Iterator<Item = char> {
     let number = group.iter().rfold(0, |number, byte| number << 8 | u128::from(*byte));
     (0..GROUP.1).map(move |place| {
-        let letter = b' ' + u8::try_from(number / RADIX.pow(place) % RADIX).expect("it is a digit");
-        char::from(letter + u8::from(letter >= b'<'))
+        let digit = u8::try_from(number / RADIX.pow(place) % RADIX).expect("it is a digit");
+        char::from(SKIPPED.iter().fold(digit, |code, skipped| code + u8::from(code >= *skipped)))
     })
 }

@@ -10,10 +10,10 @@ use bruit_playground::{PAGE_MAX, pack};
 const TARGET: &str = "wasm32-unknown-unknown";
 const FRAME: &str = include_str!("../page/page.html");
 const STYLE: &str = concat!(include_str!("../../src/report/page.css"), include_str!("../page/page.css"));
+const UNPACK: &str = include_str!("../page/unpack.js");
 const EXAMPLE: &str = include_str!("../../tests/playground/example.rs");
 const PROGRAM: &str = concat!(
     include_str!("../../src/report/draw.js"),
-    include_str!("../page/unpack.js"),
     include_str!("../page/ask.js"),
     include_str!("../page/map.js"),
     include_str!("../page/page.js"),
@@ -25,10 +25,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let manifest = fs::read_to_string(here.join("../../Cargo.toml"))?;
     let version = manifest.lines().find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
     let page = FRAME
-        .replace("{{style}}", STYLE)
+        .replace("{{unpack}}", UNPACK)
         .replace("{{version}}", version.ok_or("Cargo.toml contains no version")?)
         .replace("{{example}}", &EXAMPLE.replace('&', "&amp;").replace('<', "&lt;"))
-        .replace("{{program}}", PROGRAM)
+        .replace("{{style}}", &pack(STYLE.as_bytes())?)
+        .replace("{{program}}", &pack(PROGRAM.as_bytes())?)
         .replace("{{module}}", &pack(&module)?);
     if page.len() > PAGE_MAX {
         return Err(format!("page too large: {} bytes, the limit is {PAGE_MAX}", page.len()).into());

@@ -81,7 +81,7 @@ fn a_packed_module_is_unpacked_whole() {
     let program = fs::read(env::current_exe().expect("it runs")).expect("it can be read");
     for bytes in [&program[..1], &program[..10], &program[program.len() / 4..][..300_000]] {
         let text = pack(bytes).expect("memory takes it");
-        assert!(text.bytes().all(|letter| (b' '..=b'~').contains(&letter) && letter != b'<'));
+        assert!(text.bytes().all(|letter| letter.is_ascii() && !b"\0\n\r<".contains(&letter)));
         assert!(node(UNPACK, &[], &text) == bytes, "{} bytes", bytes.len());
     }
 }
@@ -102,6 +102,16 @@ fn the_module_answers_as_a_native_build() {
 
 #[test]
 fn the_page_shows_a_run_in_a_browser() {
+    let healed = verdict("nodes=8&seed=7&8s=cut:n1..n3&24s=heal&25s=crash:n8&until=50s");
+    assert!(healed.contains("✓ All 7 members have a correct view"), "{healed}");
+    let parted = verdict("nodes=8&seed=7&shards=16&2s=join&15s=cut:n7..n9&until=50s");
+    for part in ["Network partition (n1 to n6 | n7 to n9)", "Each of the 16 shards has exactly one owner"] {
+        assert!(parted.contains(part), "{parted}");
+    }
+}
+
+/// Opens a run in a browser, and returns the start of the page's summary.
+fn verdict(run: &str) -> String {
     let profile = env::temp_dir().join(format!("bruit-playground-{}", std::process::id()));
     let page = Path::new(HERE).join("../../docs/playground.html").canonicalize().expect("it is committed");
     let mut browser = Command::new(env::var_os("CHROMIUM").unwrap_or_else(|| "chromium".into()));
@@ -116,12 +126,10 @@ fn the_page_shows_a_run_in_a_browser() {
     // Chromium does not start as root with its sandbox.
     let id = Command::new("id").arg("-u").output();
     browser.args(id.is_ok_and(|id| id.stdout == b"0\n").then_some("--no-sandbox"));
-    let run = "nodes=8&seed=7&8s=cut:n1..n3&24s=heal&25s=crash:n8&until=50s";
     let output = browser.arg(format!("file://{}#{run}", page.display())).output().expect("Chromium starts");
     fs::remove_dir_all(&profile).expect("Chromium has made it");
     let shown = String::from_utf8_lossy(&output.stdout);
     let verdict =
-        shown.split_once("id=\"verdict\"").map(|(_, rest)| rest.chars().take(300).collect::<String>());
-    let verdict = verdict.unwrap_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned());
-    assert!(verdict.contains("✓ All 7 members have a correct view"), "{verdict}");
+        shown.split_once("id=\"verdict\"").map(|(_, rest)| rest.chars().take(400).collect::<String>());
+    verdict.unwrap_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
 }
