@@ -152,7 +152,7 @@ function tellLegend() {
   cell("down or unreachable", LOOKS[DOWN]);
   cell("unknown", ["hole", 1]);
   entry("partition", "path", { class: "side", d: "M0 4h16" });
-  html(legend, "span", "● has the message, key or lock   ○ waits");
+  html(legend, "span", "● has it   ○ waits for it");
   if (!box.narrow) return;
   html(legend, "span", "★ leader");
   frame.news.forEach(({ kind, text }, i) => html(legend, "span", `${"ABCD"[i]}: ${kind} “${clip(text, 24)}”`));

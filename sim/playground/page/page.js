@@ -2,9 +2,11 @@
 
 /** The opening run: a member joins, another crashes, the network is partitioned and heals, and a member drains. */
 const STORY = [
-  "nodes=10&seed=7&shards=30", "2s=join", "6s=say:n3:hello", "18s=crash:n6", "46s=cut:n9..n11", "52s=write:n2:colour:green", "76s=heal", "94s=weight:n4:0",
+  "nodes=10&seed=7&shards=30", "3s=say:n3:hello", "12s=join", "27s=crash:n6", "54s=cut:n9..n11", "60s=write:n2:colour:green", "84s=heal", "102s=weight:n4:0",
 ].join("&");
-const state = { at: 0, end: 0, playing: true, held: false, last: 0 };
+/** With shards, each action repeats the run from its start. To keep that quick, a run pauses this long after its last action. */
+const IDLE = 60000;
+const state = { at: 0, end: 0, playing: true, idle: false, held: false, last: 0 };
 let program, simulator, shown = {};
 
 const seconds = (at) => `${(at / 1000).toFixed(1)} s`;
@@ -41,6 +43,7 @@ function fail(text) {
 /** Begins the run of an address. One that somebody has sent while it stood still is shown as it was then. */
 function begin(text) {
   shown = {};
+  state.idle = false;
   chosen = 0;
   state.end = 0;
   if (!ask(`open ${text}`)) return;
@@ -61,6 +64,7 @@ function seek(at) {
 
 function play() {
   state.playing = true;
+  state.idle = false;
   part("play").textContent = "❚❚ Pause";
   writeAddress();
 }
@@ -86,7 +90,10 @@ function tick(now) {
   const passed = Math.min(now - state.last, 40) * Number(part("speed").value);
   state.last = now;
   if (!state.playing || state.held || !frame) return;
+  const idleAt = (frame.clicks.at(-1)?.[0] ?? 0) + IDLE;
+  state.idle = frame.shards > 0 && state.at < idleAt && state.at + passed >= idleAt;
   seek(state.at + passed);
+  if (state.idle) halt();
 }
 
 /** Calls `tell` if what it tells has changed since the last time. */
@@ -146,7 +153,7 @@ function ownership() {
   const free = unowned().length, owned = frame.shares.reduce((sum, { owns }) => sum + owns.length, 0);
   if (owned + free > frame.shards) return "✗ A shard has two owners. This is a bug in bruit.";
   if (!free) return `Each of the ${frame.shards} shards has exactly one owner.`;
-  const why = frame.leads.length && owned ? "a new owner, until the former owner's lock has ended" : "an owner";
+  const why = frame.leads.length && owned ? "the former owner's lock to expire" : "an owner";
   return `${free} ${free > 1 ? "shards wait" : "shard waits"} for ${why}.`;
 }
 
@@ -211,7 +218,12 @@ function tellClicks() {
   if (last) list.scrollTop += last.getBoundingClientRect().bottom - list.getBoundingClientRect().bottom + 40;
 }
 
-const click = (word, ...texts) => ask(`click ${[word, ...texts.map(encodeURIComponent)].join(":")}`);
+function click(word, ...texts) {
+  const done = ask(`click ${[word, ...texts.map(encodeURIComponent)].join(":")}`);
+  if (done && state.idle) play();
+  return done;
+}
+
 const clickChosen = (word, ...texts) => click(word, short(chosen), ...texts);
 
 function choose(member) {
@@ -230,10 +242,14 @@ const acts = {
   drain: () => clickChosen("weight", isDrained() ? 1 : 0),
   join: () => click("join"),
   isolate: () => clickChosen("cut"),
-  split: () => ask(`click cut:n1..${short(chosen)}`),
+  split: () => click("cut", `n1..${short(chosen)}`),
   heal: () => click("heal"),
   play: () => (state.playing ? halt() : frame && play()),
-  fresh: () => begin(`nodes=${part("nodes").value}&seed=${part("seed").value}&shards=${Math.min(3 * part("nodes").value, 200)}`),
+  fresh: () => {
+    const nodes = part("nodes").value;
+    // The rows of a larger cluster are too low for shards.
+    begin(`nodes=${nodes}&seed=${part("seed").value}&shards=${nodes <= 32 ? 3 * nodes : 0}`);
+  },
 };
 for (const [name, act] of Object.entries(acts)) part(name).onclick = act;
 

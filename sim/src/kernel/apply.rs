@@ -147,6 +147,7 @@ impl<P: Process> Sim<P> {
     }
 
     /// Applies one of the operations that the playground uses. Its page then needs no code for the others.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`apply` lists all operations")]
     pub(crate) fn apply_basic(&mut self, op: Op) -> Result<(), Violation> {
         match op {
             Op::Spawn { count, through, seeds } => {

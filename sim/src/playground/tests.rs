@@ -58,10 +58,12 @@ fn the_plan_of_an_address_has_the_trace_of_the_page_and_holds_all_checks() {
 
 #[test]
 fn shards_move_when_a_member_joins_drains_crashes_or_is_isolated() {
-    let text = "nodes=5&seed=2&shards=12&2s=join&16s=weight:n1:0&20s=crash:n2&20s=cut:n6&until=55s";
+    let text = "nodes=5&seed=2&shards=12&13s=join&26s=weight:n1:0&30s=crash:n2&30s=cut:n6&until=65s";
     let mut playground = Playground::start(text.parse().expect("a run"));
     let mut frame = serde_json::Value::Null;
-    for (second, expected) in [(15, [2; 6]), (19, [0, 2, 2, 2, 3, 3]), (55, [0, 0, 0, 4, 4, 4])] {
+    for (second, expected) in
+        [(15, [0, 2, 2, 2, 3, 3]), (25, [2; 6]), (29, [0, 2, 2, 2, 3, 3]), (65, [0, 0, 0, 4, 4, 4])]
+    {
         frame = serde_json::from_str(&playground.ask(&format!("run {second}000"))).expect("it is JSON");
         let owned = |member: usize| frame["shares"][member]["owns"].as_array().expect("a list").len();
         let mut shares = [0, 1, 2, 3, 4, 5].map(owned);
@@ -71,7 +73,7 @@ fn shards_move_when_a_member_joins_drains_crashes_or_is_isolated() {
     assert_eq!(playground.run.to_string(), text);
     let outcome = trial::run(&playground.run.plan(), Vec::new());
     assert_eq!(outcome.verdict, trial::Verdict::Passed);
-    assert_eq!(frame["trace"], trial::hash_text(outcome.trace.seconds()[54]));
+    assert_eq!(frame["trace"], trial::hash_text(outcome.trace.seconds()[64]));
     assert!(text.parse::<Address>().is_err_and(|error| error.contains("`Run`")));
 }
 

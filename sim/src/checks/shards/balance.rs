@@ -108,8 +108,9 @@ fn minimum(members: &[(usize, usize)], count: usize) -> usize {
     let floor = |weight: usize| count * weight / total;
     let kept: usize = members.iter().map(|(weight, owned)| floor(*weight).min(*owned)).sum();
     let spare = count - members.iter().map(|(weight, _)| floor(*weight)).sum::<usize>();
-    let above =
-        members.iter().filter(|(weight, owned)| count * weight % total != 0 && *owned > floor(*weight));
+    let above = members
+        .iter()
+        .filter(|(weight, owned)| !(count * weight).is_multiple_of(total) && *owned > floor(*weight));
     count - kept - above.count().min(spare)
 }
 
