@@ -114,7 +114,7 @@ const TABLE: [Row; 65] = [
     ("CK6", "KV watchers miss no change", new::<KvWatched>),
     ("CK7", "KV writes reach the disk in time", new::<Durability>),
     ("CK8", "KV writes replicate under load", new::<WriteProgress>),
-    ("CK9", "no map of a previous process is current", new::<CurrentMaps>),
+    ("CK9", "no previous process's map is current", new::<CurrentMaps>),
     ("CQ1", "quorum state matches the votes", new::<Votes>),
     ("CQ2", "only a majority has a quorum", new::<MajorityOnly>),
     ("CQ3", "a stale disk affects no other member", new::<Lives>),

@@ -6,17 +6,15 @@ use core::time::Duration;
 
 use bruit_core::{Command, Write};
 
-use super::Run;
 use crate::base::Index;
 use crate::base::names::{parse, parse_group, print_group};
-use crate::faults::Plan;
 use crate::kernel::{Memory, Op};
 use crate::network::{InFlight, Partition};
 
 /// The most bytes of a message, of a value and of a name.
 const TEXT_MAX: usize = 100;
 
-/// A run with a fixed number of members and no shards. [`Run`] reads every URL of the playground.
+/// A run with a fixed number of members and no shards. [`Run`](crate::playground::Run) reads every URL of the playground.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     /// The number of members, from 1 to 100.
@@ -166,36 +164,4 @@ fn unescape(text: &str) -> Result<String, String> {
         ));
     }
     String::from_utf8(bytes).map_err(|_| format!("`{text}` is not UTF-8"))
-}
-
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Run::from(self.clone()).fmt(f)
-    }
-}
-
-impl FromStr for Address {
-    type Err = String;
-
-    /// Parses a URL, or its part after `#`.
-    fn from_str(text: &str) -> Result<Self, String> {
-        let address = text.parse::<Run>()?.into_address();
-        address.ok_or_else(|| "the URL uses shards or joins; parse it as a `Run`".to_owned())
-    }
-}
-
-impl Address {
-    /// See [`Run::validate`].
-    ///
-    /// # Errors
-    /// There are too many members, or one does not exist.
-    pub fn validate(&self) -> Result<(), String> {
-        Run::from(self.clone()).validate()
-    }
-
-    /// See [`Run::plan`].
-    #[must_use]
-    pub fn plan(&self) -> Plan {
-        Run::from(self.clone()).plan()
-    }
 }

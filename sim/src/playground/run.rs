@@ -4,7 +4,8 @@ use core::fmt;
 use core::str::FromStr;
 use core::time::Duration;
 
-use super::{Address, Click, MOMENT};
+use super::MOMENT;
+use super::address::{Address, Click};
 use crate::base::names::parse;
 use crate::base::{Index, span};
 use crate::faults::{Act, DELAY, Field, Plan, Preset, Setting};
@@ -225,5 +226,37 @@ impl Run {
             Action::Join => Op::Spawn { count: 1, through: None, seeds: self.voters() },
             Action::Weight(node, weight) => Op::ShardWeight { node, weight },
         }
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Run::from(self.clone()).fmt(f)
+    }
+}
+
+impl FromStr for Address {
+    type Err = String;
+
+    /// Parses a URL, or its part after `#`.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let address = text.parse::<Run>()?.into_address();
+        address.ok_or_else(|| "the URL uses shards or joins; parse it as a `Run`".to_owned())
+    }
+}
+
+impl Address {
+    /// See [`Run::validate`].
+    ///
+    /// # Errors
+    /// There are too many members, or one does not exist.
+    pub fn validate(&self) -> Result<(), String> {
+        Run::from(self.clone()).validate()
+    }
+
+    /// See [`Run::plan`].
+    #[must_use]
+    pub fn plan(&self) -> Plan {
+        Run::from(self.clone()).plan()
     }
 }
