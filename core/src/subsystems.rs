@@ -419,15 +419,7 @@ impl Subsystems {
             self.siblings.change().quorum.follow_named_voters(self.membership.peers(), cx);
         }
         if self.siblings.get().quorum.has_roster() {
-            self.obey_roster(cx);
-            self.siblings.change().quorum.follow(self.membership.peers(), cx);
-            self.obey_roster(cx);
-            self.drain(cx);
-            let UpperLayers { store, kv, quorum, .. } = self.siblings.change();
-            if quorum.rosters.trusts_disk {
-                store.show_restored(self.membership.peers());
-                kv.show_restored();
-            }
+            self.follow_quorum(cx);
         }
         if self.siblings.get().kv.has_met_nobody() {
             self.siblings.change().kv.follow(self.membership.peers(), cx);
@@ -462,6 +454,25 @@ impl Subsystems {
         }
         if broadcast.has_queued() {
             broadcast.flush(self.membership.peers(), cx);
+        }
+    }
+
+    /// Updates the quorum state from the view, and applies the roster to the view.
+    fn follow_quorum(&mut self, cx: &mut Ctx<'_>) {
+        self.obey_roster(cx);
+        self.siblings.change().quorum.follow(self.membership.peers(), cx);
+        let members = &mut self.membership.members;
+        let needed = self.siblings.get().quorum.needed_voters(|id| members.probation(id).is_some());
+        if !needed.is_empty() {
+            needed.into_iter().for_each(|id| members.accept(id, cx));
+            self.siblings.change().quorum.follow(self.membership.peers(), cx);
+        }
+        self.obey_roster(cx);
+        self.drain(cx);
+        let UpperLayers { store, kv, quorum, .. } = self.siblings.change();
+        if quorum.rosters.trusts_disk {
+            store.show_restored(self.membership.peers());
+            kv.show_restored();
         }
     }
 

@@ -131,7 +131,7 @@ impl Members {
     }
 
     /// Shows a member that was hidden or on probation, because the application admits it or has not answered in time.
-    pub(super) fn accept(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
+    pub(crate) fn accept(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
         self.deadlines.cancel(Timer::Admit(id));
         let hidden = |entry: &Entry<'_>| entry.visibility() == Visibility::Hidden || entry.is_on_probation();
         if let Some(state) = self.table.get(id).filter(hidden).map(Entry::state) {
