@@ -214,9 +214,9 @@ pub enum LockState {
         #[doc(alias = "fencing token")]
         token: u64,
     },
-    /// The lock is lost, because no leader has renewed it for three lease durations, or because this node is
-    /// leaving or has stopped. Stop the work that the lock protects: another member may acquire the lock one
-    /// lease duration later.
+    /// The lock is lost, because no leader has renewed it within its TTL, or because this node is leaving or has
+    /// stopped. Stop the work that the lock protects: another member may acquire the lock a third of the TTL
+    /// later, which is one lease by default.
     Lost {
         /// The fencing token of the lost lock.
         token: u64,

@@ -40,6 +40,12 @@ impl From<Vec<u8>> for Reply {
     }
 }
 
+impl From<&str> for Reply {
+    fn from(text: &str) -> Self {
+        Self::This(text.into())
+    }
+}
+
 impl From<Option<Vec<u8>>> for Reply {
     fn from(payload: Option<Vec<u8>>) -> Self {
         payload.map_or(Self::Nothing, Self::This)

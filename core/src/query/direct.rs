@@ -151,7 +151,7 @@ impl Queries {
     /// recorded, so a retransmission can succeed.
     fn accept_direct(&mut self, id: MessageId, query: &DirectQuery<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.seen.get(&id.origin).is_some_and(|table| (id.epoch, id.seq) <= table.latest[slot(id)]) {
-            self.open.iter_mut().filter(|open| open.id == id).for_each(|open| open.resend(cx.now));
+            self.open.iter_mut().filter(|open| open.id == id).for_each(IncomingQuery::resend);
             return;
         }
         // The requester has reused the slot, so the slot's previous query has ended.

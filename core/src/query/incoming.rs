@@ -21,8 +21,8 @@ pub(super) struct IncomingQuery {
 enum Stage {
     /// The application has not responded yet. The response is not sent before `first`.
     Waits { first: Time },
-    /// The response is sent at `next`, and again after pauses of twice the length each.
-    Responds { response: Reply, next: Time, sent: u32 },
+    /// The response is sent at `next`, with exponential backoff. A duplicate query can advance that to `earliest`.
+    Responds { response: Reply, next: Time, earliest: Time, sent: u32 },
 }
 
 impl IncomingQuery {
@@ -33,17 +33,18 @@ impl IncomingQuery {
     /// Takes the response of the application; returns false if it has responded before.
     pub(super) fn respond(&mut self, response: Reply) -> bool {
         let Stage::Waits { first } = self.stage else { return false };
-        self.stage = Stage::Responds { response, next: first, sent: 0 };
+        self.stage = Stage::Responds { response, next: first, earliest: first, sent: 0 };
         true
     }
 
     /// The response, if it must be sent now. The next time lies `pause` or more ahead (rule C14).
     pub(super) fn due(&mut self, pause: Duration, now: Time) -> Option<&Reply> {
-        let Stage::Responds { response, next, sent } = &mut self.stage else { return None };
+        let Stage::Responds { response, next, earliest, sent } = &mut self.stage else { return None };
         if *next > now {
             return None;
         }
         *next = now + pause.saturating_mul(1 << (*sent).min(12));
+        *earliest = now + pause;
         *sent = sent.saturating_add(1);
         Some(response)
     }
@@ -53,10 +54,11 @@ impl IncomingQuery {
         matches!(self.stage, Stage::Responds { sent: 1.., .. })
     }
 
-    /// Makes a response that was already sent due again, because the requester still lacks it.
-    pub(super) const fn resend(&mut self, now: Time) {
-        if let Stage::Responds { next, sent: 1.., .. } = &mut self.stage {
-            *next = now;
+    /// Ends the backoff, because the requester still lacks the response. Many copies of one query arrive together,
+    /// so the response is sent at most once per round trip.
+    pub(super) fn resend(&mut self) {
+        if let Stage::Responds { next, earliest, .. } = &mut self.stage {
+            *next = *earliest;
         }
     }
 

@@ -50,7 +50,7 @@ pub trait Runtime: fmt::Debug + Send + Sync + 'static {
 }
 
 /// A custom transport for a node's datagrams. Pass it to a driver's `Builder::socket`, or return it from a
-/// [`Runtime`].
+/// `Runtime`.
 ///
 /// The transport may lose, delay, duplicate and reorder datagrams, but must keep their boundaries. Over a
 /// stream, such as TCP, send each datagram as one frame, and drop it if the peer's queue is full. The example
@@ -84,10 +84,11 @@ pub trait Socket: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// Returns [`WouldBlock`](io::ErrorKind::WouldBlock) if no datagram is available.
+    /// Returns [`WouldBlock`](io::ErrorKind::WouldBlock) if no datagram is available. Other errors are
+    /// counted in `DriverStats::receive_errors`. A second of nothing but errors stops the node.
     fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
-    /// Waits until a datagram may have arrived. An error stops the node.
+    /// Waits until a datagram may have arrived. An error stops the node, and is reported as `Trouble::Socket`.
     ///
     /// The future must complete if a datagram has arrived since the last `WouldBlock`, even if that was
     /// before this call. The node may drop the future at any time. The blocking driver polls it on the node's

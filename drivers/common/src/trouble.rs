@@ -124,6 +124,11 @@ pub enum Trouble {
     },
     /// The node rejected the list of voters, for example because a name is too long. It runs without the list.
     VotersRefused(Rejected),
+    /// A custom socket has failed, and the node has stopped.
+    Socket {
+        /// The socket's error.
+        error: String,
+    },
 }
 
 /// The end of the message for a failed write.
@@ -176,6 +181,7 @@ impl fmt::Display for Trouble {
             }
             Self::PeersRefused(rejected) => write!(f, "the node rejected the peers: {rejected}"),
             Self::VotersRefused(rejected) => write!(f, "the list of voters is invalid: {rejected}"),
+            Self::Socket { error } => write!(f, "the socket has failed, so this member has stopped: {error}"),
             Self::Seed { error } => {
                 write!(
                     f,

@@ -66,6 +66,22 @@ fn a_lost_query_and_a_lost_response_are_retransmitted_and_the_query_runs_once() 
     assert_eq!((runs(&lan), responses(&lan, 1).len()), (std::vec![2], 1));
 }
 
+// Rule C15.
+#[test]
+fn many_copies_of_a_query_cause_one_retransmission_of_the_response() {
+    let mut lan = lan(2);
+    lan.lost = std::vec![Kind::Response];
+    ask_to(&mut lan, 1, &[2]);
+    let copies: Vec<_> = lan.wires.values().filter(|(_, to, _)| *to == addr(2)).cloned().collect();
+    respond(&mut lan, 2);
+    lan.run(300);
+    let before = sent(&lan, Kind::Response);
+    for (from, _, bytes) in copies.iter().cycle().take(50) {
+        lan.event(2, Event::Datagram { from: *from, bytes });
+    }
+    assert!(sent(&lan, Kind::Response) <= before + 1);
+}
+
 #[test]
 fn a_query_passes_a_broken_link_through_another_member() {
     let mut lan = lan(3);

@@ -369,7 +369,7 @@ impl<W: WakeUp> Shared<W> {
     /// Counts and logs the error with which waiting for a datagram has failed. The loop must then exit.
     pub fn on_socket_failure(&self, error: &io::Error) {
         self.count_receive_error();
-        tracing::error!(target: "bruit::network", %error, "the socket has failed, so the node stops");
+        self.report_trouble(Trouble::Socket { error: error.to_string() });
     }
 
     /// The driver's counters.

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::{Event, Outbox};
+use bruit_core::{Event, Outbox, Time};
 
 use crate::udp::gso::Received;
 use crate::udp::shared::{Shared, WakeUp};
@@ -19,6 +19,9 @@ use crate::udp::trace::Direction;
 const BATCH_MAX: usize = 256;
 /// The longest time spent reading from one socket before the timers have their turn.
 const BATCH_TIME: Duration = Duration::from_millis(10);
+
+/// A socket that returns nothing but errors for this long has failed. Reading on would only use up a CPU.
+const FAILING_MAX: Duration = Duration::from_secs(1);
 
 /// Says whether all sockets were read until they were empty. It matters because the operating system reports that a
 /// socket is readable only once for each change.
@@ -37,13 +40,15 @@ pub struct Turn<W: WakeUp> {
     shared: Arc<Shared<W>>,
     out: Outbox,
     buffer: Vec<u8>,
+    /// Since when every read has failed.
+    failing_since: Option<Time>,
 }
 
 impl<W: WakeUp> Turn<W> {
     /// Creates the state of the one loop of this node.
     #[must_use]
     pub fn new(shared: Arc<Shared<W>>) -> Self {
-        Self { shared, out: Outbox::new(), buffer: vec![0; DATAGRAM_BYTES_MAX] }
+        Self { shared, out: Outbox::new(), buffer: vec![0; DATAGRAM_BYTES_MAX], failing_since: None }
     }
 
     /// The state that the loop shares with the handles.
@@ -59,7 +64,8 @@ impl<W: WakeUp> Turn<W> {
     }
 
     /// Reads a bounded batch from each socket, so that no socket starves another. `receive` fills the buffer and must
-    /// not block: it returns [`WouldBlock`](io::ErrorKind::WouldBlock) when the socket is empty.
+    /// not block: it returns [`WouldBlock`](io::ErrorKind::WouldBlock) when the socket is empty. A second of
+    /// nothing but errors stops the node.
     pub fn read<S>(
         &mut self,
         sockets: &[S],
@@ -88,13 +94,22 @@ impl<W: WakeUp> Turn<W> {
     fn read_one(&mut self, receive: impl Fn(&mut [u8]) -> io::Result<Received>) -> Sockets {
         let started = self.shared.clock().now();
         for _ in 0..BATCH_MAX {
+            let failing_since = self.failing_since.take().unwrap_or(started);
             match receive(&mut self.buffer) {
                 Ok(received) => self.take(received),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Sockets::Drained,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 // Windows reports an ICMP "port unreachable" for an earlier send here.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {}
-                Err(_) => self.shared.count_receive_error(),
+                Err(error) if started.since(failing_since) >= FAILING_MAX => {
+                    self.shared.on_socket_failure(&error);
+                    self.shared.ask_to_stop();
+                    break;
+                }
+                Err(_) => {
+                    self.failing_since = Some(failing_since);
+                    self.shared.count_receive_error();
+                }
             }
             if self.shared.clock().now().since(started) > BATCH_TIME {
                 break;

@@ -83,6 +83,7 @@ conformance! {
     transport::a_custom_socket_keeps_names_keys_and_the_state_directory,
     transport::a_custom_socket_refuses_multicast_and_other_addresses,
     transport::a_custom_socket_wakes_an_idle_node_and_stops_it_by_failing,
+    transport::a_custom_socket_that_returns_only_errors_stops_the_node,
     multicast::a_group_is_received_and_the_answer_goes_to_the_senders_own_address,
     multicast::a_group_over_ipv6,
     multicast::a_group_on_the_nodes_own_port_needs_no_second_socket,

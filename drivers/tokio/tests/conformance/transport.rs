@@ -96,6 +96,7 @@ pub(crate) fn a_custom_socket_refuses_multicast_and_other_addresses([kind, ..]: 
 struct Fragile {
     socket: Arc<dyn Socket>,
     fail: Notify,
+    fails_reads: bool,
 }
 
 impl Socket for Fragile {
@@ -108,7 +109,11 @@ impl Socket for Fragile {
     }
 
     fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        self.socket.try_recv_from(buffer)
+        if self.fails_reads {
+            Err(io::Error::other("cannot read"))
+        } else {
+            self.socket.try_recv_from(buffer)
+        }
     }
 
     fn readable(&self) -> Waiting<'_, ()> {
@@ -124,7 +129,7 @@ impl Socket for Fragile {
 /// A node that has not joined has no timer, so only the socket can wake its loop.
 pub(crate) fn a_custom_socket_wakes_an_idle_node_and_stops_it_by_failing([kind, ..]: [Kind; 3]) {
     let network = MemoryNetwork::new();
-    let socket = Arc::new(Fragile { socket: network.socket(), fail: Notify::new() });
+    let socket = Arc::new(Fragile { socket: network.socket(), fail: Notify::new(), fails_reads: false });
     let node = start_on(kind, "a", socket.clone(), Options::default());
     assert!(!node.joined(Duration::from_millis(20)), "the loop has time to fall asleep");
     let before = node.stats();
@@ -133,4 +138,12 @@ pub(crate) fn a_custom_socket_wakes_an_idle_node_and_stops_it_by_failing([kind, 
     socket.fail.notify_one();
     until("the node stops", || node.is_stopped());
     assert_eq!(node.driver_stats().receive_errors, 1);
+}
+
+pub(crate) fn a_custom_socket_that_returns_only_errors_stops_the_node([kind, ..]: [Kind; 3]) {
+    let network = MemoryNetwork::new();
+    let socket = Arc::new(Fragile { socket: network.socket(), fail: Notify::new(), fails_reads: true });
+    let node = start_on(kind, "a", socket, Options::default());
+    network.socket().try_send_to(b"wakes the loop", node.local_addr()).expect("sent");
+    until("the node stops", || node.is_stopped());
 }

@@ -50,6 +50,9 @@ macro_rules! reader_methods {
         /// The query is retransmitted to each member until it responds, fails or restarts, or until the timeout.
         /// Each member runs it at most once. See [`Command::QueryTo`](crate::Command::QueryTo).
         ///
+        /// A member that does not match the query's zone or tags is skipped, and is not reported as silent. The
+        /// query counts towards the 16 open queries until it ends, even if you drop the responses.
+        ///
         /// # Errors
         ///
         /// Fails if a member is unknown, if there are more than 64, if the name and the payload together exceed
@@ -76,7 +79,7 @@ macro_rules! reader_methods {
 
         /// Responds to a query that arrived as a [`Notice::Query`](crate::Notice::Query).
         ///
-        /// The response can be bytes, an `Option` of bytes or a [`Reply`](crate::Reply). If you have no
+        /// The response can be a `&str`, bytes, an `Option` of bytes or a [`Reply`](crate::Reply). If you have no
         /// response, pass `None` so that the sender does not wait for the timeout.
         ///
         /// # Errors

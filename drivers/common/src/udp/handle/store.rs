@@ -50,7 +50,8 @@ macro_rules! store_methods {
         }
 
         /// Like [`write`](Self::write), but skips each write that would change nothing. A skipped key keeps its
-        /// version, is not sent and is not reported to watchers.
+        /// version, is not sent and is not reported to watchers. The returned version is the map's, so a skipped
+        /// key can have a lower one.
         ///
         /// A write is never skipped if it or the current value has a TTL. See
         /// [`Command::WriteIfChanged`](crate::Command::WriteIfChanged).
