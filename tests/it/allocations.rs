@@ -1,6 +1,7 @@
 //! A counting allocator shows that a settled node allocates nothing, and that `Config::small` bounds the heap.
 
 #[path = "../no_std/src/cluster.rs"]
+#[expect(unreachable_pub, reason = "the firmware exports these items")]
 mod workload;
 
 use core::alloc::{GlobalAlloc, Layout};

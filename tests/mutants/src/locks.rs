@@ -13,16 +13,24 @@ const EXPIRED_LEASE: &str = "if self.places.lease != 0 && Some(self.places.lease
 
 /// The exhaustive searches.
 const MODEL: By = By::Model("locks::model::one_member_at_a_time_holds_a_name_under_tokens_that_rise");
-const COUNTS_MODEL: By = By::Model("locks::model::inherited_counts_protect_colliding_names_across_three_leaders");
-const TTL_MODEL: By = By::Model("locks::model::locks_with_different_ttls_exclude_each_other_under_old_and_new_leaders");
-const VOTERS_MODEL: By = By::Model("election::summary_model::a_successor_inherits_a_held_lock_despite_restarts_and_late_requests");
-const VERSIONS_MODEL: By = By::Model("election::summary_model::a_held_lock_is_passed_on_by_new_and_old_leaders");
+const COUNTS_MODEL: By =
+    By::Model("locks::model::inherited_counts_protect_colliding_names_across_three_leaders");
+const TTL_MODEL: By =
+    By::Model("locks::model::locks_with_different_ttls_exclude_each_other_under_old_and_new_leaders");
+const VOTERS_MODEL: By =
+    By::Model("election::summary_model::a_successor_inherits_a_held_lock_despite_restarts_and_late_requests");
+const VERSIONS_MODEL: By =
+    By::Model("election::summary_model::a_held_lock_is_passed_on_by_new_and_old_leaders");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-new-leader-gives-out-names-at-once",
         checks: &["CE4"],
-        patches: &[(TABLE, "!self.counters.may_be_held(line.counter, now)", "!self.counters.may_be_held(line.counter, now) || true")],
+        patches: &[(
+            TABLE,
+            "!self.counters.may_be_held(line.counter, now)",
+            "!self.counters.may_be_held(line.counter, now) || true",
+        )],
         by: By::LocksSweep,
     },
     Mutant {
@@ -79,17 +87,109 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
         by: By::MixedSweep,
     },
-    Mutant { name: "a-lock-is-granted-before-the-voters-count-it", checks: &["CE4"], patches: &[(TABLE, "!self.counters.is_pending(name)", "true")], by: MODEL },
-    Mutant { name: "the-summary-has-a-bit-instead-of-a-count", checks: &["CE4"], patches: &[(COUNTERS, "locks.count -= 1", "locks.count = 0")], by: COUNTS_MODEL },
-    Mutant { name: "every-claim-decrements-the-inherited-count", checks: &["CE4"], patches: &[(TABLE, "own.renew(asker.sent, token, self.limits, now)", "{ own.renew(asker.sent, token, self.limits, now); _ = token != 0 && self.counters.on_first_claim(line.counter); }")], by: COUNTS_MODEL },
-    Mutant { name: "a-release-decrements-the-inherited-count", checks: &["CE4"], patches: &[(TABLE, "_ if entry.says == LockOp::Nothing => {}", "_ if entry.says == LockOp::Nothing => _ = self.counters.on_first_claim(line.counter),")], by: COUNTS_MODEL },
-    Mutant { name: "a-summary-omits-inherited-counts", checks: &["CE4"], patches: &[(COUNTERS, "self.unclaimed.iter().filter(|(_, locks)| now < locks.until)", "self.unclaimed.iter().filter(|(_, locks)| now < locks.until && false)")], by: COUNTS_MODEL },
-    Mutant { name: "a-summary-omits-inherited-times", checks: &["CE4"], patches: &[(COUNTERS, "(*until <= end)", "(*until <= end || true)")], by: COUNTS_MODEL },
-    Mutant { name: "the-holder-trusts-the-duration-in-the-response", checks: &["CE4"], patches: &[(CLIENT, "lasts.min(self.ttl)", "lasts")], by: TTL_MODEL },
-    Mutant { name: "a-successor-reads-only-its-own-summary", checks: &["CE4"], patches: &[(SUMMARY, "        match (&mut self.merged,", "        else { return; }\n        match (&mut self.merged,")], by: VOTERS_MODEL },
-    Mutant { name: "a-restarted-voter-reports-an-empty-summary", checks: &["CE4"], patches: &[(SUMMARY, "&self.summary }", "if self.lease.is_none() { &[1] } else { &self.summary } }")], by: VOTERS_MODEL },
-    Mutant { name: "voters-without-a-summary-are-ignored", checks: &["CE4"], patches: &[(SUMMARY, "*merged = None", "_ = merged")], by: VOTERS_MODEL },
-    Mutant { name: "a-voter-stores-a-summary-without-its-cookie", checks: &["CE4"], patches: &[(SUMMARY, "trailer.cookie == self.cookie", "true")], by: VOTERS_MODEL },
-    Mutant { name: "an-older-renewal-replaces-the-summary", checks: &["CE4"], patches: &[(SUMMARY, "ask.ticket <= self.ticket", "false")], by: VOTERS_MODEL },
-    Mutant { name: "a-request-without-a-summary-leaves-the-stored-one", checks: &["CE4"], patches: &[(SUMMARY, "self.reset();\n                (self.lease", "self.cookie += 1;\n                (self.lease"), (SUMMARY, "self.store(ask.ticket, if is_fresh { trailer.summary } else { &[] })", "if is_fresh { self.store(ask.ticket, trailer.summary) }")], by: VERSIONS_MODEL },
+    Mutant {
+        name: "a-lock-is-granted-before-the-voters-count-it",
+        checks: &["CE4"],
+        patches: &[(TABLE, "!self.counters.is_pending(name)", "true")],
+        by: MODEL,
+    },
+    Mutant {
+        name: "the-summary-has-a-bit-instead-of-a-count",
+        checks: &["CE4"],
+        patches: &[(COUNTERS, "locks.count -= 1", "locks.count = 0")],
+        by: COUNTS_MODEL,
+    },
+    Mutant {
+        name: "every-claim-decrements-the-inherited-count",
+        checks: &["CE4"],
+        patches: &[(
+            TABLE,
+            "own.renew(asker.sent, token, self.limits, now)",
+            "{ own.renew(asker.sent, token, self.limits, now); _ = token != 0 && self.counters.on_first_claim(line.counter); }",
+        )],
+        by: COUNTS_MODEL,
+    },
+    Mutant {
+        name: "a-release-decrements-the-inherited-count",
+        checks: &["CE4"],
+        patches: &[(
+            TABLE,
+            "_ if entry.says == LockOp::Nothing => {}",
+            "_ if entry.says == LockOp::Nothing => _ = self.counters.on_first_claim(line.counter),",
+        )],
+        by: COUNTS_MODEL,
+    },
+    Mutant {
+        name: "a-summary-omits-inherited-counts",
+        checks: &["CE4"],
+        patches: &[(
+            COUNTERS,
+            "self.unclaimed.iter().filter(|(_, locks)| now < locks.until)",
+            "self.unclaimed.iter().filter(|(_, locks)| now < locks.until && false)",
+        )],
+        by: COUNTS_MODEL,
+    },
+    Mutant {
+        name: "a-summary-omits-inherited-times",
+        checks: &["CE4"],
+        patches: &[(COUNTERS, "(*until <= end)", "(*until <= end || true)")],
+        by: COUNTS_MODEL,
+    },
+    Mutant {
+        name: "the-holder-trusts-the-duration-in-the-response",
+        checks: &["CE4"],
+        patches: &[(CLIENT, "lasts.min(self.ttl)", "lasts")],
+        by: TTL_MODEL,
+    },
+    Mutant {
+        name: "a-successor-reads-only-its-own-summary",
+        checks: &["CE4"],
+        patches: &[(
+            SUMMARY,
+            "        match (&mut self.merged,",
+            "        else { return; }\n        match (&mut self.merged,",
+        )],
+        by: VOTERS_MODEL,
+    },
+    Mutant {
+        name: "a-restarted-voter-reports-an-empty-summary",
+        checks: &["CE4"],
+        patches: &[(SUMMARY, "&self.summary }", "if self.lease.is_none() { &[1] } else { &self.summary } }")],
+        by: VOTERS_MODEL,
+    },
+    Mutant {
+        name: "voters-without-a-summary-are-ignored",
+        checks: &["CE4"],
+        patches: &[(SUMMARY, "*merged = None", "_ = merged")],
+        by: VOTERS_MODEL,
+    },
+    Mutant {
+        name: "a-voter-stores-a-summary-without-its-cookie",
+        checks: &["CE4"],
+        patches: &[(SUMMARY, "trailer.cookie == self.cookie", "true")],
+        by: VOTERS_MODEL,
+    },
+    Mutant {
+        name: "an-older-renewal-replaces-the-summary",
+        checks: &["CE4"],
+        patches: &[(SUMMARY, "ask.ticket <= self.ticket", "false")],
+        by: VOTERS_MODEL,
+    },
+    Mutant {
+        name: "a-request-without-a-summary-leaves-the-stored-one",
+        checks: &["CE4"],
+        patches: &[
+            (
+                SUMMARY,
+                "self.reset();\n                (self.lease",
+                "self.cookie += 1;\n                (self.lease",
+            ),
+            (
+                SUMMARY,
+                "self.store(ask.ticket, if is_fresh { trailer.summary } else { &[] })",
+                "if is_fresh { self.store(ask.ticket, trailer.summary) }",
+            ),
+        ],
+        by: VERSIONS_MODEL,
+    },
 ];

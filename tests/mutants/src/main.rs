@@ -8,6 +8,7 @@ mod locks;
 mod paths;
 mod quorum;
 mod seal;
+mod shards;
 mod store;
 mod workshop;
 
@@ -254,6 +255,7 @@ fn main() -> ExitCode {
         paths::MUTANTS,
         quorum::MUTANTS,
         seal::MUTANTS,
+        shards::MUTANTS,
         store::MUTANTS,
     ]
     .into_iter()

@@ -43,3 +43,51 @@ impl Check<CheckContext<'_>> for CurrentMaps {
         if let Notice::Member { member, .. } = notice { self.judge(node, member.id, scene) } else { Ok(()) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bruit_core::{
+        Action, Boot, Command, Event, MemberChange, Node, NodeId, Notice, Time, Write, virtual_addr,
+    };
+
+    use crate::checks::fixture::{Fixture, config, node};
+
+    /// Two nodes, of which the first has replicated the map of the second.
+    fn reader_and_owner() -> [Node; 2] {
+        let boot = Boot::new(NodeId(2), "n2", virtual_addr(2), 1, [9; 32]);
+        let mut nodes = [node(1, 1, config()), Node::new(boot, config(), Time::ZERO).expect("valid")];
+        let mut events = vec![
+            (1, Event::Command(Command::Write(vec![Write::put("k", "v")]))),
+            (1, Event::Command(Command::Join { seeds: vec![virtual_addr(1)] })),
+            (0, Event::Command(Command::Join { seeds: Vec::new() })),
+        ];
+        for now in (0..100).map(|tick| Time::from_millis(tick * 100)) {
+            let mut actions: Vec<_> =
+                events.drain(..).rev().map(|(at, it)| (at, nodes[at].handle(it, now))).collect();
+            while let Some((from, list)) = actions.pop() {
+                for action in list {
+                    if let Action::Send { bytes, .. } = action {
+                        let datagram = Event::Datagram { from: nodes[from].addr(), bytes: &bytes };
+                        actions.push((1 - from, nodes[1 - from].handle(datagram, now)));
+                    }
+                }
+            }
+            events.extend([(0, Event::Tick), (1, Event::Tick)]);
+        }
+        nodes
+    }
+
+    #[test]
+    fn a_map_from_the_epoch_of_another_process_is_found() {
+        let [reader, owner] = reader_and_owner();
+        let started = Notice::Reincarnated { incarnation: owner.incarnation() };
+        let history = |process: Node| {
+            let mut history = Fixture::new(2, "CK9");
+            history.becomes(1, process).notices(1, &started);
+            history.becomes(0, reader.clone()).tells(0, MemberChange::Up, 2, 0);
+            history
+        };
+        history(node(2, owner.incarnation().epoch, config())).fires("the map of a different process");
+        history(owner).is_silent();
+    }
+}

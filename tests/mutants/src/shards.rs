@@ -1,0 +1,44 @@
+//! Bugs in shard sets.
+
+use super::{By, Mutant};
+
+const REVIEW: &str = "core/src/shards/review.rs";
+
+pub(super) const MUTANTS: &[Mutant] = &[
+    Mutant {
+        name: "a-shard-token-outlives-its-lock",
+        checks: &["CH1"],
+        patches: &[(
+            "core/src/shards/read.rs",
+            "Shard::Owned { .. } | Shard::Releasing { .. } => self.locks.token(&self.lock(shard), now),",
+            "Shard::Owned { token } | Shard::Releasing { token, .. } => Some(token),",
+        )],
+        by: By::MixedSweep,
+    },
+    Mutant {
+        name: "a-lost-shard-has-no-time-to-stop",
+        checks: &["CH3"],
+        patches: &[("core/src/shards/set.rs", "self.longest_ttl / 3", "Duration::ZERO")],
+        by: By::MixedSweep,
+    },
+    Mutant {
+        name: "a-new-participant-gets-no-shards",
+        checks: &["CH4"],
+        patches: &[(
+            REVIEW,
+            "census.weights[owner] == 0 || moves.next().is_some()",
+            "census.weights[owner] == 0",
+        )],
+        by: By::MixedSweep,
+    },
+    Mutant {
+        name: "the-assignment-ignores-the-present-owners",
+        checks: &["CH5"],
+        patches: &[(
+            REVIEW,
+            "assignment::targets(&weights, &owners)",
+            "assignment::targets(&weights, &vec![None; owners.len()])",
+        )],
+        by: By::Scenario("shards::a_join_and_a_drain_move_the_minimum_with_short_gaps"),
+    },
+];
