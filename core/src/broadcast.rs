@@ -2,7 +2,7 @@
 //!
 //! Send a message with [`Command::Broadcast`](crate::Command::Broadcast), and choose both phases in
 //! [`BroadcastConfig`]. The design follows bimodal multicast (Birman et al.,
-//! TOCS 17(2), 1999) and is specified in part C of `docs/internals/rules.md`.
+//! TOCS 17(2), 1999) and is specified in part C of `bruit::guides::rules`.
 //!
 //! ```text
 //! submit ─► first phase: relay, push, collect, multicast, or none ─► received ─► delivered

@@ -12,7 +12,7 @@
 //!
 //! The store does not depend on the failure detector, a quorum or a leader, so nothing fails over when a
 //! member leaves, fails or returns. Anti-entropy compares the replicas, and missing entries are relayed like
-//! new writes. See `docs/internals/rules.md`, rules D9 to D13.
+//! new writes. See `bruit::guides::rules`, rules D9 to D13.
 //!
 //! # Source layout
 //!

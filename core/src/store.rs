@@ -3,7 +3,7 @@
 //! Replication is eventually consistent. Write to this node's map with
 //! [`Command::Write`](crate::Command::Write), and read all maps with [`Node::store`](crate::Node::store). For
 //! keys that outlive their writer, see the [KV store](crate::kv). The protocol is based on Scuttlebutt (van
-//! Renesse et al., LADIS 2008) and is specified in part D of `docs/internals/rules.md`.
+//! Renesse et al., LADIS 2008) and is specified in part D of `bruit::guides::rules`.
 //!
 //! ```text
 //! write ─► local map ─► segment ─► relay to all ─► extends the replica ─► visible, and reported to watchers

@@ -1,4 +1,4 @@
-//! The built-in invariant checks, which `docs/internals/checks.md` lists.
+//! The built-in invariant checks, which `bruit::guides::checks` lists.
 //!
 //! The prefix of a check's id names its area: the simulator itself (CS), membership (CM), broadcast (CB),
 //! member maps and the KV store (CK), quorum (CQ), leader election and locks (CE), and encryption (CF).

@@ -61,6 +61,16 @@ fn every_file_that_a_module_lists_exists() {
 }
 
 #[test]
+fn the_crate_ships_every_page() {
+    for document in
+        documents().iter().filter(|path| !["README.md", "CONTRIBUTING.md"].contains(&path.as_str()))
+    {
+        let link = root().join("drivers/bruit/guides").join(Path::new(document).file_name().expect("a file"));
+        assert!(link.exists(), "add a symbolic link to {document} in drivers/bruit/guides");
+    }
+}
+
+#[test]
 fn anchors_are_those_of_the_headings() {
     let page = "# `core/src`: a *map*\n## Twice\n```text\n## not a heading\n```\n## Twice\n";
     assert_eq!(anchors(&without_fences(page)), ["coresrc-a-map", "twice", "twice-1"]);

@@ -112,6 +112,7 @@ fn files(path: &Path) -> Vec<PathBuf> {
     paths.sort();
     let is_skipped = |path: &PathBuf| {
         path.ends_with("target")
+            || path.ends_with("guides")
             || path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
     };
     paths.iter().filter(|path| !is_skipped(path)).flat_map(|path| files(path)).collect()

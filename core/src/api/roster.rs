@@ -324,7 +324,7 @@ impl Roster {
         at_most(Field::Roster, self.bytes().len(), ROSTER_BYTES_MAX)
     }
 
-    /// Encodes the roster in its wire format (`docs/internals/wire-format.md`, §8). Equal rosters have equal
+    /// Encodes the roster in its wire format (`bruit::guides::wire_format`, §8). Equal rosters have equal
     /// encodings.
     #[must_use]
     pub fn bytes(&self) -> Vec<u8> {

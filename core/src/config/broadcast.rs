@@ -16,7 +16,7 @@ use crate::error::ConfigError;
 /// quickly. **Repair** (anti-entropy) then finds the members that missed it. Each preset combines a first
 /// phase with a repair protocol: [`relay`](Self::relay) (the default), [`collected`](Self::collected),
 /// [`bimodal`](Self::bimodal), [`push_ack`](Self::push_ack) and [`pull`](Self::pull). Part C of
-/// `docs/internals/rules.md` describes the protocols.
+/// `bruit::guides::rules` describes the protocols.
 ///
 /// ```
 /// use std::time::Duration;

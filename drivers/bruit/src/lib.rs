@@ -27,6 +27,12 @@
 //! **`bruit.put` and `bruit.kv().put` write to different stores.** `bruit.put` writes to this member's map,
 //! which is removed when the member is removed. `bruit.kv().put` writes to the KV store, which all members
 //! share.
+//!
+//! # Cargo features
+//!
+//! - `udp` (default): the blocking API, at the root of the crate.
+//! - `tokio`: the async API, in the module `tokio`.
+//! - `guides`: adds the manual to this documentation, as the module `guides`. It starts with a tutorial.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "udp")]
@@ -35,3 +41,7 @@ pub use bruit_udp::*;
 #[cfg(feature = "tokio")]
 #[doc(inline)]
 pub use bruit_tokio as tokio;
+
+// The pages' examples are tested in the repository, where they can use the simulator.
+#[cfg(all(feature = "guides", doc, not(doctest)))]
+include!(concat!(env!("OUT_DIR"), "/guides.rs"));

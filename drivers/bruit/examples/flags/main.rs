@@ -1,13 +1,12 @@
-//! A feature-flag service: `cargo run -p bruit-udp --example flags -- NAME ADDR [SEED]...`. Start some, and type `dark-mode on` into one.
+//! A feature-flag service: `cargo run -p bruit --example flags -- NAME ADDR [SEED]...`. Start some, and type `dark-mode on` into one.
 
-#[path = "../../common/examples/flags/service.rs"]
 mod service;
 
 use core::error::Error;
 use core::time::Duration;
 use std::{env, io, thread};
 
-use bruit_udp::{Bruit, Config, KvUpdate};
+use bruit::{Bruit, Config, KvUpdate};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);

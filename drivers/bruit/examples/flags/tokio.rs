@@ -1,14 +1,13 @@
-//! A feature-flag service: `cargo run -p bruit-tokio --example flags_tokio -- NAME ADDR [SEED]...`. Start some, and type `dark-mode on` into
-//! one.
+//! A feature-flag service: `cargo run -p bruit --features tokio --example flags_tokio -- NAME ADDR [SEED]...`. Start
+//! some, and type `dark-mode on` into one.
 
-#[path = "../../common/examples/flags/service.rs"]
 mod service;
 
 use core::error::Error;
 use core::time::Duration;
 use std::{env, io, thread};
 
-use bruit_tokio::{Bruit, Config, KvUpdate};
+use bruit::tokio::{Bruit, Config, KvUpdate};
 use tokio::{select, signal::ctrl_c, sync::mpsc};
 
 #[tokio::main]
