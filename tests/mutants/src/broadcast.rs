@@ -259,7 +259,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             "core/src/broadcast/relay/delegates.rs",
             "peers.bridge_to(silent).or_else(any)",
-            "peers.bridge_to(silent).and_then(|_| any())",
+            "_ = any;\n    peers.bridge_to(silent)",
         )],
         by: By::Scenario("broadcast::relays::a_write_goes_round_a_cut_that_no_probe_has_found_yet"),
     },
