@@ -2,7 +2,7 @@
 
 /** The opening run: a member joins, another crashes, the network is partitioned and heals, and a member drains. */
 const STORY = [
-  "nodes=10&seed=7&shards=30", "3s=say:n3:hello", "12s=join", "27s=crash:n6", "54s=cut:n9..n11", "60s=write:n2:colour:green", "84s=heal", "102s=weight:n4:0",
+  "nodes=10&seed=7&shards=30", "12s=join", "17s=say:n3:hello", "27s=crash:n6", "54s=cut:n9..n11", "60s=write:n2:colour:green", "84s=heal", "102s=weight:n4:0",
 ].join("&");
 /** With shards, each action repeats the run from its start. To keep that quick, a run pauses this long after its last action. */
 const IDLE = 60000;
