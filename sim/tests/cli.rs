@@ -363,3 +363,20 @@ fn a_paper_prints_a_table_or_numbers_and_draws_its_figure() {
     refuses(&["paper", "broadcast", "--svg", "nowhere.svg"], "no figure");
     refuses(&["paper", "nothing"], "there are lifeguard");
 }
+
+#[test]
+#[ignore = "long"]
+fn data_crosses_a_healed_partition_within_three_seconds() {
+    let (text, file) = (include_str!("../scenarios/heal.toml"), temporary("heal.toml"));
+    for nodes in [32, 128] {
+        let half = format!("n1..n{}", nodes / 2);
+        std::fs::write(
+            &file,
+            text.replace("nodes = 32", &format!("nodes = {nodes}")).replace("n1..n16", &half),
+        )
+        .expect("the file is written");
+        let output = bruit_sim(&["run", &file]);
+        assert!(output.status.success(), "{nodes} members: {}", String::from_utf8_lossy(&output.stdout));
+    }
+    std::fs::remove_file(&file).expect("it was there");
+}
