@@ -32,6 +32,10 @@ impl MapValidity {
     fn on_changes(&mut self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(inside) = scene.node(node) else { return Ok(()) };
         let store = inside.store();
+        // A shard set writes its record without a command.
+        let records = store.current(inside.id(), "bruit.shards/");
+        self.written
+            .extend(records.map(|it| (inside.id(), it.key.clone().into_owned(), of_bytes(&it.bytes))));
         let new = || Reader { cursor: store.cursor(), seen: BTreeMap::new() };
         let reader = self.readers.entry(node).or_insert_with(new);
         let changes = store.changes("", reader.cursor).unwrap_or_else(|_| {
@@ -57,10 +61,6 @@ impl MapValidity {
                 continue;
             };
             scene.judges();
-            // A shard set writes its record without a command.
-            if owner == inside.id() && key.starts_with("bruit.shards/") {
-                self.written.insert((owner, key.clone().into_owned(), of_bytes(&value.bytes)));
-            }
             if !self.written.contains(&(owner, key.clone().into_owned(), of_bytes(&value.bytes))) {
                 return Err(scene.violation(node, format!("{owner} never wrote the value of {key}")));
             }
