@@ -143,7 +143,8 @@ impl Budget {
         if is_contact(bytes, &scene.config.cluster) {
             *window.contacts.entry(from).or_insert(0) += 1;
         } else {
-            *window.bytes.entry(from).or_insert(0) += bytes.len() as u64;
+            let counted = bytes.len() - summary_bytes(bytes, &scene.config.cluster);
+            *window.bytes.entry(from).or_insert(0) += counted as u64;
         }
         let length = scene.at.since(window.since);
         if length < WINDOW {
@@ -186,6 +187,13 @@ fn is_contact(bytes: &[u8], cluster: &str) -> bool {
         Some(Ok(Message::Swim(Swim::Alive(Alive(record))))) => record.id() == datagram.header.sender,
         _ => false,
     }
+}
+
+/// The size of the summaries of held locks in a datagram, which count as lock traffic.
+fn summary_bytes(bytes: &[u8], cluster: &str) -> usize {
+    let Ok(mut datagram) = open(bytes, cluster_tag(cluster)) else { return 0 };
+    let messages = core::iter::from_fn(|| datagram.messages.next_whole()?.ok());
+    messages.map(|it| if let Message::WithSummary(_, trailer) = it { trailer.summary.len() } else { 0 }).sum()
 }
 
 /// The digest of a record. Two records of one incarnation are two updates.
