@@ -77,7 +77,12 @@ impl Locks {
     }
 
     fn grant(&mut self, name: &str, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<QueueEntry> {
-        self.places.grant(name, |id| id == self.me || peers.receiver(id).is_some(), cx.now)
+        // The requests of a crashed process outlive the restart of its member.
+        let is_running = |Requester { id, boot, .. }| {
+            id == self.me
+                || peers.receiver(id).is_some() && peers.boot_of(id).is_none_or(|shown| shown == boot)
+        };
+        self.places.grant(name, is_running, cx.now)
     }
 
     /// Adds the response for a process in the queue of a name.

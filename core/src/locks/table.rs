@@ -286,11 +286,11 @@ impl LockTable {
     }
 
     /// Forgets expired entries of a name, and counts the name if it is held or can be granted. Once the voters
-    /// have that count, it grants a free name to the live member that has waited longest (rules E19 and E24).
+    /// have that count, it grants a free name to the running process that has waited longest (rules E19 and E24).
     pub(super) fn grant(
         &mut self,
         name: &str,
-        is_live: impl Fn(NodeId) -> bool,
+        is_running: impl Fn(Requester) -> bool,
         now: Time,
     ) -> Option<QueueEntry> {
         let has_used_lease = self.has_used_lease();
@@ -302,7 +302,7 @@ impl LockTable {
         let is_held = line.places.iter().any(|place| place.token != 0);
         let is_free = (is_settled || line.is_known) && !is_held && !has_used_lease;
         let may_win = |(_, place): &(usize, &QueueEntry)| {
-            is_free && place.skipped_until <= now && is_live(place.asker.id)
+            is_free && place.skipped_until <= now && is_running(place.asker)
         };
         let next = line.places.iter().enumerate().filter(may_win).min_by_key(|(_, place)| place.since);
         let next = next.map(|(at, _)| at);
