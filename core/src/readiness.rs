@@ -43,6 +43,9 @@ pub enum Readiness {
     /// The driver has not confirmed a write to this slot for ten seconds, although a setting requires a disk. See
     /// [`Notice::Unstored`](crate::Notice::Unstored).
     Unstored(Slot),
+    /// The member is a voter, and abstains for one lease period after its start. Stopping another voter now
+    /// could leave the leader without a majority.
+    Abstaining,
 }
 
 impl Node {
@@ -97,7 +100,9 @@ impl Node {
         if self.health() >= self.config().membership.health_max && is_alive(false) > is_alive(true) {
             return Readiness::Unanswered;
         }
+        let abstains = self.machines.siblings.get().election.abstains(self.config(), now);
         match self.kv() {
+            keys if keys.is_complete() && abstains => Readiness::Abstaining,
             keys if keys.is_complete() => Readiness::Ready,
             keys if keys.has_met_nobody() => Readiness::MetNobody,
             _ => Readiness::LacksKeys,

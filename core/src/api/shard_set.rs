@@ -130,7 +130,7 @@ pub enum ShardChange {
 pub enum ShardsState {
     /// No leader is known, so no shard can move. Owners keep their shards until the locks expire.
     NoLeader,
-    /// This member is learning who owns the shards, and takes none yet.
+    /// This member is learning who owns the shards, or the leader has not granted any shard yet.
     Starting,
     /// No shard is assigned until `min_members` members have opened the set with a weight.
     TooFewMembers {
@@ -162,7 +162,9 @@ impl fmt::Display for ShardsState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoLeader => f.write_str("no leader; shards need a majority of the voters"),
-            Self::Starting => f.write_str("starting"),
+            Self::Starting => {
+                f.write_str("starting; a new cluster grants its first shards after five lease periods")
+            }
             Self::TooFewMembers { have, need } => write!(f, "waiting for members: {have} of {need}"),
             Self::OtherCount { count, member } => {
                 write!(f, "different shard count: {member} uses {count}; all members must use the same count")

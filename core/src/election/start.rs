@@ -9,6 +9,7 @@ use super::summary::Promises;
 use crate::api::boot::Boot;
 use crate::base::id::Slot;
 use crate::base::time::Time;
+use crate::config::{Config, ElectionMode};
 use crate::context::Ctx;
 use crate::quorum::RosterVersion;
 use crate::wire::{LockSummary, Put as _, Reader};
@@ -70,6 +71,12 @@ impl Election {
             }
             Past::Unknown | Past::Empty | Past::Saved { .. } => {}
         }
+    }
+
+    /// Whether this node is one of several voters that grant leases, and does not vote yet (rule E3).
+    pub(crate) fn abstains(&self, config: &Config, now: Time) -> bool {
+        let is_voter = config.election.mode == ElectionMode::Lease && self.electorate.has(self.me);
+        is_voter && !self.is_sole_voter() && now < self.acceptor.votes_from
     }
 
     /// Whether this node is the only voter. Voters that were removed still count.

@@ -65,6 +65,8 @@ impl OpenSet {
             Some((count, member)) => ShardsState::OtherCount { count, member },
             None if !is_published => ShardsState::OverQuota,
             None if !with.has_leader => ShardsState::NoLeader,
+            // A new leader may still be waiting for earlier locks to expire.
+            None if census.owners.iter().all(Option::is_none) => waits_for.unwrap_or(ShardsState::Starting),
             None => waits_for.unwrap_or(ShardsState::Active),
         };
         self.report(state, cx);

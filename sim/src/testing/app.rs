@@ -20,7 +20,8 @@ use crate::process::{Heard, Io};
 /// everything else. Every method has a default, so implement only those that you need.
 pub trait App: fmt::Debug + 'static {
     /// Called when the process starts or restarts. The application is a new instance; use [`Context::read`]
-    /// to load the files that an earlier instance wrote.
+    /// to load the files that an earlier instance wrote. The node has not joined yet, so request locks and send
+    /// broadcasts later, for example in [`wake`](Self::wake).
     fn start(&mut self, cx: &mut Context<'_>) {
         let _ = cx;
     }

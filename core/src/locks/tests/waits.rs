@@ -15,6 +15,7 @@ use crate::error::Rejected;
 use crate::lan::{Lan, boot};
 use crate::node::Node;
 use crate::quorum::Voters;
+use crate::readiness::Readiness;
 use crate::wire::{Kind, LockSummary, describe};
 
 const LEAVE: Command = Command::Leave { within: Duration::from_secs(1) };
@@ -108,6 +109,31 @@ fn a_claim_frees_the_colliding_names() {
     lan.command(lan.lease_owner(), Command::Resign);
     assert!(lan.millis_to_lock(1, &colliding("x")) < 1_000);
     assert_eq!(lan.holder("x").map(|(id, _)| id), Some(4));
+}
+
+// Rule E19.
+#[test]
+fn a_lock_is_not_granted_to_the_former_process_of_a_restarted_waiter() {
+    let mut lan = group();
+    lan.millis_to_lock(1, "x");
+    lan.lock(4, "x");
+    lan.start_with_seeds(4, boot(4, lan.now.as_nanos()), &leased(), &[2]);
+    lan.run(3_000);
+    lan.lock(4, "x");
+    lan.command(1, Command::Unlock("x".into()));
+    assert!(lan.millis_until_held(4, "x") < 500);
+}
+
+// Rule E3.
+#[test]
+fn a_restarted_voter_is_not_ready_until_it_votes_again() {
+    let mut lan = group();
+    [1, 4].into_iter().for_each(|id| lan.start_with_seeds(id, boot(id, lan.now.as_nanos()), &leased(), &[2]));
+    lan.run(4_000);
+    let readiness = |lan: &Lan| [1, 4].map(|id| lan.nodes[&id].readiness(lan.now));
+    assert_eq!(readiness(&lan), [Readiness::Abstaining, Readiness::Ready]);
+    lan.run(1_200);
+    assert_eq!(readiness(&lan), [Readiness::Ready; 2]);
 }
 
 // Rule E24.

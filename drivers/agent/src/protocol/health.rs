@@ -46,6 +46,7 @@ impl HealthView {
                 "none of the expected members has been reached: see the agent's log".to_owned()
             }
             Readiness::LacksKeys => "initial KV sync in progress".to_owned(),
+            Readiness::Abstaining => "this voter abstains for one lease period after its start".to_owned(),
             Readiness::Unstored(slot) => {
                 format!("{} cannot be written to the state directory: see the agent's log", slot.file_name())
             }
