@@ -379,12 +379,11 @@ fn a_paper_prints_a_table_or_numbers_and_draws_its_figure() {
 fn data_crosses_a_healed_partition_within_three_seconds() {
     let (text, file) = (include_str!("../scenarios/heal.toml"), temporary("heal.toml"));
     for nodes in [32, 128] {
-        let half = format!("n1..n{}", nodes / 2);
-        std::fs::write(
-            &file,
-            text.replace("nodes = 32", &format!("nodes = {nodes}")).replace("n1..n16", &half),
-        )
-        .expect("the file is written");
+        // Each member marks the other half down.
+        let text = text.replace("false_downs_max = 1000", &format!("false_downs_max = {}", nodes * nodes));
+        let text = text.replace("nodes = 32", &format!("nodes = {nodes}"));
+        std::fs::write(&file, text.replace("n1..n16", &format!("n1..n{}", nodes / 2)))
+            .expect("it is written");
         let output = bruit_sim(&["run", &file]);
         assert!(output.status.success(), "{nodes} members: {}", String::from_utf8_lossy(&output.stdout));
     }
