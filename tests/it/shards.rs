@@ -155,7 +155,8 @@ fn a_join_and_a_drain_move_the_minimum_with_short_gaps() -> Checked {
 #[test]
 #[ignore = "long"]
 fn a_pause_moves_nothing_and_a_crash_moves_the_share_when_its_locks_expire() -> Checked {
-    for (ttl, expiry) in [(None, millis(20_420)), (Some(secs(9)), millis(12_260))] {
+    // After an election, the reservation is rounded up to whole leases.
+    for (ttl, expiry, leases) in [(None, millis(20_420), 4), (Some(secs(9)), millis(12_260), 3)] {
         let mut workers = Workers::new(1, 6, &[(SET, 64)], ttl)?;
         workers.lan.sim.pause(Index(4))?;
         workers.lan.sim.run_for(ttl.unwrap_or(secs(15)) * 2 / 3)?;
@@ -165,12 +166,7 @@ fn a_pause_moves_nothing_and_a_crash_moves_the_share_when_its_locks_expire() -> 
         for (node, election) in [(Index(5), secs(0)), (workers.leader(), secs(7))] {
             let share = workers.owned(node);
             workers.lan.sim.crash(node)?;
-            // A successor rounds the reservation up to whole leases.
-            let expiry = if election.is_zero() {
-                expiry
-            } else {
-                millis(5_110) * (1 + expiry.as_secs() as u32 / 5).min(4)
-            };
+            let expiry = if election.is_zero() { expiry } else { millis(5_110) * leases };
             let took = workers.until_balanced(election + expiry + secs(1))?;
             println!("TTL {ttl:?}, election {election:?}: balanced {took:?} after the crash");
             assert_eq!(workers.take().gained, share);

@@ -95,7 +95,9 @@ impl Members {
             return;
         };
         self.own.introduced = self.own.introduced.saturating_add(1);
-        if self.own.introduced > INTRODUCTIONS && self.own.has_learnt_addr {
+        // A configured address is probably right, so every second introduction still names it (rule B18).
+        let omits_addr = self.own.has_learnt_addr || self.own.introduced % 2 == 1;
+        if self.own.introduced > INTRODUCTIONS && omits_addr {
             // Its answers go to an address at which this node is not reached. One to a Join without an address
             // comes to the source.
             let (record, cluster) = (self.own.record_at(NOWHERE), &cx.config.cluster);

@@ -162,7 +162,11 @@ impl Cluster {
                 Action::Notify(Notice::Delivered { id, .. }) => {
                     *delivered += usize::from(id.origin != NodeId::from_name(CRASHES));
                 }
-                _ => {}
+                Action::Answer(_)
+                | Action::Notify(_)
+                | Action::Store { .. }
+                | Action::Reseed
+                | Action::WakeAt(_) => {}
             }
         }
     }
