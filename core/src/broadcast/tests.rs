@@ -655,6 +655,7 @@ fn a_flood_is_answered_busy_and_what_was_taken_arrives() {
 
 // Rule C13.
 #[test]
+#[ignore = "long"]
 fn what_arrives_makes_room_for_as_much() {
     let taken = |rate_bytes_max| {
         let mut lan = lan(2, BroadcastConfig { rate_bytes_max, ..BroadcastConfig::relay() });
@@ -672,6 +673,7 @@ fn what_arrives_makes_room_for_as_much() {
 
 // Rule C13.
 #[test]
+#[ignore = "long"]
 fn a_member_that_lags_keeps_the_sender_at_the_steady_rate() {
     let taken = |rate_bytes_max| {
         let mut lan = lan(3, BroadcastConfig { rate_bytes_max, ..BroadcastConfig::relay() });

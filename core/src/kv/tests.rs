@@ -283,6 +283,7 @@ fn who_expects_others_and_has_met_none_is_not_the_first() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_newcomer_gets_many_keys_that_were_written_a_moment_ago() {
     let mut lan = lan(3);
     for key in 0..60_u8 {

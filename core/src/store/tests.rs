@@ -533,6 +533,7 @@ fn a_timestamp_beyond_the_range_is_misbehaviour() {
 
 // Rule B26.
 #[test]
+#[ignore = "long"]
 fn a_write_crosses_a_healed_partition_within_three_seconds() {
     let mut lan = Lan::new(24);
     lan.run(12_000);

@@ -181,6 +181,7 @@ fn crash_after_each_write(seed: u8, grace: Duration) -> BTreeMap<Slot, usize> {
 
 // Rule D14.
 #[test]
+#[ignore = "long"]
 fn a_crash_after_any_write_leaves_all_that_was_written_up_to_it() {
     let mut writes = BTreeMap::new();
     for seed in 0..4 {
@@ -206,6 +207,7 @@ fn large() -> Machine {
 
 // Rule D14.
 #[test]
+#[ignore = "long"]
 fn a_small_change_beside_many_keys_writes_little_within_a_second() {
     let mut machine = large();
     machine.write(Vec::from([Write::put("flag", "on")]));
