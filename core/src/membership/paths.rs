@@ -119,12 +119,16 @@ impl Members {
         entry.reach().is_open() || self.suspicions.get(&entry.id()).is_some_and(Suspicion::is_unanswered)
     }
 
-    /// Takes an address at which a live member has proven to be as its path, unless another one answers. It is
-    /// used at once if the member is silent. Returns whether it was taken.
+    /// Takes an address that a live member has validated as its path, unless another path responds. Returns whether
+    /// it was taken.
+    ///
+    /// The path is used at once if the member is silent, or if its advertised address is untried and this node already
+    /// reaches another member only by its path. An IPv6-only node would otherwise need one probe for each IPv4 member.
     fn learn_path(&mut self, id: NodeId, addr: SocketAddr) -> bool {
         let Some(entry) = self.table.get(id).filter(|entry| self.is_open(*entry)) else { return false };
         let reach = entry.reach();
-        let uses_path = !reach.is_back && (reach.silent > 0 || reach.uses_path);
+        let is_doubtful = reach.silent > 0 || !entry.has_answered() && self.table.depends_on_paths();
+        let uses_path = !reach.is_back && (is_doubtful || reach.uses_path);
         let reach = Reach { path: Some(addr), uses_path, silent: 0, is_late: false, is_back: false, ..reach };
         self.table.set_reach(id, reach);
         true

@@ -552,6 +552,11 @@ impl Table {
         self.rows.silent()
     }
 
+    /// Whether some member responds at its path and has failed a probe at its advertised address.
+    pub(super) fn depends_on_paths(&self) -> bool {
+        self.rows.depends_on_paths()
+    }
+
     /// The next member to probe in the shuffled order.
     pub(super) fn next_probed(&mut self, rng: &mut Rng) -> Option<NodeId> {
         self.order.next(rng).map(|row| self.rows.head(row).id)

@@ -472,6 +472,10 @@ impl Detector {
         cx: &mut Ctx<'_>,
     ) {
         let RelayedAck { seq, author, incarnation, via } = ack;
+        // The helper responds again. In a large cluster, its next regular probe could be minutes away.
+        if members.table.get(helper).is_some_and(|entry| entry.reach().silent > 1) {
+            self.prober.hurry(helper);
+        }
         // Who has reached the author itself is asked from now on.
         let helper = if via == NodeId::NOBODY { helper } else { via };
         if !members.is_credible(author, incarnation) {

@@ -122,6 +122,10 @@ impl Rows {
         self.reaches.values().filter(|reach| reach.silent > 1).count()
     }
 
+    pub(super) fn depends_on_paths(&self) -> bool {
+        self.reaches.values().any(|reach| reach.uses_path && reach.missed > 0 && reach.silent == 0)
+    }
+
     pub(super) fn set_reach(&mut self, row: u32, reach: Reach) {
         let head = self.heads.get_mut(row);
         let is_plain = reach == Reach::default();
