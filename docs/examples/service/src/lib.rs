@@ -51,7 +51,7 @@ mod tests {
         fn wake(&mut self, cx: &mut Context<'_>) {
             cx.wake_in(Duration::from_secs(1));
             if cx.node().locks().state("orders").is_none() {
-                let _ = cx.lock("orders"); // fails until the roster exists
+                let _ = cx.lock("orders"); // after an error, the next wake tries again
             }
             if cx.token("orders").is_none() {
                 *self = Self::default();
