@@ -55,7 +55,7 @@ fn a_seed_that_is_run_again_has_a_report_too() {
     assert!(matches!(output.status.code(), Some(0 | 2)), "{output:?}");
     let page = std::fs::read_to_string(&file).expect("the page was written");
     std::fs::remove_file(&file).expect("it was there");
-    assert!(page.contains("bruit-sim replay 5 --plans wide") && page.len() < 10_000_000);
+    assert!(page.contains("bruit-sim replay 5 --plans mixed") && page.len() < 10_000_000);
 }
 
 #[test]
