@@ -122,7 +122,7 @@ fn flood_of(group: &mut Group, bytes: usize, lasts: u32) -> Result<Vec<MessageId
 #[test]
 #[ignore = "deep"]
 fn a_member_that_sleeps_through_most_of_a_flood_loses_nothing() -> Checked {
-    for (bytes, sleeps) in [(64, 5), (1_000, 30), (16 << 10, 30), (65_000, 30)] {
+    for (bytes, sleeps) in [(64, 8), (1_000, 30), (16 << 10, 30), (65_000, 30)] {
         let mut group = switched(3, BroadcastConfig::relay())?;
         let mut taken = Vec::new();
         for _ in 0..sleeps {

@@ -89,7 +89,9 @@ impl Window {
 
     /// Awaits a message of a flood for longer, because a member that lacks it is heard. Returns whether it does.
     pub(in crate::broadcast) fn prolong(&mut self, offset: u64, now: Time) -> bool {
-        let is_flood = self.offset - offset > SIZE_FIRST as u64;
+        // Count from the oldest late message: nothing follows the latest ones while the flood waits for that one.
+        let oldest = self.late.first_key_value().map_or(offset, |(oldest, _)| *oldest);
+        let is_flood = self.offset - oldest > SIZE_FIRST as u64;
         let Some(awaited) = self.late.get_mut(&offset).filter(|_| is_flood) else { return false };
         awaited.end = awaited.start + AWAITED_MAX;
         now < awaited.end
