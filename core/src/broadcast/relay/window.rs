@@ -170,6 +170,21 @@ mod tests {
         assert_eq!(window.size, SIZE_MIN);
     }
 
+    // Rule C13.
+    #[test]
+    fn the_latest_message_of_a_stalled_flood_is_awaited_as_long_as_the_oldest() {
+        let mut window = Window::default();
+        let [oldest, latest] = [100, SIZE_FIRST + 1].map(|len| {
+            window.open(len);
+            window.on_late(window.offset(), Time::ZERO);
+            window.offset()
+        });
+        assert!(window.prolong(latest, Time::ZERO));
+        window.on_ended(oldest);
+        window.open(SIZE_FIRST);
+        assert_eq!(window.waits_until(0, Time::ZERO + AWAITED_FOR), Some(Time::ZERO + AWAITED_MAX));
+    }
+
     #[test]
     fn one_message_of_any_length_may_always_be_under_way() {
         let mut window = Window::default();
