@@ -40,6 +40,14 @@ fn the_program_of_the_readme_is_the_example() {
     );
 }
 
+/// Each package has a copy of the file, because a packed example cannot include a file of another package.
+#[test]
+fn both_drivers_show_the_same_flag_service() {
+    let [udp, tokio] = ["udp/examples/flags", "tokio/examples/flags_tokio"]
+        .map(|example| read(&root().join("drivers").join(example).join("service.rs")));
+    assert_eq!(udp, tokio);
+}
+
 #[test]
 fn fragments_of_the_documents_stand_in_a_source() {
     let (mut documents, mut sources) = (vec![root().join("README.md")], Vec::new());

@@ -1,5 +1,5 @@
-//! A feature-flag service: `cargo run -p bruit --features tokio --example flags_tokio -- NAME ADDR [SEED]...`. Start
-//! some, and type `dark-mode on` into one.
+//! A feature-flag service: `cargo run -p bruit-udp --example flags -- NAME ADDR [SEED]...`. Start some, and
+//! type `dark-mode on` into one.
 
 mod service;
 
@@ -7,38 +7,35 @@ use core::error::Error;
 use core::time::Duration;
 use std::{env, io, thread};
 
-use bruit::tokio::{Bruit, Config, KvUpdate};
-use tokio::{select, signal::ctrl_c, sync::mpsc};
+use bruit_udp::{Bruit, Config, KvUpdate};
 
-#[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (name, addr) = (args.next().ok_or("a name is missing")?, args.next().ok_or("an address is missing")?);
-    let (bruit, _notices) = Bruit::bind(addr, name, Config::local("flags")).await?;
+    let (bruit, _notices) = Bruit::bind(addr, name, Config::local("flags"))?;
     bruit.join(args)?; // with no seed addresses, this starts a new cluster
     let kv = bruit.kv();
-    let mut changes = kv.watch("flags/");
+    let changes = kv.watch("flags/");
     let reader = bruit.clone();
-    tokio::spawn(async move {
-        while let Some(update) = changes.next().await {
+    thread::spawn(move || {
+        for update in changes {
             if let KvUpdate::Changed(change) = update {
                 let has_cart = reader.read(|node| service::is_on(node.kv(), "new-cart", "ada"));
                 println!("{} has changed; ada has the new cart: {has_cart}", change.key);
             }
         }
     });
-    if kv.complete(Duration::from_secs(20)).await {
+    if kv.complete(Duration::from_secs(20)) {
         kv.write(bruit.read(|node| service::defaults(node.kv())))?;
     }
-    let (typed, mut lines) = mpsc::channel(1);
-    thread::spawn(move || io::stdin().lines().try_for_each(|line| typed.blocking_send(line.ok()?).ok()));
-    while let Some(line) = select! { line = lines.recv() => line, _ = ctrl_c() => None } {
+    for line in io::stdin().lines() {
+        let line = line?;
         match line.split_once(' ').map(|(flag, value)| service::set(flag, value)) {
             Some(Ok(write)) => drop(kv.write([write])?),
             Some(Err(wrong)) => eprintln!("{wrong}"),
             None => eprintln!("type a flag and a value, such as dark-mode on"),
         }
     }
-    bruit.leave(Duration::from_secs(5)).await?;
+    bruit.leave(Duration::from_secs(5))?;
     Ok(())
 }

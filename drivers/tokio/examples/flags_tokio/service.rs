@@ -1,5 +1,5 @@
-//! A feature-flag service. Each member reads its local replica, and any member can change a flag. The
-//! examples of both drivers and a simulator test share this file.
+//! A feature-flag service. Each member reads its local replica, and any member can change a flag. The same
+//! code runs on both drivers and in a simulator test.
 
 use bruit_core::kv::Keys;
 use bruit_core::{Expect, NodeId, Write};

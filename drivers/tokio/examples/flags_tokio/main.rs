@@ -1,4 +1,5 @@
-//! A feature-flag service: `cargo run -p bruit --example flags -- NAME ADDR [SEED]...`. Start some, and type `dark-mode on` into one.
+//! A feature-flag service: `cargo run -p bruit-tokio --example flags_tokio -- NAME ADDR [SEED]...`. Start
+//! some, and type `dark-mode on` into one.
 
 mod service;
 
@@ -6,35 +7,38 @@ use core::error::Error;
 use core::time::Duration;
 use std::{env, io, thread};
 
-use bruit::{Bruit, Config, KvUpdate};
+use bruit_tokio::{Bruit, Config, KvUpdate};
+use tokio::{select, signal::ctrl_c, sync::mpsc};
 
-fn main() -> Result<(), Box<dyn Error>> {
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (name, addr) = (args.next().ok_or("a name is missing")?, args.next().ok_or("an address is missing")?);
-    let (bruit, _notices) = Bruit::bind(addr, name, Config::local("flags"))?;
+    let (bruit, _notices) = Bruit::bind(addr, name, Config::local("flags")).await?;
     bruit.join(args)?; // with no seed addresses, this starts a new cluster
     let kv = bruit.kv();
-    let changes = kv.watch("flags/");
+    let mut changes = kv.watch("flags/");
     let reader = bruit.clone();
-    thread::spawn(move || {
-        for update in changes {
+    tokio::spawn(async move {
+        while let Some(update) = changes.next().await {
             if let KvUpdate::Changed(change) = update {
                 let has_cart = reader.read(|node| service::is_on(node.kv(), "new-cart", "ada"));
                 println!("{} has changed; ada has the new cart: {has_cart}", change.key);
             }
         }
     });
-    if kv.complete(Duration::from_secs(20)) {
+    if kv.complete(Duration::from_secs(20)).await {
         kv.write(bruit.read(|node| service::defaults(node.kv())))?;
     }
-    for line in io::stdin().lines() {
-        let line = line?;
+    let (typed, mut lines) = mpsc::channel(1);
+    thread::spawn(move || io::stdin().lines().try_for_each(|line| typed.blocking_send(line.ok()?).ok()));
+    while let Some(line) = select! { line = lines.recv() => line, _ = ctrl_c() => None } {
         match line.split_once(' ').map(|(flag, value)| service::set(flag, value)) {
             Some(Ok(write)) => drop(kv.write([write])?),
             Some(Err(wrong)) => eprintln!("{wrong}"),
             None => eprintln!("type a flag and a value, such as dark-mode on"),
         }
     }
-    bruit.leave(Duration::from_secs(5))?;
+    bruit.leave(Duration::from_secs(5)).await?;
     Ok(())
 }
