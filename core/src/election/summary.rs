@@ -72,6 +72,9 @@ impl Keeper {
     ) {
         let is_same_lease = self.lease == Some((owner, ask.round));
         let is_fresh = trailer.cookie == self.cookie && trailer.summary.len() <= LockSummary::BYTES_MAX;
+        // A voter that has promised a later round to a losing candidate refuses every renewal of the winner. It
+        // needs the summary nevertheless, because it may elect the successor.
+        let is_accepted = is_accepted || is_fresh;
         match ask.step {
             Step::Propose if is_accepted && !is_same_lease => {
                 self.reset();

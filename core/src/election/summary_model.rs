@@ -18,6 +18,7 @@ use super::acceptor::{Acceptor, Ask, Owner};
 use super::proposer::{Progress, Proposer, Stage};
 use super::summary::{Keeper, Promises, Publisher};
 use crate::base::id::NodeId;
+use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
 use crate::wire::{LeaseTrailer, LockSummary, Step};
 
@@ -41,6 +42,8 @@ struct World {
     /// The voters of each version of the roster.
     rosters: &'static [Set],
     old: Set,
+    /// The voters that have promised a later round to a losing candidate, and so refuse the first leader.
+    refusing: Set,
     budget: Budget,
 }
 
@@ -281,7 +284,7 @@ impl Model for World {
     type State = State;
     type Action = Action;
 
-    /// Node 0 leads, and all voters have its summary. The lock is free or held.
+    /// Node 0 leads, and the voters that have elected it have its summary. The lock is free or held.
     fn init_states(&self) -> Vec<State> {
         let start = |is_held| {
             let mut state = State {
@@ -295,7 +298,8 @@ impl Model for World {
                 budget: self.budget,
             };
             let others = self.rosters[0] & !1;
-            self.elect(&mut state, 0, others, others).expect("all voters grant the lease");
+            nodes(self.refusing).for_each(|node| state.voters[node].acceptor.promised = 2 * LOCK_TOKENS);
+            self.elect(&mut state, 0, others, others).expect("a majority grants the lease");
             self.renew(&mut state, Some(is_held), others).expect("the node leads");
             assert_eq!(state.is_held, is_held);
             state
@@ -419,10 +423,23 @@ impl State {
 /// Searches a world with this budget of renewals, late requests, restarts and elections.
 fn check(rosters: &'static [Set], old: Set, budget: [u8; 4]) {
     let [renewals, late, restarts, elections] = budget;
-    let checker = World { rosters, old, budget: Budget { renewals, late, restarts, elections } }.checker();
-    let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
-    std::eprintln!("{rosters:?}, {budget:?}: {} states", checker.unique_state_count());
+    search(World { rosters, old, refusing: 0, budget: Budget { renewals, late, restarts, elections } });
+}
+
+fn search(world: World) {
+    let checker = world.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+    std::eprintln!("{world:?}: {} states", checker.unique_state_count());
     checker.assert_properties();
+}
+
+// Rule E24.
+#[test]
+#[ignore = "long"]
+fn the_summary_of_a_voter_that_refuses_the_leader_hides_no_held_lock() {
+    for (late, restarts, elections) in [(1, 1, 1), (1, 0, 2)] {
+        let budget = Budget { renewals: 2, late, restarts, elections };
+        search(World { rosters: &[0b111], old: 0, refusing: 0b100, budget });
+    }
 }
 
 // Rule E24.
