@@ -273,4 +273,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
         by: By::Scenario("broadcast::fragments::long_messages_pass_a_narrow_link_with_a_short_queue"),
     },
+    Mutant {
+        name: "a-retransmitted-query-runs-again",
+        checks: &["CB12"],
+        patches: &[("core/src/query/direct.rs", "<= table.latest[slot(id)]", "< table.latest[slot(id)]")],
+        by: By::MixedSweep,
+    },
 ];

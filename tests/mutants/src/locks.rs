@@ -192,4 +192,20 @@ pub(super) const MUTANTS: &[Mutant] = &[
         ],
         by: VERSIONS_MODEL,
     },
+    Mutant {
+        name: "the-lock-of-a-crashed-holder-never-expires",
+        checks: &["CE6"],
+        patches: &[(
+            TABLE,
+            "place.survives(self.limits, now)",
+            "{ if place.token != 0 { place.until = now + self.remembers; } place.survives(self.limits, now) }",
+        )],
+        by: By::LocksSweep,
+    },
+    Mutant {
+        name: "a-successor-ignores-the-summary",
+        checks: &["CE9"],
+        patches: &[(TABLE, "Counters::inherit(inherited, ", "Counters::inherit(None, ")],
+        by: By::MixedSweep,
+    },
 ];

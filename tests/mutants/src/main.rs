@@ -10,6 +10,7 @@ mod quorum;
 mod seal;
 mod shards;
 mod store;
+mod switches;
 mod workshop;
 
 use std::env;
@@ -17,6 +18,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use switches::Switches;
 use workshop::Workshop;
 
 /// A bug: replacements of texts that each occur once in their file.
@@ -245,7 +247,7 @@ fn main() -> ExitCode {
         Some(at) => asked.drain(at..asked.len().min(at + 2)).nth(1).unwrap_or_else(|| "1".to_owned()),
         None => "2".to_owned(),
     };
-    let all = [
+    let all: Vec<&Mutant> = [
         MUTANTS,
         broadcast::MUTANTS,
         election::MUTANTS,
@@ -259,27 +261,42 @@ fn main() -> ExitCode {
         store::MUTANTS,
     ]
     .into_iter()
-    .flatten();
-    let chosen: Vec<&Mutant> =
-        all.filter(|mutant| asked.is_empty() || asked.iter().any(|name| name == mutant.name)).collect();
+    .flatten()
+    .collect();
+    if let Some(name) = asked.iter().find(|name| all.iter().all(|mutant| mutant.name != *name)) {
+        eprintln!("unknown mutant {name:?}; the names are in tests/mutants/src");
+        return ExitCode::from(2);
+    }
+    let chosen: Vec<&Mutant> = all
+        .iter()
+        .copied()
+        .filter(|mutant| asked.is_empty() || asked.iter().any(|name| name == mutant.name))
+        .collect();
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    if only_check { check(&source, &chosen) } else { run(&source, &chosen, jobs) }
+    if only_check {
+        check(&source, &chosen)
+    } else {
+        run(&source, chosen, Switches::new(&source, &all), jobs)
+    }
 }
 
 /// Runs mutants, and prints what catches each.
-fn run(source: &Path, chosen: &[&Mutant], jobs: String) -> ExitCode {
+fn run(source: &Path, mut chosen: Vec<&Mutant>, switches: Switches, jobs: String) -> ExitCode {
     let start = Instant::now();
-    let mut workshop = Workshop::new(source, jobs);
-    if chosen.iter().any(|mutant| !matches!(mutant.by, By::Scenario(_) | By::Model(_))) {
-        eprintln!("the core without a mutant, for comparison");
-        if let Err(error) = workshop.build_healthy() {
+    // The switched mutants run first, while their shared build is up to date.
+    chosen.sort_by_key(|mutant| switches.number(mutant).is_none());
+    let separate = chosen.iter().filter(|mutant| switches.number(mutant).is_none()).count();
+    eprintln!("building the workspace; {separate} of {} mutants need a further build", chosen.len());
+    let workshop = match Workshop::new(source, switches, jobs) {
+        Ok(workshop) => workshop,
+        Err(error) => {
             eprintln!("{error}");
             return ExitCode::from(2);
         }
-    }
+    };
     println!("{:<52} {:<12} {:<8} {:>6}  seed or test", "mutant", "expected", "caught", "time");
     let (mut survivors, mut stale) = (0, 0);
-    for (number, mutant) in (1..).zip(chosen) {
+    for (number, mutant) in (1..).zip(&chosen) {
         let started = Instant::now();
         eprintln!("{number} of {}, after {} s: {}", chosen.len(), start.elapsed().as_secs(), mutant.name);
         let (caught, place) = match workshop.run(mutant) {

@@ -2,6 +2,7 @@
 
 use super::{By, Mutant};
 
+const CIPHER: &str = "core/src/api/keyring/cipher.rs";
 const SEAL: &str = "core/src/link/seal.rs";
 const SUBSYSTEMS: &str = "core/src/subsystems/sealed.rs";
 
@@ -64,5 +65,22 @@ pub(super) const MUTANTS: &[Mutant] = &[
             ),
         ],
         by: By::Scenario("rotation::who_was_away_for_longer_than_a_day_is_told_and_so_are_the_others"),
+    },
+    Mutant {
+        name: "datagrams-are-authenticated-but-not-encrypted",
+        checks: &["CF2"],
+        patches: &[
+            (
+                CIPHER,
+                "let tag = self.0.encrypt_inout",
+                "let (header, message) = (&[header, message].concat(), &mut [][..]); let tag = self.0.encrypt_inout",
+            ),
+            (
+                CIPHER,
+                "let (nonce, tag) =",
+                "let (header, message) = (&[header, message].concat(), &mut [][..]); let (nonce, tag) =",
+            ),
+        ],
+        by: By::WideSweep,
     },
 ];

@@ -41,4 +41,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
         by: By::Scenario("shards::a_join_and_a_drain_move_the_minimum_with_short_gaps"),
     },
+    Mutant {
+        name: "a-shard-token-omits-the-lease",
+        checks: &["CH2"],
+        patches: &[(
+            "core/src/shards/set.rs",
+            "ShardChange::Gained { token }",
+            "ShardChange::Gained { token: token % crate::base::limits::LOCK_TOKENS }",
+        )],
+        by: By::MixedSweep,
+    },
 ];

@@ -1,4 +1,4 @@
-//! A copy of the workspace, in which one mutant after the other is built and run.
+//! A copy of the workspace, in which the mutants are built and run.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,19 +9,22 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{env, fs, thread};
 
+use super::switches::{self, Switches};
 use super::{By, Mutant};
 
 /// The seeds of a sweep.
 const SEEDS: Range<u64> = 0..200;
 
-/// A mutant is swept over so many seeds at a time, until one of them notices it.
-const SLICE: usize = 20;
+/// A sweep runs this many seeds at a time, and stops when one of them catches the mutant.
+const SLICE: usize = 4;
 
 /// A build, a test or a slice of the sweep that takes longer than this is stopped, because the mutant hangs.
 const LIMIT: Duration = Duration::from_secs(900);
 
-/// The packages that the scenarios do not use.
-const DRIVERS: [&str; 5] = ["bruit", "bruit-driver", "bruit-tokio", "bruit-udp", "tokio"];
+/// Selects the scenarios. It names the simulator too, so that both share one build of the libraries.
+const SCENARIOS: &[&str] = &["--profile", "long", "-p", "bruit-sim", "-p", "bruit-tests", "--test", "it"];
+
+const MODELS: &[&str] = &["--profile", "long", "-p", "bruit-core", "--lib"];
 
 /// Stands for the seed of a failure that only the sweep as a whole shows.
 const RATE: u64 = u64::MAX;
@@ -35,52 +38,55 @@ pub(super) type Catch = Option<(String, String)>;
 pub(super) struct Workshop {
     source: PathBuf,
     copy: PathBuf,
-    /// The build results. Those of the last mutant stay, so that the next build is short.
+    /// The build results. They stay after a run, so that the next build is incremental.
     target: PathBuf,
     /// How many jobs cargo and the sweep run at a time.
     jobs: String,
-    /// The failures of the core without a mutant, by the kind of plans and the first and last of the seeds that were needed
-    /// so far.
-    healthy: BTreeMap<(&'static str, u64, u64), Failures>,
+    switches: Switches,
 }
 
 impl Workshop {
-    pub(super) fn new(source: &Path, jobs: String) -> Self {
-        let copy = env::temp_dir().join("bruit-mutants");
-        for part in ["core", "sim", "tests", "drivers/common"] {
-            let _ = fs::remove_dir_all(copy.join(part));
-            copy_tree(&source.join(part), &copy.join(part));
+    /// Copies the workspace, adds the switches and builds it.
+    pub(super) fn new(source: &Path, switches: Switches, jobs: String) -> Result<Self, String> {
+        let root = env::temp_dir().join("bruit-mutants");
+        let copy = root.join("workspace");
+        let _ = fs::remove_dir_all(&copy);
+        copy_tree(source, &copy);
+        let workshop = Self { source: source.to_owned(), copy, target: root.join("target"), jobs, switches };
+        for (file, text) in &workshop.switches.files {
+            workshop.replace(file, text)?;
         }
-        let manifest = fs::read_to_string(source.join("Cargo.toml")).expect("the workspace has a manifest");
-        let members = manifest.lines().find(|line| line.starts_with("members =")).expect("it has members");
-        let manifest = manifest.replace(members, r#"members = ["core", "sim", "tests"]"#);
-        fs::write(copy.join("Cargo.toml"), manifest).expect("the workshop can be written");
-        // Only the programs of the documents need the drivers.
-        let tests = copy.join("tests/Cargo.toml");
-        let manifest = fs::read_to_string(&tests).expect("the tests have a manifest");
-        let is_kept = |line: &&str| !DRIVERS.iter().any(|name| line.split([' ', '.']).next() == Some(*name));
-        let lines: Vec<&str> = manifest.lines().filter(is_kept).collect();
-        fs::write(tests, lines.join("\n")).expect("the workshop can be written");
-        // The compile test of the released API also names the drivers, and catches no mutant.
-        fs::write(copy.join("tests/it/released.rs"), "").expect("the workshop can be written");
-        fs::copy(source.join("Cargo.lock"), copy.join("Cargo.lock")).expect("there is a lock file");
-        let target = copy.join("target");
-        Self { source: source.to_owned(), copy, target, jobs, healthy: BTreeMap::new() }
-    }
-
-    /// Builds the simulator without a mutant and keeps it, for comparison.
-    pub(super) fn build_healthy(&self) -> Result<(), String> {
-        self.build_simulator()?;
-        fs::copy(self.simulator(), self.healthy_simulator()).map_err(|error| error.to_string())?;
-        Ok(())
+        workshop.build_simulator()?;
+        fs::copy(workshop.simulator(), workshop.healthy_simulator()).map_err(|error| error.to_string())?;
+        Ok(workshop)
     }
 
     /// Looks for a check that notices this mutant.
-    pub(super) fn run(&mut self, mutant: &Mutant) -> Result<Catch, String> {
-        for (file, text) in patched(&self.source, mutant)? {
-            fs::write(self.copy.join(file), text).map_err(|error| format!("{file}: {error}"))?;
+    pub(super) fn run(&self, mutant: &Mutant) -> Result<Catch, String> {
+        let files = patched(&self.source, mutant)?;
+        if self.switches.number(mutant).is_some() {
+            return self.catch(mutant);
         }
-        let catch = match mutant.by {
+        let mut originals = Vec::new();
+        for (file, text) in files {
+            originals.push((file, self.replace(file, &text)?));
+        }
+        let catch = self.catch(mutant);
+        for (file, text) in originals {
+            self.replace(file, &text)?;
+        }
+        catch
+    }
+
+    /// Overwrites a file of the copy, and returns its previous contents.
+    fn replace(&self, file: &str, text: &str) -> Result<String, String> {
+        let path = self.copy.join(file);
+        let replaced = fs::read_to_string(&path).and_then(|before| fs::write(&path, text).map(|()| before));
+        replaced.map_err(|error| format!("{file}: {error}"))
+    }
+
+    fn catch(&self, mutant: &Mutant) -> Result<Catch, String> {
+        match mutant.by {
             By::Sweep => self.sweep_in_slices("basic", mutant),
             By::WideSweep => self.sweep_in_slices("wide", mutant),
             By::ElectionSweep => self.sweep_in_slices("elections", mutant),
@@ -89,100 +95,92 @@ impl Workshop {
             By::StoreSweep => self.sweep_in_slices("store", mutant),
             By::LocksSweep => self.sweep_in_slices("locks", mutant),
             By::MixedSweep => self.sweep_in_slices("mixed", mutant),
-            By::Scenario(name) => {
-                self.test(&["--profile", "long", "-p", "bruit-tests", "--test", "it"], name)
-            }
-            By::Model(name) => self.test(&["--profile", "long", "-p", "bruit-core", "--lib"], name),
-        };
-        // Only these files have changed, so that the next build has little to do.
-        for (file, ..) in mutant.patches {
-            let back = fs::copy(self.source.join(file), self.copy.join(file));
-            back.map_err(|error| format!("{file}: {error}"))?;
+            By::Scenario(name) => self.test(SCENARIOS, name, mutant),
+            By::Model(name) => self.test(MODELS, name, mutant),
         }
-        catch
     }
 
-    fn sweep_in_slices(&mut self, plans: &'static str, mutant: &Mutant) -> Result<Catch, String> {
+    fn sweep_in_slices(&self, plans: &str, mutant: &Mutant) -> Result<Catch, String> {
         self.build_simulator()?;
-        for first in SEEDS.step_by(SLICE) {
-            let seeds = first..SEEDS.end.min(first + SLICE as u64);
-            let mut failures = self.sweep(&self.simulator(), plans, &seeds)?;
-            // So few seeds show no rate.
-            failures.retain(|seed, check| *seed != RATE && is_expected(check, mutant));
-            if failures.is_empty() {
-                continue;
-            }
-            let healthy = self.healthy(plans, &seeds)?;
-            if let Some((seed, check)) = failures.iter().find(|(seed, _)| !healthy.contains_key(seed)) {
-                return Ok(Some((check.clone(), seed.to_string())));
+        let slices = SEEDS.step_by(SLICE).map(|first| first..SEEDS.end.min(first + SLICE as u64));
+        let known = known_seed(mutant).map(|seed| seed..seed + 1);
+        // CM7 also bounds a rate, which only the whole sweep shows.
+        for seeds in known.into_iter().chain(slices).chain(mutant.checks.contains(&"CM7").then_some(SEEDS)) {
+            let failures =
+                self.sweep(self.activate(&mut Command::new(self.simulator()), mutant), plans, &seeds)?;
+            for (seed, check) in failures.into_iter().filter(|(_, check)| is_expected(check, mutant)) {
+                let (seeds, name) = match seed {
+                    RATE => (SEEDS, "all seeds together".to_owned()),
+                    _ => (seed..seed + 1, seed.to_string()),
+                };
+                if !self
+                    .sweep(&mut Command::new(self.healthy_simulator()), plans, &seeds)?
+                    .contains_key(&seed)
+                {
+                    return Ok(Some((check, name)));
+                }
             }
         }
-        if mutant.checks.contains(&"CM7") { self.sweep_as_a_whole(plans, mutant) } else { Ok(None) }
+        Ok(None)
     }
 
-    /// Looks at the rate of CM7 alone, because no seed fails.
-    fn sweep_as_a_whole(&mut self, plans: &'static str, mutant: &Mutant) -> Result<Catch, String> {
-        let failures = self.sweep(&self.simulator(), plans, &SEEDS)?;
-        let Some(check) = failures.get(&RATE).filter(|check| is_expected(check, mutant)) else {
-            return Ok(None);
-        };
-        let is_new = !self.healthy(plans, &SEEDS)?.contains_key(&RATE);
-        Ok(is_new.then(|| (check.clone(), "all seeds together".to_owned())))
-    }
-
-    /// The failures of the core without a mutant. They are looked for only where the mutant fails.
-    fn healthy(&mut self, plans: &'static str, seeds: &Range<u64>) -> Result<&Failures, String> {
-        let key = (plans, seeds.start, seeds.end);
-        if !self.healthy.contains_key(&key) {
-            let failures = self.sweep(&self.healthy_simulator(), plans, seeds)?;
-            self.healthy.insert(key, failures);
-        }
-        Ok(&self.healthy[&key])
-    }
-
-    fn sweep(&self, simulator: &Path, plans: &str, seeds: &Range<u64>) -> Result<Failures, String> {
+    fn sweep(&self, simulator: &mut Command, plans: &str, seeds: &Range<u64>) -> Result<Failures, String> {
         let seeds = format!("{}..{}", seeds.start, seeds.end);
         let fixed = ["sweep", "--plans", plans, "--failures", "0", "-j", &self.jobs, "--seeds", &seeds];
-        let (_, text) = output(Command::new(simulator).args(fixed).current_dir(&self.copy))?;
+        let (_, text) = output(simulator.args(fixed).current_dir(&self.copy))?;
         Ok(text.lines().filter_map(failure).collect())
     }
 
     /// Runs one test. A test that fails catches the mutant.
-    fn test(&self, place: &[&str], name: &str) -> Result<Catch, String> {
-        let test = [&["test", "-q"], place].concat();
-        self.build(&[&test[..], &["--no-run"]].concat())?;
-        let (passes, text) =
-            self.cargo(&[&test[..], &["--", "--include-ignored", "--exact", name]].concat())?;
+    fn test(&self, selection: &[&str], name: &str, mutant: &Mutant) -> Result<Catch, String> {
+        build(self.cargo("test", selection).arg("--no-run"))?;
+        let mut test = self.cargo("test", selection);
+        test.args(["--", "--include-ignored", "--exact", name]);
+        let (passes, text) = output(self.activate(&mut test, mutant))?;
         if passes && !text.contains("1 passed") {
             return Err("there is no such test".to_owned());
         }
         Ok((!passes).then(|| ("yes".to_owned(), name.to_owned())))
     }
 
+    /// Turns on the mutant's switch, if it has one.
+    fn activate<'a>(&self, command: &'a mut Command, mutant: &Mutant) -> &'a mut Command {
+        command.envs(self.switches.number(mutant).map(|number| (switches::VARIABLE, number.to_string())))
+    }
+
     fn build_simulator(&self) -> Result<(), String> {
-        self.build(&["build", "-q", "--profile", "long", "-p", "bruit-sim"])
+        build(self.cargo("build", SCENARIOS).args(["--bin", "bruit-sim"]))
     }
 
-    fn build(&self, arguments: &[&str]) -> Result<(), String> {
-        let (built, text) = self.cargo(arguments)?;
-        let error = text.lines().find(|line| line.starts_with("error")).unwrap_or("");
-        if built { Ok(()) } else { Err(format!("it does not build: {error}")) }
-    }
-
-    fn cargo(&self, arguments: &[&str]) -> Result<(bool, String), String> {
+    fn cargo(&self, subcommand: &str, selection: &[&str]) -> Command {
         let mut cargo = Command::new("cargo");
-        cargo.args(arguments).current_dir(&self.copy);
+        cargo.args([subcommand, "--quiet"]).args(selection).current_dir(&self.copy);
         cargo.env("CARGO_TARGET_DIR", &self.target).env("CARGO_BUILD_JOBS", &self.jobs);
-        output(cargo.env("CARGO_INCREMENTAL", "1"))
+        // An incremental build needs many codegen units.
+        cargo.env("CARGO_INCREMENTAL", "1").env_remove("CARGO_PROFILE_LONG_CODEGEN_UNITS");
+        cargo
     }
 
     fn simulator(&self) -> PathBuf {
         self.target.join("long/bruit-sim")
     }
 
+    /// The simulator without a mutant. A seed that also fails there catches nothing.
     fn healthy_simulator(&self) -> PathBuf {
-        self.copy.join("healthy-sim")
+        self.target.join("healthy-sim")
     }
+}
+
+fn build(cargo: &mut Command) -> Result<(), String> {
+    let (built, text) = output(cargo)?;
+    let errors: Vec<&str> = text.split("\n\n").filter(|message| message.starts_with("error")).collect();
+    if built { Ok(()) } else { Err(format!("the build failed:\n{}", errors.join("\n"))) }
+}
+
+/// Returns a seed that has caught this mutant before.
+fn known_seed(mutant: &Mutant) -> Option<u64> {
+    let mut lines = include_str!("../seeds.txt").lines();
+    lines.find_map(|line| line.strip_prefix(mutant.name)?.strip_prefix(' ')?.parse().ok())
 }
 
 fn is_expected(check: &str, mutant: &Mutant) -> bool {
@@ -222,7 +220,7 @@ fn copy_tree(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).expect("the sources can be read") {
         let path: PathBuf = entry.expect("an entry").path();
         let name = path.file_name().expect("an entry has a name");
-        if name == "target" || name == "mutants" || name == "peers" {
+        if name == "target" || name == ".git" {
             continue;
         }
         if path.is_dir() {
