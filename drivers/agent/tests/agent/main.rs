@@ -26,4 +26,5 @@ mod store;
 mod supervisor;
 mod support;
 mod top;
+mod upgrade;
 mod words;
