@@ -3,13 +3,16 @@
 //! Exit codes: 0 done, 1 refused, 2 no agent reachable, 3 wrong usage. `--json` prints one JSON value a line.
 //!
 //! ```text
-//! base/      values as texts, names, places, failures, commands that are run
-//! cli/       the arguments           config/    the file of an agent, and which setting counts
-//! protocol/  what both ends of the local socket say: requests, replies, and each `..View` in them
-//! member/    the running agent       ask/       the commands that ask it
-//! alone/     commands that need no agent        top/       the live table
+//! base/      formatting, names, paths, errors and child processes
+//! cli/       the arguments
+//! config/    the configuration file, and the precedence of settings
+//! protocol/  the requests and responses of the control socket
+//! member/    the running agent
+//! client/    the commands that send it a request
+//! offline/   the commands that need no agent
+//! top/       the live table
 //! ```
-//! A room uses only those before it: `tests/it/layering.rs`.
+//! A module uses only those above it in this list.
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "a program is built on std, and one spelling reads better")]
 #![cfg_attr(
