@@ -59,8 +59,9 @@ impl Case<'_> {
     fn is_owed(&self, node: Index, scene: &CheckContext<'_>) -> bool {
         let receiver = scene.messages.receiver(node);
         let cached = scene.config.broadcast.history == History::Cached;
-        // A member that has joined again is a newcomer.
-        let joined = scene.world.joined(node).is_some_and(|joined| joined <= self.sent.at);
+        // A member that has joined again is a newcomer. Without history, it is owed nothing before its first contact.
+        let joined = if cached { scene.world.joined(node) } else { scene.world.in_cluster_since(node) };
+        let joined = joined.is_some_and(|joined| joined <= self.sent.at);
         let present = self.sent.audience.contains(&node) && receiver.since <= self.sent.at && joined;
         // An earlier boot may have been given it, and may have stored that on the disk.
         let earlier = receiver.remembers().is_some_and(|since| self.sent.at <= since);
