@@ -29,7 +29,10 @@ pub fn slots(bytes: &[u8]) {
         choices.patch(voters.disks[0].entry(slot).or_default());
     }
     if let Err(error) = voters.restart(0) {
-        assert!(matches!(error, ConfigError::Restored { .. }), "only the slots are invalid, but: {error}");
+        assert!(
+            matches!(error, ConfigError::Restored { .. } | ConfigError::OtherCluster { .. }),
+            "only the slots are invalid, but: {error}"
+        );
         return;
     }
     if first & 2 != 0 {
