@@ -1,5 +1,7 @@
 //! Broadcast among a few nodes on a network without loss, and with single faults.
 
+mod polls;
+
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::format;

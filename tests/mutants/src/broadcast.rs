@@ -36,7 +36,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "            wanted.poll = None;\n            let before",
             "            let before",
         )],
-        by: By::Scenario("sweep::plans_that_failed_once"),
+        by: By::Unit("broadcast::tests::polls::requests_are_paced_again_once_the_polled_message_has_arrived"),
     },
     Mutant {
         name: "a-repeated-message-is-news",
@@ -59,7 +59,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        epochs.insert(place, opened);\n",
             "        epochs.clear();\n        epochs.insert(0, opened);\n        let _ = place;\n",
         )],
-        by: By::Sweep,
+        by: By::Unit("broadcast::log::tests::by_arrival_two_epochs_are_open_and_a_third_ends_the_oldest"),
     },
     Mutant {
         name: "an-absent-origin-is-forgotten",
@@ -101,7 +101,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        if now.since(poll.begun) > patience {\n",
             "        if now.since(poll.begun) > patience * 10_000 {\n",
         )],
-        by: By::Sweep,
+        by: By::Unit(
+            "broadcast::tests::polls::a_member_that_lacked_a_message_early_in_a_long_poll_is_polled_again",
+        ),
     },
     Mutant {
         name: "the-order-of-the-origin-is-ignored",

@@ -25,7 +25,7 @@ const VERSIONS_MODEL: By =
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-new-leader-gives-out-names-at-once",
-        checks: &["CE4"],
+        checks: &["CE4", "CE7"],
         patches: &[(
             TABLE,
             "!self.counters.may_be_held(line.counter, now)",

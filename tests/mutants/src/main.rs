@@ -51,6 +51,8 @@ enum By {
     Scenario(&'static str),
     /// An exhaustive check in the core, which takes too long without optimisation.
     Model(&'static str),
+    /// A unit test in the core, for a bug that the seeds of a sweep do not reach.
+    Unit(&'static str),
 }
 
 const RULES: &str = "core/src/membership/rules.rs";

@@ -24,7 +24,7 @@ const LIMIT: Duration = Duration::from_secs(900);
 /// Selects the scenarios. It names the simulator too, so that both share one build of the libraries.
 const SCENARIOS: &[&str] = &["--profile", "long", "-p", "bruit-sim", "-p", "bruit-tests", "--test", "it"];
 
-const MODELS: &[&str] = &["--profile", "long", "-p", "bruit-core", "--lib"];
+const CORE_TESTS: &[&str] = &["--profile", "long", "-p", "bruit-core", "--lib"];
 
 /// Stands for the seed of a failure that only the sweep as a whole shows.
 const RATE: u64 = u64::MAX;
@@ -96,7 +96,7 @@ impl Workshop {
             By::LocksSweep => self.sweep_in_slices("locks", mutant),
             By::MixedSweep => self.sweep_in_slices("mixed", mutant),
             By::Scenario(name) => self.test(SCENARIOS, name, mutant),
-            By::Model(name) => self.test(MODELS, name, mutant),
+            By::Model(name) | By::Unit(name) => self.test(CORE_TESTS, name, mutant),
         }
     }
 
@@ -194,7 +194,7 @@ fn failure(line: &str) -> Option<(u64, String)> {
     if line.starts_with("CM7: ") {
         return Some((RATE, "CM7".to_owned()));
     }
-    let (seed, rest) = line.strip_prefix("seed ")?.split_once(": ")?;
+    let (seed, rest) = line.strip_prefix("seed ")?.split_once(": ").filter(|(_, rest)| !rest.starts_with("inconclusive"))?;
     Some((seed.parse().ok()?, rest.split_whitespace().next()?.to_owned()))
 }
 

@@ -1,0 +1,58 @@
+//! The poll of all members that precedes `Notice::Lost`.
+
+use core::time::Duration;
+
+use super::lan;
+use crate::config::BroadcastConfig;
+use crate::lan::Lan;
+use crate::wire::Kind;
+
+const LOST_AFTER_MILLIS: u64 = 5_000;
+
+fn polling(members: u64) -> Lan {
+    lan(
+        members,
+        BroadcastConfig {
+            lost_after: Duration::from_millis(LOST_AFTER_MILLIS),
+            ..BroadcastConfig::bimodal()
+        },
+    )
+}
+
+/// Runs while all datagrams that contain `text` are lost.
+fn run_without(lan: &mut Lan, text: &str, millis: u64) {
+    for _ in 0..millis {
+        lan.wires.retain(|_, (_, _, bytes)| !bytes.windows(text.len()).any(|part| part == text.as_bytes()));
+        lan.run(1);
+    }
+}
+
+// Rule C1.
+#[test]
+fn a_member_that_lacked_a_message_early_in_a_long_poll_is_polled_again() {
+    let mut lan = polling(3);
+    lan.say(1, "payload");
+    run_without(&mut lan, "payload", LOST_AFTER_MILLIS - 1_000);
+    // The silent origin prolongs the poll of node 3. Node 2 refuses, and then receives the message.
+    lan.broken.extend([(1, 3), (3, 1)]);
+    run_without(&mut lan, "payload", 5_000);
+    lan.run(30_000);
+    assert_eq!([lan.heard(2), lan.heard(3)], [["payload"]; 2]);
+}
+
+// Rule C1.
+#[test]
+fn requests_are_paced_again_once_the_polled_message_has_arrived() {
+    let mut lan = polling(8);
+    lan.say(1, "payload 1");
+    run_without(&mut lan, "payload", LOST_AFTER_MILLIS + 2_000);
+    lan.say(1, "payload 2");
+    run_without(&mut lan, "payload 2", 2_500);
+    assert!((2..=8).all(|id| lan.heard(id) == ["payload 1"]));
+
+    let (before, millis) = (lan.sent_of(Kind::Request), 2_000);
+    run_without(&mut lan, "payload 2", millis);
+    let requests = u128::from(lan.sent_of(Kind::Request) - before);
+    let per_member = u128::from(millis).div_ceil(BroadcastConfig::bimodal().request_timeout.as_millis());
+    assert!((1..=7 * per_member).contains(&requests), "{requests} requests");
+}
