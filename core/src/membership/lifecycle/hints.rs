@@ -45,6 +45,8 @@ impl Hint {
 pub(in crate::membership) struct Hints {
     /// The content of [`Slot::Members`], sorted by id.
     stored: Vec<Hint>,
+    /// The root hash of the member table when `stored` was last found to be up to date.
+    current_at: Option<u64>,
     serial: u64,
     attempts: u32,
 }
@@ -54,13 +56,14 @@ impl Hints {
     pub(in crate::membership) fn restore(boot: &Boot, config: &Config) -> Self {
         let slot = boot.restored.iter().find(|(slot, _)| *slot == Slot::Members);
         let stored = slot.and_then(|(_, bytes)| decode(bytes, &config.cluster)).unwrap_or_default();
-        Self { stored, serial: 0, attempts: 0 }
+        Self { stored, current_at: None, serial: 0, attempts: 0 }
     }
 
     fn store(&mut self, mut hints: Vec<Hint>, cx: &mut Ctx<'_>) {
         hints.sort_unstable();
         if hints != self.stored {
             self.stored = hints;
+            self.current_at = None;
             self.serial += 1;
             cx.out.store(Slot::Members, self.serial, &encode(&self.stored, &cx.config.cluster));
         }
@@ -155,9 +158,14 @@ impl Membership {
 
     /// Updates the stored hints if they are outdated. A node without live peers keeps what it has.
     pub(in crate::membership) fn store_hints(&mut self, cx: &mut Ctx<'_>) {
+        let root = self.members.root();
+        if self.hints.current_at == Some(root) {
+            return;
+        }
         let (table, stored) = (&self.members.table, &self.hints.stored);
         let is_current = stored.len() >= table.probed().min(HINTS_MAX)
             && stored.iter().all(|hint| table.get(hint.id).and_then(Hint::of) == Some(*hint));
+        self.hints.current_at = is_current.then_some(root);
         if cx.config.membership.remember_members && table.probed() > 0 && !is_current {
             let hints = self.choose_hints();
             self.hints.store(hints, cx);
