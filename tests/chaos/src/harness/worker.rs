@@ -1,6 +1,6 @@
 //! The sharded service of the example `shards`, which runs beside each agent as a member of its own.
 
-#[path = "../../../../drivers/bruit/examples/shards/service.rs"]
+// A symbolic link to the example, which `cargo package` replaces with the file.
 mod service;
 
 use std::os::unix::process::ExitStatusExt;

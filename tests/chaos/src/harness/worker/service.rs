@@ -1,0 +1,1 @@
+../../../../../drivers/bruit/examples/shards/service.rs
