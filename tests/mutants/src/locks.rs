@@ -194,7 +194,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "the-lock-of-a-crashed-holder-never-expires",
-        checks: &["CE6"],
+        checks: &["CE8"],
         patches: &[(
             TABLE,
             "place.survives(self.limits, now)",
