@@ -86,6 +86,7 @@ mod renamed {
 
     use bruit_core::Node;
     use bruit_core::quorum::Standing;
+    use bruit_sim::network::Cut as NetworkCut;
     use bruit_sim::{Cut, CutId, InFlight, Sim, Violation};
     use bruit_udp::{Bruit, LeftForGood, Rejected, Standing as DriverStanding};
 
@@ -98,6 +99,7 @@ mod renamed {
     }
 
     fn cut(sim: &mut Sim<Node>, cut: &Cut) -> Result<CutId, Violation> {
+        let _: &NetworkCut = cut;
         sim.cut(cut)?;
         sim.cut_with(cut, InFlight::Drop, None, None)
     }
