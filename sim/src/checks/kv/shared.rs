@@ -30,9 +30,12 @@ fn missing<'a>(of: Keys<'a>, at: Keys<'a>) -> Option<Entry<'a>> {
 impl Check<CheckContext<'_>> for Shared {
     fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let calm = scene.world.calm().is_some_and(|calm| calm + scene.bounds.agreement <= scene.at);
-        // Members that report equal fingerprints have converged, however recently.
-        let has_converged =
-            |side: &Vec<Index>| have_equal_keys(side.iter().filter_map(|node| scene.node(*node)));
+        // Members that report equal fingerprints have converged, however recently. A member with an unverified
+        // roster is an exception, because its fingerprint may omit its restored keys (rule E17).
+        let has_converged = |side: &Vec<Index>| {
+            let nodes = || side.iter().filter_map(|node| scene.node(*node));
+            have_equal_keys(nodes()) && !nodes().any(|node| node.quorum().sleeps())
+        };
         let is_steady = scene.steady_since(scene.at).is_some_and(|steady| steady.since + SETTLE <= scene.at);
         let sides = scene.world.sides().into_iter().flatten();
         for side in sides.filter(|side| calm || is_steady && has_converged(side)) {
