@@ -94,6 +94,12 @@ mod renamed {
         (node.quorum().standing(), bruit.standing())
     }
 
+    fn is_unwind_safe(
+        builder: bruit_udp::Builder,
+    ) -> impl core::panic::UnwindSafe + core::panic::RefUnwindSafe {
+        builder
+    }
+
     fn leave_for_good(bruit: &Bruit) -> Result<LeftForGood, Rejected> {
         bruit.leave_for_good(Duration::ZERO)
     }

@@ -1,6 +1,7 @@
 //! The start of a node, with its builder for more settings than a name and an address.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::thread;
 
@@ -28,6 +29,10 @@ pub struct Builder {
     gso: Option<bool>,
     socket: Option<Arc<dyn Socket>>,
 }
+
+// These traits are part of the released API. `dyn Socket` lacks them, but the builder only passes its socket on.
+impl UnwindSafe for Builder {}
+impl RefUnwindSafe for Builder {}
 
 /// # Creating a node
 ///

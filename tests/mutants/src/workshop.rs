@@ -194,7 +194,8 @@ fn failure(line: &str) -> Option<(u64, String)> {
     if line.starts_with("CM7: ") {
         return Some((RATE, "CM7".to_owned()));
     }
-    let (seed, rest) = line.strip_prefix("seed ")?.split_once(": ").filter(|(_, rest)| !rest.starts_with("inconclusive"))?;
+    let (seed, rest) =
+        line.strip_prefix("seed ")?.split_once(": ").filter(|(_, rest)| !rest.starts_with("inconclusive"))?;
     Some((seed.parse().ok()?, rest.split_whitespace().next()?.to_owned()))
 }
 
