@@ -45,13 +45,13 @@ use base::failure::Failure;
 use base::{label, output};
 use cli::{Cli, CliCommand, ClientCommand, tips};
 #[cfg(unix)]
-use client::run;
+use client::run::run as run_client;
 use config::{ArgsError, ResolvedOptions};
 #[cfg(unix)]
 use member::agent;
 use offline::{aside, install, keygen, tools};
 #[cfg(not(unix))]
-use unsupported::{agent, client};
+use unsupported::{agent, client::run as run_client};
 
 fn main() -> ExitCode {
     #[cfg(unix)]
@@ -86,7 +86,7 @@ fn run(cli: Cli, given: &ResolvedOptions) -> Result<(), Failure> {
         }
         #[cfg(unix)]
         CliCommand::Ask(ClientCommand::Top) => top::top(control, json),
-        CliCommand::Ask(ask) => run::run(&ask, control, json),
+        CliCommand::Ask(ask) => run_client(&ask, control, json),
         CliCommand::Estimate(mut args) => {
             // An estimate does not depend on the name of the cluster.
             args.config.cluster.get_or_insert_with(|| "any".to_owned());
