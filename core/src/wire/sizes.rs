@@ -1,4 +1,5 @@
 //! The sizes of headers, messages and fields in bytes, and the proofs that they fit the least mtu (rule G6).
+#![allow(dead_code, reason = "Rust 1.88 does not count a use in a constant assertion")]
 
 use crate::base::limits::{
     CLUSTER_BYTES_MAX, EXTENSION_BYTES_MAX, FRAGMENT_BYTES, META_BYTES_MAX, MTU_MIN, NAME_BYTES_MAX,
