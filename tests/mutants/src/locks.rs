@@ -79,7 +79,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "lock-requests-postpone-renewals",
-        checks: &["CE8"],
+        checks: &["CE8", "CH5"],
         patches: &[(
             LOCKS,
             "self.deadlines.arm_by(Timer::Ask, own.due(Urgency::Now)",

@@ -55,7 +55,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "filter(|entry| entry.state() == MemberState::Down);",
             "filter(|entry| entry.state() == MemberState::Down && false);",
         )],
-        by: By::Scenario("sweep::plans_that_failed_once"),
+        by: By::Unit("membership::tests::suspicion::a_ping_to_a_member_that_is_down_carries_the_accusation"),
     },
     Mutant {
         name: "joins-keep-their-port",

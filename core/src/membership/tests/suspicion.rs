@@ -4,12 +4,12 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::support::{datagram, table, verdict};
-use crate::api::action::{MemberChange, Notice};
+use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::command::{Admission, Command};
 use crate::api::event::Event;
 use crate::base::id::Incarnation;
 use crate::config::Hearsay;
-use crate::lan::{Lan, addr};
+use crate::lan::{Lan, addr, with_ctx};
 use crate::membership::*;
 use crate::wire::{self, Kind, Verdict};
 
@@ -514,4 +514,24 @@ fn a_member_on_probation_may_be_admitted_refused_and_may_leave() {
     assert!(lan.nodes[&1].probation(NodeId(3)).is_some() && lan.states(1)[2].1 == MemberState::Down);
     lan.run(600_000);
     assert_eq!(lan.states(1)[2].1, MemberState::Alive);
+}
+
+// Rules B1 and F6.
+#[test]
+fn a_ping_to_a_member_that_is_down_carries_the_accusation() {
+    let mut lan = Lan::new(3);
+    lan.run(2_000);
+    lan.nodes.remove(&3);
+    lan.run(30_000);
+    let kinds_sent_to = |id| {
+        let (kinds, _) = with_ctx(lan.now, |cx| {
+            lan.nodes[&1].machines().membership.members.ping_member(NodeId(id), 7, cx);
+            cx.out.finish();
+            let Some(Action::Send { bytes, .. }) = cx.out.iter().next() else { panic!("no ping was sent") };
+            wire::describe(&bytes).expect("a valid datagram").kinds().collect::<Vec<_>>()
+        });
+        kinds
+    };
+    assert_eq!(kinds_sent_to(2), [Kind::Ping]);
+    assert_eq!(kinds_sent_to(3), [Kind::Accused, Kind::Ping]);
 }
