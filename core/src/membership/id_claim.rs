@@ -29,7 +29,7 @@ use crate::context::{Ctx, Signal};
 use crate::error::{Misbehavior, Rejected};
 use crate::reconcile::Partner;
 use crate::wire::{Accused, Ask, Claim, Datagram, Header, Holder, Message, NameState, Swim, Trust};
-use identity::{Answer, NAME_ASK, Route, Signed, Step};
+use identity::{Answer, NAME_ASK, Reaction, Route, Signed, Step};
 use waiting::{Next, WaitContext, Waiting};
 
 /// The epochs from here on are refused while a process waits for its id, unless its own clock makes them credible (rule A3).
@@ -499,11 +499,12 @@ impl Membership {
             datagram.push(&claim.into());
             return datagram.send_alone();
         }
-        if let Some(waiting) = &mut self.name.waiting {
-            waiting.on_claim(nonce);
-            return self.go_on_waiting(None, cx);
+        // A claim that matches no open request may be a replay, so it must not trigger an overdue step (rule F5).
+        match self.name.waiting.as_mut().map(|waiting| waiting.on_claim(nonce)) {
+            Some(true) => self.go_on_waiting(None, cx),
+            Some(false) => {}
+            None => self.on_own_claim(nonce, rank, (sender == id).then_some(from), cx),
         }
-        self.on_own_claim(nonce, rank, (sender == id).then_some(from), cx);
     }
 
     fn on_own_claim(&mut self, nonce: u64, rank: Rank, addr: Option<SocketAddr>, cx: &mut Ctx<'_>) {
@@ -511,8 +512,10 @@ impl Membership {
             let route = Route { addr, via: None };
             let reaction =
                 self.members.own.identity.on_claim(nonce, rank, route, self.members.own.addr, cx.now);
-            self.react(reaction, cx);
-            self.go_on_asking(cx);
+            if reaction != Reaction::Nothing {
+                self.react(reaction, cx);
+                self.go_on_asking(cx);
+            }
         }
     }
 

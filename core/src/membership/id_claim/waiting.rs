@@ -136,11 +136,14 @@ impl Waiting {
         }
     }
 
-    /// Takes an answer of the holder itself: it runs.
-    pub(in crate::membership) fn on_claim(&mut self, nonce: u64) {
-        if let Some(question) = self.question.as_mut().filter(|question| question.nonce == nonce) {
-            question.answered = true;
-        }
+    /// Records a response from the holder itself, which proves that it is running. Returns false if the response
+    /// matches no open request.
+    pub(in crate::membership) fn on_claim(&mut self, nonce: u64) -> bool {
+        let Some(question) = self.question.as_mut().filter(|question| question.nonce == nonce) else {
+            return false;
+        };
+        question.answered = true;
+        true
     }
 
     /// Gives addresses that were just resolved the full time to respond.
