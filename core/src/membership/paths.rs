@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use super::detector::suspicion::Suspicion;
 use super::lifecycle::contacts::window;
-use super::source::Challenge;
+use super::source::{Challenge, answer_room};
 use super::table::{Answers, Entry, Reach};
 use super::{Detector, Members, Membership, Reply, Source};
 use crate::api::action::Notice;
@@ -38,7 +38,7 @@ use crate::api::route::Route;
 use crate::base::id::{MemberState, NodeId, is_reachable};
 use crate::base::time::Time;
 use crate::context::Ctx;
-use crate::wire::{Join, Record, Trust};
+use crate::wire::{Ack, ENVELOPE_BYTES_MAX, Join, MESSAGE_BYTES, Record, SHORT_ACK_BYTES, Trust};
 
 /// The application is told of a member that does not answer after so many probes in a row.
 const TOLD_AFTER: u8 = 3;
@@ -119,6 +119,42 @@ impl Members {
         entry.reach().is_open() || self.suspicions.get(&entry.id()).is_some_and(Suspicion::is_unanswered)
     }
 
+    /// Whether the sender is a member at a new address that cannot replace its path yet.
+    pub(super) fn is_new_candidate(&self, source: &Source) -> bool {
+        source.standing == Trust::Member
+            && self.table.get(source.sender).is_some_and(|entry| {
+                let reach = entry.reach();
+                entry.boot() == Some(source.boot) && reach.uses_path && reach.candidate != Some(source.from)
+            })
+    }
+
+    /// Remembers the source of a datagram of `len` bytes that gets no response now, so that
+    /// [`invite_candidate`](Self::invite_candidate) can send the one response that rule F6 allows.
+    pub(super) fn note_candidate(&mut self, source: &Source, len: usize, cx: &Ctx<'_>) {
+        if !self.is_new_candidate(source) {
+            return;
+        }
+        // While encryption is being enabled, the response to a forged datagram may be sent with every key.
+        let keyring = cx.link.seal.as_ref().map(|seal| seal.keyring()).filter(|keys| keys.reads_unsealed());
+        let ack = MESSAGE_BYTES + SHORT_ACK_BYTES;
+        let fits = keyring
+            .map_or(answer_room(len) >= ack, |keys| len >= keys.lines().len() * (ENVELOPE_BYTES_MAX + ack));
+        if let Some(reach) = self.table.get(source.sender).map(Entry::reach).filter(|_| fits) {
+            self.table.set_reach(source.sender, Reach { candidate: Some(source.from), ..reach });
+        }
+    }
+
+    /// Asks a member whose path has stopped responding to introduce itself from its candidate address. It might
+    /// otherwise send nothing more to this node before it is marked down.
+    pub(super) fn invite_candidate(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
+        let reach = self.table.get(id).filter(|entry| self.is_open(*entry)).map(Entry::reach);
+        let Some(reach @ Reach { candidate: Some(to), .. }) = reach else { return };
+        self.table.set_reach(id, Reach { candidate: None, ..reach });
+        let mut datagram = cx.datagram(to, id);
+        datagram.push(&Ack { seq: 0, roots: None, kv: None }.into());
+        datagram.send_alone();
+    }
+
     /// Takes an address that a live member has validated as its path, unless another path responds. Returns whether
     /// it was taken.
     ///
@@ -130,7 +166,7 @@ impl Members {
         let is_doubtful = reach.silent > 0 || !entry.has_answered() && self.table.depends_on_paths();
         let uses_path = !reach.is_back && (is_doubtful || reach.uses_path);
         let reach = Reach { path: Some(addr), uses_path, silent: 0, is_late: false, is_back: false, ..reach };
-        self.table.set_reach(id, reach);
+        self.table.set_reach(id, Reach { candidate: None, ..reach });
         true
     }
 
@@ -221,6 +257,9 @@ impl Membership {
             self.on_silent(record.id());
             let source = Source { standing: Trust::Validated, delta: false, ..*source };
             self.on_record(record, &source, &mut Reply::default(), cx);
+        } else if is_proof {
+            // The address has echoed a cookie, so the size of the response is not limited.
+            self.members.note_candidate(source, usize::MAX, cx);
         }
         is_proof
     }

@@ -200,15 +200,15 @@ impl Membership {
         let is_called = fits && ack.is_none() && accused.is_none() && self.members.wants_path(&source);
         let ack = ack.or_else(|| (is_called && self.may_call(source.sender, cx)).then_some(0));
         if ack.is_none() && accused.is_none() && own.is_none() && !wants_record && verdict.is_none() {
-            return;
+            return self.members.note_candidate(&source, len, cx);
         }
         let known = accused.is_none() && matches!(source.standing, Trust::Member | Trust::Validated);
         // Each ping is an occasion to ask again, because an earlier answer may have been lost.
         let wants_record = (wants_record || ack.is_some() && known)
             && self.members.table.get(source.sender).is_some_and(Entry::lacks_content);
         // An ack without roots makes the sender introduce itself, and is shorter than its ping.
-        let roots =
-            (known && !wants_record && !self.members.wants_path(&source)).then(|| self.members.roots(cx));
+        let is_elsewhere = self.members.wants_path(&source) || self.members.is_new_candidate(&source);
+        let roots = (known && !wants_record && !is_elsewhere).then(|| self.members.roots(cx));
         let kv = cx.kv.to_answer(has_kv);
         let (credit, now) = (cx.config.membership.reconcile_credit, cx.now);
         let own = own.filter(|_| self.members.phase == Phase::Running);

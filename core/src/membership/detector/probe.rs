@@ -433,6 +433,7 @@ impl Detector {
             let reach = members.table.get(target).map(Entry::reach).unwrap_or_default();
             if reach.uses_path {
                 members.table.set_reach(target, Reach { is_late: true, ..reach });
+                members.invite_candidate(target, cx);
             }
             let tries_path = if reach.needs_path() {
                 self.prober.retries.is_multiple_of(2)

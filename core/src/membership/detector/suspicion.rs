@@ -448,9 +448,10 @@ impl Detector {
     }
 
     /// Pings a suspect at once, whatever member is probed in this period.
-    fn ping_suspect(&mut self, members: &Members, id: NodeId, cx: &mut Ctx<'_>) -> u32 {
+    fn ping_suspect(&mut self, members: &mut Members, id: NodeId, cx: &mut Ctx<'_>) -> u32 {
         let seq = self.prober.next_seq();
         members.ping_member(id, seq, cx);
+        members.invite_candidate(id, cx);
         self.ask_bridge(members, id, seq, false, cx);
         seq
     }

@@ -12,6 +12,9 @@ use crate::base::id::NodeId;
 pub(in crate::membership) struct Reach {
     /// Another address at which the member has proven to be: its path.
     pub(in crate::membership) path: Option<SocketAddr>,
+    /// An unvalidated address from which the member has sent while its path was in use. Validation starts when the
+    /// path stops responding.
+    pub(in crate::membership) candidate: Option<SocketAddr>,
     /// Whether datagrams for the member go to the path, because the address in its record is silent.
     pub(in crate::membership) uses_path: bool,
     /// The probes in a row that were not answered from the address in the record.
