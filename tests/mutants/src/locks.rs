@@ -52,6 +52,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: MODEL,
     },
     Mutant {
+        name: "a-holder-overestimates-its-ttl",
+        checks: &["CE4"],
+        patches: &[(CLIENT, "sent + lasts.min(self.ttl)", "sent + lasts.min(self.ttl) * 10")],
+        by: By::LocksSweep,
+    },
+    Mutant {
         name: "lock-tokens-follow-the-lease-without-a-gap",
         checks: &["CE5"],
         patches: &[(

@@ -5,6 +5,8 @@
 //! from which it could be requested. At the end of a run, every message that a node knows of is delivered,
 //! `Lost`, or still being requested.
 
+use core::time::Duration;
+
 use bruit_core::{
     MemberState, MessageId, NodeId, Notice, Time,
     broadcast::{Mark, Order},
@@ -14,6 +16,9 @@ use super::limits::EPOCHS_OPEN;
 use crate::base::Index;
 use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
+
+/// A joiner cannot tell a message sent this soon after its join from one sent before it (rule C4).
+const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// CB3: checks each delivery, each loss report, and each node's final high-water marks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -92,7 +97,12 @@ impl Gaps {
             return false;
         }
         let is_later = |mark: &&Mark| mark.origin == id.origin && mark.epoch > id.epoch;
-        if scene.nodes.marks(node).iter().filter(is_later).count() >= EPOCHS_OPEN {
+        let marks = scene.nodes.marks(node);
+        // With a stored seen set, per-origin order also applies to the deliveries of earlier boots.
+        let passed_earlier = scene.config.broadcast.order == Order::Origin
+            && scene.messages.receiver(node).remembers().is_some()
+            && marks.iter().filter(is_later).any(|mark| mark.contiguous > 0);
+        if passed_earlier || marks.iter().filter(is_later).count() >= EPOCHS_OPEN {
             return false;
         }
         scene.judges();
@@ -147,7 +157,7 @@ impl Gaps {
 fn earlier(node: Index, id: MessageId, scene: &CheckContext<'_>) -> bool {
     // Nobody is given a query as a message.
     let Some(sent) = scene.messages.get(id).map(|sent| sent.at) else { return scene.messages.is_query(id) };
-    let predates = scene.world.in_cluster_since(node).is_some_and(|since| sent <= since);
+    let predates = scene.world.in_cluster_since(node).is_some_and(|since| sent <= since + JOIN_TOLERANCE);
     predates || scene.messages.receiver(node).remembers().is_some_and(|since| sent <= since)
 }
 

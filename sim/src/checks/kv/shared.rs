@@ -32,14 +32,13 @@ impl Check<CheckContext<'_>> for Shared {
         let calm = scene.world.calm().is_some_and(|calm| calm + scene.bounds.agreement <= scene.at);
         // Members that report equal fingerprints have converged, however recently. A member with an unverified
         // roster is an exception, because its fingerprint may omit its restored keys (rule E17).
-        let has_converged = |side: &Vec<Index>| {
-            let nodes = || side.iter().filter_map(|node| scene.node(*node));
-            have_equal_keys(nodes()) && !nodes().any(|node| node.quorum().sleeps())
-        };
+        let has_converged =
+            |side: &Vec<Index>| have_equal_keys(side.iter().filter_map(|node| scene.node(*node)));
+        let is_due = |node| calm || scene.node(node).is_some_and(|node| !node.quorum().sleeps());
         let is_steady = scene.steady_since(scene.at).is_some_and(|steady| steady.since + SETTLE <= scene.at);
         let sides = scene.world.sides().into_iter().flatten();
         for side in sides.filter(|side| calm || is_steady && has_converged(side)) {
-            let members = side.into_iter().filter(|node| scene.nodes.is_member(*node));
+            let members = side.into_iter().filter(|node| scene.nodes.is_member(*node) && is_due(*node));
             let keys = members.filter_map(|node| Some((node, scene.node(node)?.kv())));
             let mut keys = keys.filter(|(_, kv)| kv.is_kept());
             let Some((first, one)) = keys.next() else { continue };

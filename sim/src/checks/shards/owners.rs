@@ -77,6 +77,8 @@ impl Check<CheckContext<'_>> for ShardTokens {
 /// CH3: checked whenever a process gains a shard.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TimeToFinish {
+    /// The latest owner of each shard, with its token. The key has the generation in which the shard was gained.
+    owners: BTreeMap<Key, (Index, u64)>,
     /// The lost shards that were not released: their owner, its token, and until when it may be working.
     stopping: BTreeMap<Key, (Index, u64, Time)>,
     /// When each process last resumed or was ticked late. It may then report a loss late.
@@ -112,10 +114,18 @@ impl Check<CheckContext<'_>> for TimeToFinish {
                 let time =
                     set.map_or(Duration::ZERO, |set| set.options().ttl.unwrap_or(settings.lock_ttl()) / 3);
                 let time = (time / MILLION * (MILLION - settings.drift_ppm)).saturating_sub(LATENESS);
+                // An owner that adopts another generation loses the shard of its former generation.
+                let gained = self
+                    .owners
+                    .iter()
+                    .find(|(of, owner)| **owner == (node, token) && (&of.1, of.2) == (&key.1, key.2));
+                let key = gained.map_or(key, |(of, _)| of.clone());
                 self.stopping.insert(key, (node, token, scene.at + time));
             }
-            Some((node, key, ShardChange::Gained { .. })) => {
+            Some((node, key, ShardChange::Gained { token })) => {
                 scene.judges();
+                self.owners.retain(|of, (owner, _)| *owner != node || (&of.1, of.2) != (&key.1, key.2));
+                self.owners.insert(key.clone(), (node, token));
                 if let Some((former, _, until)) =
                     self.stopping.remove(&key).filter(|(.., until)| scene.at < *until)
                 {
