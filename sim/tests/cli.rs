@@ -186,7 +186,7 @@ fn a_picture_that_cannot_be_written_is_an_error_with_its_name() {
 #[test]
 #[ignore = "long"]
 fn a_sweep_prints_the_same_on_any_number_of_threads() {
-    let sweep = |jobs| bruit_sim(&["sweep", "--seeds", "0..30", "-j", jobs]);
+    let sweep = |jobs| bruit_sim(&["sweep", "--plans", "wide", "--seeds", "0..30", "-j", jobs]);
     let (one, three) = (sweep("1"), sweep("3"));
     assert_eq!(String::from_utf8_lossy(&one.stdout), String::from_utf8_lossy(&three.stdout));
     assert_eq!(one.status.code(), three.status.code());

@@ -90,6 +90,16 @@ struct Tally {
     bytes: u64,
 }
 
+impl Tally {
+    const fn add(&mut self, other: &Self) {
+        self.runs += other.runs;
+        self.positives += other.positives;
+        self.positives_healthy += other.positives_healthy;
+        self.datagrams += other.datagrams;
+        self.bytes += other.bytes;
+    }
+}
+
 pub(super) fn run(options: &Options) -> String {
     let members = options.members.unwrap_or(MEMBERS);
     let detectors = detectors();
@@ -98,12 +108,7 @@ pub(super) fn run(options: &Options) -> String {
         in_parallel(&jobs, options, "lifeguard", |job| one(&detectors[job.detector].config, members, job));
     let mut tallies = vec![Tally::default(); detectors.len()];
     for (job, result) in jobs.iter().zip(results) {
-        let tally = &mut tallies[job.detector];
-        tally.runs += 1;
-        tally.positives += result.positives;
-        tally.positives_healthy += result.positives_healthy;
-        tally.datagrams += result.datagrams;
-        tally.bytes += result.bytes;
+        tallies[job.detector].add(&result);
     }
     let crashes = crash_times(&detectors, options, members);
     report(&detectors, &tallies, &crashes, members)
@@ -255,12 +260,17 @@ mod tests {
     #[ignore = "long"]
     fn healthy_members_fail_at_the_paused_ones_and_less_with_the_suspicion_time_of_lifeguard() {
         let (duration, interval) = (Duration::from_millis(16_384), Duration::from_millis(1));
-        let job = Job { detector: 0, concurrent: 8, duration, interval, seed: 1 };
-        let tally = |config: Config| one(&config, 64, &job);
+        let job = |seed| Job { detector: 0, concurrent: 8, duration, interval, seed };
+        // The false positives of a single run vary by a factor of two.
+        let tally = |config: Config| {
+            let mut total = Tally::default();
+            (1..=4).for_each(|seed| total.add(&one(&config, 64, &job(seed))));
+            total
+        };
         let swim = tally(memberlist(false, false, false));
         let suspicion = tally(memberlist(false, true, false));
         let lifeguard = tally(memberlist(true, true, true));
-        assert!(swim.positives >= 10, "{swim:?}");
+        assert!(swim.positives >= 10 * swim.runs, "{swim:?}");
         assert!(swim.positives_healthy * 10 <= swim.positives, "{swim:?}");
         assert!(suspicion.positives * 4 <= swim.positives, "{suspicion:?} {swim:?}");
         assert!(lifeguard.positives * 4 <= swim.positives, "{lifeguard:?} {swim:?}");
