@@ -53,7 +53,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a-holder-overestimates-its-ttl",
-        checks: &["CE4"],
+        checks: &["CE4", "CE7"],
         patches: &[(CLIENT, "sent + lasts.min(self.ttl)", "sent + lasts.min(self.ttl) * 10")],
         by: By::LocksSweep,
     },
