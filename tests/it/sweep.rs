@@ -1,6 +1,10 @@
 //! Fault plans that are drawn from seeds, run with every check. A failure prints its seed; `bruit-sim replay SEED --plans basic`
 //! shows the run.
 
+use core::sync::atomic::{AtomicUsize, Ordering};
+use std::path::Path;
+use std::thread;
+
 use bruit_sim::faults::trial::{self, Verdict};
 use bruit_sim::faults::{Kind, Plan, Plans};
 
@@ -91,11 +95,23 @@ fn plans_that_failed_once() {
         .filter(|path| path.extension().is_some_and(|extension| extension == "json"))
         .collect();
     files.sort();
-    for path in files {
-        let text = std::fs::read_to_string(&path).expect("a readable file");
-        let plan: Plan = serde_json::from_str(&text).expect("a plan");
-        assert_eq!(plan.validate(), Ok(()), "{}", path.display());
-        let verdict = trial::run(&plan, Vec::new()).verdict;
-        assert!(!matches!(verdict, Verdict::Violated(_)), "{}: {verdict:?}", path.display());
-    }
+    // This test takes as long as all other scenarios together, so it uses every core.
+    let next = AtomicUsize::new(0);
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                while let Some(path) = files.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    assert_plan_passes(path);
+                }
+            });
+        }
+    });
+}
+
+fn assert_plan_passes(path: &Path) {
+    let text = std::fs::read_to_string(path).expect("a readable file");
+    let plan: Plan = serde_json::from_str(&text).expect("a plan");
+    assert_eq!(plan.validate(), Ok(()), "{}", path.display());
+    let verdict = trial::run(&plan, Vec::new()).verdict;
+    assert!(!matches!(verdict, Verdict::Violated(_)), "{}: {verdict:?}", path.display());
 }
