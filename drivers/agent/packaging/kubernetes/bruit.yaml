@@ -45,7 +45,7 @@ spec:
       containers:
         - name: bruit
           # With a tag other than `latest`, Kubernetes uses a locally loaded image, as in kind and minikube.
-          image: bruit:0.1.2
+          image: bruit:0.1.3
           command: ["bruit", "agent"]
           env:
             - { name: BRUIT_CLUSTER, value: shop }
