@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::stats::Stats;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::config::Config;
+use crate::config::{Config, ExtendedConfig};
 use crate::link::{DatagramWriter, Link, Outbox};
 use crate::wire::{Candidacy, Forward, KvSummary, Message, TABLES};
 
@@ -19,6 +19,7 @@ pub(crate) struct Ctx<'a> {
     /// The time of this call: the clock is read once for each event.
     pub(crate) now: Time,
     pub(crate) config: &'a Config,
+    pub(crate) extended: &'a ExtendedConfig,
     /// The roots of all tables that are reconciled, as they were when the call began.
     pub(crate) roots: [u64; TABLES],
     /// The KV summary that this node advertises at that time.

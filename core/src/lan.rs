@@ -14,7 +14,7 @@ use crate::api::event::Event;
 use crate::api::stats::Stats;
 use crate::base::id::{Incarnation, MemberState, NodeId, Slot};
 use crate::base::time::Time;
-use crate::config::Config;
+use crate::config::{Config, ExtendedConfig};
 use crate::context::{Ctx, Signals};
 use crate::error::Rejected;
 use crate::link::{Link, Outbox};
@@ -206,6 +206,7 @@ pub(crate) fn with_ctx<R>(now: Time, call: impl FnOnce(&mut Ctx<'_>) -> R) -> (R
     let (mut out, mut stats, mut signals) = (Outbox::new(), Stats::default(), Signals::default());
     let mut link = Link::new(0, NodeId(1), Incarnation::first(1), 0, config.mtu);
     let result = call(&mut Ctx {
+        extended: &ExtendedConfig::default(),
         now,
         config: &config,
         roots: [0; crate::reconcile::TABLES],

@@ -32,6 +32,7 @@ impl Harness {
         let (mut out, mut stats, mut signals) = (Outbox::new(), Stats::default(), Signals::default());
         let mut link = Link::new(0, ME, Incarnation { epoch: 7, counter: 0 }, 0, 1_400);
         let cx = Ctx {
+            extended: &crate::ExtendedConfig::default(),
             now: self.now,
             config: &self.config,
             roots: [0; crate::reconcile::TABLES],

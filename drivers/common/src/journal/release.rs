@@ -2,7 +2,8 @@
 
 /// Each earlier version with the commits that were released under it. A release cannot name its own commit, so
 /// **each release adds the row of the one before it**.
-const RELEASES: [(&str, &str); 2] = [("0.1.0", "7517a0c"), ("0.1.1", "1d98d4a or 2e71a09")];
+const RELEASES: [(&str, &str); 3] =
+    [("0.1.0", "7517a0c"), ("0.1.1", "1d98d4a or 2e71a09"), ("0.1.2", "44b95e9")];
 
 /// Returns the commit of an earlier version, or its commits joined by "or".
 pub(super) fn commit(version: &str) -> Option<&'static str> {

@@ -1,0 +1,102 @@
+//! The settings that are not part of [`Config`]. Every new setting belongs here.
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Config, ElectionConfig, at_most};
+use crate::error::ConfigError;
+
+/// Further settings of a node, in addition to its [`Config`].
+///
+/// Applications may write `Config` as a struct literal, so it cannot gain fields. This struct can. Its
+/// defaults suit every preset. In configuration files and scenarios, both structs share the same sections.
+///
+/// ```
+/// use std::time::Duration;
+/// use bruit_core::{Boot, Config, ExtendedConfig, Node, NodeId, Time};
+///
+/// let mut extended = ExtendedConfig::default();
+/// extended.election.lease_term = Some(Duration::from_secs(1));
+///
+/// let boot = Boot::new(NodeId::from_name("web-1"), "web-1", "127.0.0.1:7000".parse()?, 1, [7; 32]);
+/// let node = Node::new_extended(boot, Config::lan("shop"), extended, Time::ZERO)?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ExtendedConfig {
+    /// Settings for leader election.
+    pub election: ExtendedElectionConfig,
+}
+
+/// Further settings for leader election, in addition to [`ElectionConfig`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ExtendedElectionConfig {
+    /// The term for which this node renews its lease while it leads. If the leader crashes, failover takes
+    /// about one term instead of one `election.lease`. From `election.patience` to `election.lease`.
+    ///
+    /// Default `None` in every preset: each renewal lasts a whole lease. One second suits `lan` (measured).
+    /// The cost is that a leader that pauses for about one term loses its role, and that the leader renews
+    /// ten times per term.
+    ///
+    /// The leader lengthens the term on slow links and after delayed renewals, and uses the whole lease
+    /// with fewer than three voters. Lock TTLs do not depend on the term.
+    ///
+    /// Members may use different values. Voters of releases before 0.1.3 always grant a whole lease, so set
+    /// the term after upgrading all voters.
+    #[doc(alias = "failover")]
+    pub lease_term: Option<Duration>,
+}
+
+impl ExtendedConfig {
+    /// Checks the range of every setting, which may depend on `config`. `Node::new_extended` calls this.
+    ///
+    /// # Errors
+    /// Returns the first invalid setting, with its value and the limit that it violates.
+    pub fn validate(&self, config: &Config) -> Result<(), ConfigError> {
+        self.election.validate(&config.election)
+    }
+}
+
+impl ExtendedElectionConfig {
+    fn validate(&self, election: &ElectionConfig) -> Result<(), ConfigError> {
+        if let Some(term) = self.lease_term {
+            at_most("election.patience", election.patience, "election.lease_term", term)?;
+            at_most("election.lease_term", term, "election.lease", election.lease)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lan::boot;
+    use crate::{Node, Time};
+
+    #[test]
+    fn a_node_accepts_a_lease_term_from_the_patience_to_the_lease() {
+        let config = Config::lan("test");
+        let ElectionConfig { patience, lease, .. } = config.election;
+        let start = |lease_term| {
+            let mut extended = ExtendedConfig::default();
+            extended.election.lease_term = lease_term;
+            let node = Node::new_extended(boot(1, 1), config.clone(), extended, Time::ZERO);
+            node.map(|node| node.extended_config().election.lease_term)
+        };
+
+        for term in [None, Some(patience), Some(lease)] {
+            assert_eq!(start(term), Ok(term));
+        }
+
+        let step = Duration::from_nanos(1);
+        for term in [Duration::ZERO, patience.saturating_sub(step), lease + step, Duration::MAX] {
+            let error = start(Some(term)).expect_err("out of range");
+            assert!(format!("{error}").contains("election.lease_term"), "{error}");
+        }
+    }
+}
