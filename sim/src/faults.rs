@@ -345,6 +345,9 @@ impl Plan {
         ops.extend(touched(skewed).into_iter().map(|node| Op::ClockRate { node, ppm: 0 }));
         ops.extend(touched(late).into_iter().map(|node| Op::LateTicks { node, by: Duration::ZERO }));
         ops.extend(touched(with_disk).into_iter().map(|node| Op::Disk { node, fails: false }));
+        ops.extend(
+            touched(with_slow_disk).into_iter().map(|node| Op::DiskDelay { node, delay: Duration::ZERO }),
+        );
         let bytes = INBOX_BYTES;
         ops.extend(touched(with_inbox).into_iter().map(|node| Op::Inbox { node, bytes }));
         ops.extend(self.admissions());
@@ -417,6 +420,10 @@ const fn late(op: &Op) -> Option<Index> {
 
 const fn with_disk(op: &Op) -> Option<Index> {
     if let Op::Disk { node, .. } = op { Some(*node) } else { None }
+}
+
+const fn with_slow_disk(op: &Op) -> Option<Index> {
+    if let Op::DiskDelay { node, .. } = op { Some(*node) } else { None }
 }
 
 const fn with_inbox(op: &Op) -> Option<Index> {

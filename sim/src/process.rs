@@ -14,6 +14,7 @@ pub(crate) mod queue;
 mod spawn;
 mod transmit;
 mod wall;
+pub(crate) mod writer;
 
 use core::net::SocketAddr;
 

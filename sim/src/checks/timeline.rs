@@ -100,6 +100,9 @@ pub(crate) fn line(happening: &Happening<'_>, detail: Detail) -> Option<Entry> {
         Happening::DiskChanged { node, fails: false } => {
             entry(*node, "disk", "has a working disk again".into())
         }
+        Happening::DiskDelayed { node, delay } => {
+            entry(*node, "disk", format!("has a disk delay of {}", crate::span::print(*delay)))
+        }
         Happening::ClockSet { node, clock } => entry(*node, "clock", format!("sets its clock: {clock:?}")),
         Happening::Forged { name, from, to, bytes, .. } if detail >= Detail::Datagrams => {
             entry(*name, "forge", format!("is spoofed from {from}, to {to}: {} bytes", bytes.len()))

@@ -84,6 +84,7 @@ counters! {
     limit_leader_locks
     limit_lock_tokens
     limit_queries
+    slow_writes
 }
 
 impl Applied {

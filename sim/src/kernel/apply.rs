@@ -44,6 +44,7 @@ impl<P: Process> Sim<P> {
             Op::Copy { node } => self.copy(node).map(drop),
             Op::WallClock { node, clock } => self.set_wall_clock(node, clock),
             Op::Disk { node, fails } => self.set_disk_fails(node, fails),
+            Op::DiskDelay { node, delay } => self.set_disk_delay_of(node, delay),
             Op::Inbox { node, bytes } => {
                 self.set_inbox(node, bytes as usize);
                 Ok(())

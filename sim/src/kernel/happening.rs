@@ -2,6 +2,7 @@
 
 use core::fmt;
 use core::net::SocketAddr;
+use core::time::Duration;
 
 use bruit_core::{Answer, Command, NodeId, Notice, Rejected, Slot, Time};
 
@@ -221,6 +222,13 @@ pub enum Happening<'a> {
         bytes: &'a [u8],
         /// What the network did with the datagram.
         fate: Fate,
+    },
+    /// The disk of a process became slow, or fast again.
+    DiskDelayed {
+        /// The process that owns the disk.
+        node: Index,
+        /// The duration of each write, or zero for the default.
+        delay: Duration,
     },
 }
 

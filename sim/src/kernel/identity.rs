@@ -3,7 +3,7 @@
 
 use core::net::SocketAddr;
 
-use bruit_core::{Command, Time};
+use bruit_core::Command;
 
 use super::check::Violation;
 use super::happening::{Happening, Memory};
@@ -11,7 +11,6 @@ use super::sim::Sim;
 use crate::base::Index;
 use crate::process::engine::Write;
 use crate::process::host::Saved;
-use crate::process::queue::Due;
 use crate::process::{Join, Process, Spawn, Status, WallClock};
 
 impl<P: Process> Sim<P> {
@@ -168,11 +167,10 @@ impl<P: Process> Sim<P> {
 
     /// Adds writes of the present boot of a process to those under way.
     pub(super) fn write_all(&mut self, node: Index, writes: Vec<(bruit_core::Slot, u64, Vec<u8>)>) {
-        let due: Time = self.cluster.now + self.engine.disk_delay;
         for (slot, serial, bytes) in writes {
             let host = &mut self.cluster.places[node.get()].host;
-            let number = self.engine.writes.insert(Write { node, boot: host.boots, slot, serial, bytes });
-            self.engine.push(due, node, host, Due::Durable(number));
+            let write = Write { node, boot: host.boots, slot, serial, bytes };
+            self.engine.submit_write(self.cluster.now, host, write);
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::process::clock::Clock;
 use crate::process::foreign;
 use crate::process::host::{Disk, Host, Inbox};
 use crate::process::queue::Due;
+use crate::process::writer::Writer;
 use crate::process::{Epochs, Files, Input, Join, Process, Spawn, Status, WallClock, digest};
 
 impl<P: Process> Sim<P> {
@@ -66,6 +67,7 @@ impl<P: Process> Sim<P> {
             join: spawn.join,
             resolved: Vec::new(),
             disk: Disk::default(),
+            writer: Writer::default(),
             confirmed: Vec::new(),
             inbox: Inbox::default(),
             entropy: Random::of(self.seed, Purpose::Entropy, index.0.into()),
@@ -204,6 +206,9 @@ impl<P: Process> Sim<P> {
         host.status = Status::Crashed;
         host.unschedule();
         host.disk.forget_refused();
+        for number in host.writer.clear() {
+            self.engine.writes.take(number);
+        }
         host.confirmed.clear();
         host.files.confirmed.clear();
         let waiting = host.inbox.drain();

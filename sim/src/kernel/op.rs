@@ -574,6 +574,14 @@ pub enum Op {
         /// The new weight.
         weight: u16,
     },
+    /// Makes the disk of a process slow; see [`Sim::set_disk_delay_of`](crate::Sim::set_disk_delay_of).
+    DiskDelay {
+        /// The process that owns the disk.
+        node: Index,
+        /// The duration of each write. Zero restores the default.
+        #[serde(with = "crate::base::span")]
+        delay: Duration,
+    },
 }
 
 const fn first_network() -> u8 {

@@ -48,6 +48,20 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::DiskChanged { node: index, fails })
     }
 
+    /// Makes each write to the disk of one process take `delay`, also after a restart. Zero restores the
+    /// [default](Self::set_disk_delay). A write that has already started keeps its completion time.
+    ///
+    /// As in the drivers, a slow disk writes one slot at a time. A newer write replaces a waiting write of the
+    /// same slot, and ballots and rosters go first. Application files take `delay` too, but do not queue.
+    ///
+    /// # Errors
+    /// Returns the violation if a check fails.
+    pub fn set_disk_delay_of(&mut self, index: Index, delay: Duration) -> Result<(), Violation> {
+        self.cluster.places[index.get()].host.writer.delay = delay;
+        self.mark(40, index);
+        self.observe(&Happening::DiskDelayed { node: index, delay })
+    }
+
     /// Sets how the simulated operator of a member responds when the node asks whether to admit another
     /// member, and how long each response takes. By default, the operator never responds.
     pub fn set_answers(&mut self, index: Index, answers: Answers, after: Duration) {

@@ -131,6 +131,12 @@ impl<P: Process> Sim<P> {
         if host.status == Status::Crashed || host.boots != write.boot {
             return Ok(());
         }
+
+        if host.writer.finish(number) {
+            self.applied.slow_writes += 1;
+            self.engine.start_next_write(self.cluster.now, write.node, host);
+        }
+
         let (node, slot, serial) = (write.node, write.slot, write.serial);
         if host.disk.fails() {
             host.disk.refuse(slot, serial, write.bytes);

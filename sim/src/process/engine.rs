@@ -160,6 +160,32 @@ impl Engine {
         }
     }
 
+    /// Submits a write to the disk of `host`.
+    pub(crate) fn submit_write(&mut self, now: Time, host: &mut Host, write: Write) {
+        let Write { node, slot, .. } = write;
+        let number = self.writes.insert(write);
+        if !host.writer.is_in_use() {
+            return self.push(now + self.disk_delay, node, host, Due::Durable(number));
+        }
+
+        if let Some(replaced) = host.writer.add(slot, number) {
+            self.writes.take(replaced);
+        }
+        self.start_next_write(now, node, host);
+    }
+
+    /// Starts the next queued write of a slow disk, if the disk is idle.
+    pub(crate) fn start_next_write(&mut self, now: Time, node: Index, host: &mut Host) {
+        if let Some(number) = host.writer.start_next() {
+            self.push(now + self.write_time(host), node, host, Due::Durable(number));
+        }
+    }
+
+    /// Returns the duration of one write to the disk of `host`.
+    pub(crate) fn write_time(&self, host: &Host) -> Duration {
+        self.disk_delay.max(host.writer.delay)
+    }
+
     /// Adds an entry of `node` to the queue. Its tie is drawn from the number of entries that this node has added, so
     /// that other nodes do not change it.
     pub(crate) fn push(&mut self, time: Time, node: Index, host: &mut Host, due: Due) {

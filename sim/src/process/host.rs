@@ -11,6 +11,7 @@ use super::clock::Clock;
 use super::files::Files;
 use super::spawn::Join;
 use super::wall::WallClock;
+use super::writer::Writer;
 use crate::base::Random;
 use crate::network::{AddressNumber, DatagramId};
 
@@ -73,6 +74,7 @@ pub(crate) struct Host {
     /// The result of its late lookup of seeds.
     pub(crate) resolved: Vec<core::net::SocketAddr>,
     pub(crate) disk: Disk,
+    pub(crate) writer: Writer,
     /// The writes that became durable while the process was paused. It learns of them when it is resumed.
     pub(crate) confirmed: Vec<(Slot, u64)>,
     pub(crate) inbox: Inbox,

@@ -102,7 +102,7 @@ impl Io<'_> {
         let number = u32::try_from(self.engine.file_writes.len()).expect("fewer than 2^32 writes");
         let (node, boot) = (self.me, self.host.boots);
         self.engine.file_writes.push(Some(FileWrite { node, boot, file, bytes }));
-        let due = self.now + self.engine.disk_delay;
+        let due = self.now + self.engine.write_time(self.host);
         self.engine.push(due, self.me, self.host, Due::File(number));
     }
 
@@ -235,9 +235,8 @@ impl Io<'_> {
         self.engine.hash.add(mix(of_bytes(bytes), serial));
         self.engine.outputs.record(|| Output::Storing { slot, serial });
         let (node, boot) = (self.me, self.host.boots);
-        let number = self.engine.writes.insert(Write { node, boot, slot, serial, bytes: bytes.to_vec() });
-        let due = self.now + self.engine.disk_delay;
-        self.engine.push(due, self.me, self.host, Due::Durable(number));
+        let write = Write { node, boot, slot, serial, bytes: bytes.to_vec() };
+        self.engine.submit_write(self.now, self.host, write);
     }
 }
 

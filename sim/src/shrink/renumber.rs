@@ -82,6 +82,7 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::Copy { node }
         | Op::WallClock { node, .. }
         | Op::Disk { node, .. }
+        | Op::DiskDelay { node, .. }
         | Op::Inbox { node, .. }
         | Op::ClockRate { node, .. }
         | Op::LateTicks { node, .. }

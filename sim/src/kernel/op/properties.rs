@@ -133,6 +133,7 @@ impl Op {
             Self::Downgrades => "downgrades",
             Self::OpenShards { .. } => "open-shards",
             Self::ShardWeight { .. } => "shard-weight",
+            Self::DiskDelay { .. } => "disk-delay",
         }
     }
 
@@ -150,6 +151,7 @@ impl Op {
             | Self::Copy { node }
             | Self::WallClock { node, .. }
             | Self::Disk { node, .. }
+            | Self::DiskDelay { node, .. }
             | Self::Inbox { node, .. }
             | Self::ClockRate { node, .. }
             | Self::LateTicks { node, .. }

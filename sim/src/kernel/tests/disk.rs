@@ -7,7 +7,7 @@ use bruit_core::{Config, Node, Time};
 
 use crate::base::Index;
 use crate::checks::Checks;
-use crate::kernel::{Release, Sim};
+use crate::kernel::{Release, Sim, Violation};
 
 #[test]
 fn a_write_that_becomes_durable_during_a_pause_is_confirmed_when_it_ends() {
@@ -26,4 +26,31 @@ fn a_write_that_becomes_durable_during_a_pause_is_confirmed_when_it_ends() {
     assert_eq!(history(&sim), Some(0), "it is not delivered before it is durable");
     sim.resume(Index(0), Release::InboxFirst).expect("no check objects");
     assert_eq!(history(&sim), Some(1));
+}
+
+#[test]
+fn a_slow_disk_delays_only_its_own_process_until_it_recovers() -> Result<(), Violation> {
+    let mut config = Config::lan("disk");
+    config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
+    let mut sim = Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("it is valid"));
+    let delivered = |sim: &Sim<Node>| -> Vec<usize> {
+        sim.cluster().nodes().map(|(_, node)| node.recent_all().count()).collect()
+    };
+    let second = Duration::from_secs(1);
+    sim.spawn_many(2)?;
+    sim.run_for(second)?;
+
+    sim.set_disk_delay_of(Index(1), second * 2)?;
+    sim.broadcast(Index(0), 100)?;
+    sim.run_for(second)?;
+    assert_eq!(delivered(&sim), [1, 0]);
+
+    sim.set_disk_delay_of(Index(1), Duration::ZERO)?;
+    sim.broadcast(Index(0), 100)?;
+    sim.run_for(second / 2)?;
+    assert_eq!(delivered(&sim), [2, 0], "a fast write does not overtake the running one");
+
+    sim.run_for(second)?;
+    assert_eq!(delivered(&sim), [2, 2]);
+    Ok(())
 }

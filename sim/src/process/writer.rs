@@ -1,0 +1,96 @@
+//! The write queue of a slow disk. It follows the drivers' writer thread: one write runs at a time, a newer
+//! write replaces a waiting one of the same slot, and the slots that other members wait for go first.
+
+use core::time::Duration;
+
+use bruit_core::Slot;
+
+/// The slots that other members may wait for, most urgent first.
+const URGENT: [Slot; 4] = [Slot::Ballot, Slot::Life, Slot::Roster, Slot::Epoch];
+
+/// The number of urgent writes that may overtake any other write.
+const OVERTAKES_MAX: u64 = 8;
+
+/// The queue of one disk. It refers to writes by their numbers in the engine.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Writer {
+    /// The duration of one write, or zero if the disk is not slow.
+    pub(crate) delay: Duration,
+    running: Option<u32>,
+    waiting: Vec<Waiting>,
+    started: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Waiting {
+    slot: Slot,
+    number: u32,
+    /// The write with the lowest position starts first.
+    position: u64,
+}
+
+impl Writer {
+    /// Returns whether a new write must queue. A disk that has recovered first completes its backlog.
+    pub(crate) const fn is_in_use(&self) -> bool {
+        !self.delay.is_zero() || self.running.is_some()
+    }
+
+    /// Queues a write, and returns the waiting write that it replaces.
+    pub(crate) fn add(&mut self, slot: Slot, number: u32) -> Option<u32> {
+        if let Some(older) = self.waiting.iter_mut().find(|write| write.slot == slot) {
+            return Some(core::mem::replace(&mut older.number, number));
+        }
+
+        let overtakes = if URGENT.contains(&slot) { 0 } else { OVERTAKES_MAX };
+        self.waiting.push(Waiting { slot, number, position: self.started + overtakes });
+        None
+    }
+
+    /// Starts the next write if the disk is idle, and returns it.
+    pub(crate) fn start_next(&mut self) -> Option<u32> {
+        if self.running.is_some() {
+            return None;
+        }
+
+        let urgency = |slot| URGENT.iter().position(|urgent| *urgent == slot).unwrap_or(URGENT.len());
+        let waiting = self.waiting.iter().enumerate();
+        let (next, _) = waiting.min_by_key(|(_, write)| (write.position, urgency(write.slot), write.slot))?;
+
+        self.started += 1;
+        self.running = Some(self.waiting.remove(next).number);
+        self.running
+    }
+
+    /// Makes the disk idle if this is the running write, and returns whether it is.
+    pub(crate) fn finish(&mut self, number: u32) -> bool {
+        self.running.take_if(|running| *running == number).is_some()
+    }
+
+    /// Empties the queue after a crash, and returns the writes that had not started.
+    pub(crate) fn clear(&mut self) -> impl Iterator<Item = u32> {
+        self.running = None;
+        self.waiting.drain(..).map(|write| write.number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ballot_waits_only_for_the_running_write_and_replaces_an_older_ballot() {
+        let mut writer = Writer::default();
+        writer.add(Slot::Kv, 1);
+        assert_eq!(writer.start_next(), Some(1));
+
+        assert_eq!(writer.add(Slot::Kv, 2), None);
+        assert_eq!(writer.add(Slot::Ballot, 3), None);
+        assert_eq!(writer.add(Slot::Ballot, 4), Some(3));
+        assert_eq!(writer.start_next(), None);
+
+        for (finished, next) in [(1, Some(4)), (4, Some(2)), (2, None)] {
+            assert!(writer.finish(finished));
+            assert_eq!(writer.start_next(), next);
+        }
+    }
+}
