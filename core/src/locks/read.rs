@@ -1,8 +1,11 @@
 //! Reading the locks.
 
+use alloc::string::String;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{LockState, Locks};
+use crate::base::id::NodeId;
 use crate::base::time::Time;
 
 /// A read-only view of this node's locks, returned by [`Node::locks`](crate::Node::locks).
@@ -31,6 +34,18 @@ impl<'a> View<'a> {
     #[must_use]
     pub const fn is_table_full(self) -> bool {
         self.locks.places.is_full()
+    }
+
+    /// Returns the name and the member of each entry in this leader's lock table.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn table_entries(self) -> Vec<(String, NodeId)> {
+        let table = &self.locks.places;
+        let mut entries = Vec::new();
+        for name in table.names() {
+            entries.extend(table.queued(&name).map(|(requester, _)| (name.clone(), requester.id)));
+        }
+        entries
     }
 
     /// Returns whether two names share a counter in the voters' summary.
