@@ -1,7 +1,7 @@
 //! A few nodes on a perfect wire, for unit tests: what happens when nothing goes wrong, and at single faults. Loss,
 //! cuts and storms are the simulator's. Every node is in every multicast group, and hears what it sends there itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
 
 use core::net::SocketAddr;
@@ -39,6 +39,13 @@ pub(crate) struct Lan {
     pub(crate) stored: Vec<(u64, Slot, u64, Vec<u8>)>,
     /// Whether the disk confirms ballots. Otherwise a test must do that.
     pub(crate) confirms_ballots: bool,
+    /// The time that a write of the ballot takes, and the writes in flight with their node and serial number.
+    pub(crate) ballot_delay: Duration,
+    ballot_writes: BTreeSet<(Time, u64, u64)>,
+    /// The time that a datagram takes.
+    pub(crate) delay: Duration,
+    /// The further settings of the nodes that start from now on.
+    pub(crate) extended: ExtendedConfig,
     events: u64,
 }
 
@@ -74,6 +81,10 @@ impl Lan {
             answers: Vec::new(),
             stored: Vec::new(),
             confirms_ballots: false,
+            ballot_delay: Duration::ZERO,
+            ballot_writes: BTreeSet::new(),
+            delay: Duration::from_millis(1),
+            extended: ExtendedConfig::default(),
             events: 0,
         };
         for id in 1..=n {
@@ -88,8 +99,17 @@ impl Lan {
 
     /// Starts a process under the key `id`, with the addresses of the nodes `seeds` as its seeds.
     pub(crate) fn start_with_seeds(&mut self, id: u64, boot: Boot, config: &Config, seeds: &[u64]) {
-        self.nodes.insert(id, Node::new(boot, config.clone(), self.now).expect("a good configuration"));
+        let node = Node::new_extended(boot, config.clone(), self.extended.clone(), self.now);
+        self.nodes.insert(id, node.expect("a good configuration"));
         self.command(id, Command::Join { seeds: seeds.iter().copied().map(addr).collect() });
+    }
+
+    /// Returns the next boot of a node, with the latest content of its disk. The wall clock started at 1.
+    pub(crate) fn boot_from_disk(&self, id: u64) -> Boot {
+        let mut boot = boot(id, 1 + self.now.as_nanos());
+        let latest = |slot| self.stored.iter().rfind(|write| (write.0, write.1) == (id, slot));
+        boot.restore(|slot| latest(slot).map(|(.., bytes)| bytes.clone()));
+        boot
     }
 
     pub(crate) fn command(&mut self, id: u64, command: Command) {
@@ -126,13 +146,15 @@ impl Lan {
                     if is_broken || kinds.iter().any(|kind| self.lost.contains(kind)) {
                         continue;
                     }
-                    let at = (self.now + Duration::from_millis(1), self.sent);
+                    let at = (self.now + self.delay, self.sent);
                     self.wires.insert(at, (node.addr(), to, bytes.into_owned()));
                 }
                 Action::Notify(notice) => self.notices.push((id, notice)),
                 Action::Answer(answer) => self.answers.push((id, answer)),
                 Action::Store { slot, serial, bytes } => {
-                    if matches!(slot, Slot::Map | Slot::Life | Slot::Roster)
+                    if slot == Slot::Ballot && !self.ballot_delay.is_zero() {
+                        self.ballot_writes.insert((self.now + self.ballot_delay, id, serial));
+                    } else if matches!(slot, Slot::Map | Slot::Life | Slot::Roster)
                         || slot == Slot::Ballot && self.confirms_ballots
                     {
                         durable.push((slot, serial));
@@ -159,6 +181,15 @@ impl Lan {
         loop {
             let wake = self.nodes.iter().filter_map(|(id, node)| Some((node.next_wake()?, *id))).min();
             let wire = self.wires.first_key_value().map(|(at, _)| at.0);
+
+            let next = wire.into_iter().chain(wake.map(|(at, _)| at)).fold(end, Time::min);
+            if let Some(&(at, id, serial)) = self.ballot_writes.first().filter(|write| write.0 <= next) {
+                self.ballot_writes.pop_first();
+                self.now = at;
+                self.event(id, Event::Stored { slot: Slot::Ballot, serial });
+                continue;
+            }
+
             match (wire, wake) {
                 (Some(at), wake) if at <= end && wake.is_none_or(|(wake, _)| at <= wake) => {
                     self.now = at;

@@ -41,7 +41,8 @@ pub enum Readiness {
     /// other members now could lose keys.
     LacksKeys,
     /// The driver has not confirmed a write to this slot for ten seconds, although a setting requires a disk. See
-    /// [`Notice::Unstored`](crate::Notice::Unstored).
+    /// [`Notice::Unstored`](crate::Notice::Unstored). A voter with `election.durable` also reports this until
+    /// the first write after its start is confirmed.
     Unstored(Slot),
     /// The member is a voter, and abstains for one lease period after its start. Stopping another voter now
     /// could leave the leader without a majority.
@@ -100,13 +101,27 @@ impl Node {
         if self.health() >= self.config().membership.health_max && is_alive(false) > is_alive(true) {
             return Readiness::Unanswered;
         }
-        let abstains = self.machines.siblings.get().election.abstains(self.config(), now);
         match self.kv() {
-            keys if keys.is_complete() && abstains => Readiness::Abstaining,
-            keys if keys.is_complete() => Readiness::Ready,
+            keys if keys.is_complete() => self.voter_readiness(now),
             keys if keys.has_met_nobody() => Readiness::MetNobody,
             _ => Readiness::LacksKeys,
         }
+    }
+
+    /// Checks that a voter could take part in an election now.
+    fn voter_readiness(&self, now: Time) -> Readiness {
+        let config = self.config();
+        let election = &self.machines.siblings.get().election;
+        if election.abstains(config, now) {
+            return Readiness::Abstaining;
+        }
+
+        // Every start writes the epoch. A disk that has not taken it would not take a ballot either.
+        let needs_disk = config.election.durable && election.is_voter(config);
+        if needs_disk && self.machines.unconfirmed.contains(Slot::Epoch) {
+            return Readiness::Unstored(Slot::Epoch);
+        }
+        Readiness::Ready
     }
 }
 

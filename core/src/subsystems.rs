@@ -167,6 +167,7 @@ impl Subsystems {
                 if let Some((sender, message)) = peers.on_envelope((from, arrival.boot()), *envelope, cx) {
                     siblings.change().on_message(sender, &message, peers, cx);
                     cx.forwarded = None;
+                    membership.forwarders.remember(sender.id, from.id);
                 }
             }
             Message::Unknown { .. } => cx.stats.ignored_unknown += 1,
@@ -598,7 +599,7 @@ impl Subsystems {
                 Signal::MemberShown(id) => store.tell_again(id),
                 Signal::MemberLeft(id) => {
                     store.on_member_left(id);
-                    election.on_member_left(id, membership.peers());
+                    election.on_member_left(id, membership.peers(), cx);
                     siblings.locks_mut(cx).on_member_left(id, membership.peers(), cx);
                 }
                 Signal::MemberGone(id) => {

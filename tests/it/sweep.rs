@@ -7,6 +7,7 @@ use std::thread;
 
 use bruit_sim::faults::trial::{self, Verdict};
 use bruit_sim::faults::{Kind, Plan, Plans};
+use bruit_sim::scenario::{self, Scenario};
 
 /// The seeds whose basic plans the deep run checks. The command `bruit-sim sweep` runs wide plans and other seeds.
 const SEEDS: core::ops::Range<u64> = 0..150;
@@ -114,4 +115,22 @@ fn assert_plan_passes(path: &Path) {
     assert_eq!(plan.validate(), Ok(()), "{}", path.display());
     let verdict = trial::run(&plan, Vec::new()).verdict;
     assert!(!matches!(verdict, Verdict::Violated(_)), "{}: {verdict:?}", path.display());
+}
+
+/// Scenarios with faults that random plans rarely time correctly. Each file is named after the bug that it found.
+// Rules B24, E4, E27, E28 and E30.
+#[test]
+#[ignore = "long"]
+fn regression_scenarios_pass() {
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/it/scenarios");
+    for entry in std::fs::read_dir(directory).expect("the directory is part of the repository") {
+        let path = entry.expect("an entry").path();
+        let text = std::fs::read_to_string(&path).expect("a readable file");
+        let scenario = Scenario::parse(&text).expect("a valid scenario");
+
+        for seed in 0..2 {
+            let verdict = scenario::run(&scenario, seed, Vec::new()).verdict;
+            assert!(!matches!(verdict, Verdict::Violated(_)), "{}, seed {seed}: {verdict:?}", path.display());
+        }
+    }
 }

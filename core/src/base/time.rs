@@ -86,6 +86,24 @@ impl fmt::Display for Time {
     }
 }
 
+/// The wall clock, extrapolated from one reading with the monotonic clock.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct WallClock {
+    reading: u64,
+    read_at: Time,
+}
+
+impl WallClock {
+    pub(crate) const fn new(reading: u64, read_at: Time) -> Self {
+        Self { reading, read_at }
+    }
+
+    /// Returns the nanoseconds since 1970.
+    pub(crate) const fn at(self, now: Time) -> u64 {
+        self.reading.saturating_add(now.as_nanos().saturating_sub(self.read_at.as_nanos()))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,7 +18,7 @@ pub(crate) struct Owner {
     pub(crate) boot: u64,
 }
 
-/// A question for the lease.
+/// A request for the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Ask {
     pub(crate) step: Step,
@@ -26,9 +26,20 @@ pub(crate) struct Ask {
     pub(crate) round: u64,
     /// The round of a lease that was given up for the sender; 0 if there is none.
     pub(crate) ended: u64,
+    /// The term of a renewal, or `None` for the whole lease (rule E26).
+    pub(crate) term: Option<Duration>,
 }
 
-/// The answer of a voter.
+/// How long a voter honours a request on its own clock, including the allowance for drift.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GrantTimes {
+    /// For the term of this request.
+    pub(crate) term: Duration,
+    /// For a whole lease.
+    pub(crate) whole: Duration,
+}
+
+/// The response of a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Vote {
     pub(crate) ticket: u64,
@@ -56,6 +67,10 @@ pub(crate) struct Acceptor {
     pub(crate) promised: u64,
     /// The process that alone may use that round.
     pub(crate) promised_to: Option<Owner>,
+    /// By this time, the attempt to which the promise was made has expired (rule E29).
+    pub(crate) lapses_at: Time,
+    /// The leases of all lower rounds were released or replaced.
+    pub(crate) ended_below: u64,
     pub(crate) grant: Option<Grant>,
     /// The time from which on it votes.
     pub(crate) votes_from: Time,
@@ -64,7 +79,15 @@ pub(crate) struct Acceptor {
 impl Acceptor {
     /// A voter that lets no round below `floor` begin, and votes from a time on.
     pub(crate) const fn new(floor: u64, votes_from: Time) -> Self {
-        Self { floor, promised: 0, promised_to: None, grant: None, votes_from }
+        Self {
+            floor,
+            promised: 0,
+            promised_to: None,
+            lapses_at: Time::ZERO,
+            ended_below: 0,
+            grant: None,
+            votes_from,
+        }
     }
 
     /// When the lease ends that this voter has granted last, if it has not ended yet.
@@ -72,16 +95,20 @@ impl Acceptor {
         self.grant.map(|held| held.until).filter(|until| now < *until)
     }
 
-    /// Answers a process; a release needs no answer. A lease is granted for the time `grant` (rule E6).
-    pub(crate) fn on_ask(&mut self, owner: Owner, ask: Ask, grant: Duration, now: Time) -> Option<Vote> {
-        let Ask { step, ticket, round, ended } = ask;
+    /// Votes on a request. A release gets no vote (rule E6).
+    pub(crate) fn on_ask(&mut self, owner: Owner, ask: Ask, times: GrantTimes, now: Time) -> Option<Vote> {
+        let Ask { step, ticket, round, ended, .. } = ask;
         if step == Step::Release {
-            self.release(round);
+            // A round can repeat after voters have lost their promises, so the owner must match (rule E28).
+            if self.grant.is_none_or(|held| held.round != round || held.owner == owner) {
+                self.release(round);
+            }
             return None;
         }
         if ended != 0 && step != Step::PreVote {
             self.release(ended);
         }
+
         let held = self.grant.filter(|held| now < held.until);
         let is_own = held.is_some_and(|held| (held.owner, held.round) == (owner, round));
         let wait = match held {
@@ -89,37 +116,50 @@ impl Acceptor {
             Some(held) if !(is_own && step == Step::Propose) => held.until.since(now),
             _ => self.votes_from.since(now),
         };
+
         let is_taken = round == self.promised && self.promised_to.is_some_and(|other| other != owner);
+        let is_outbid = round < self.promised || is_taken;
+        let has_lapsed = now >= self.lapses_at && round >= self.ended_below;
         let is_late = match step {
-            Step::Prepare => round < self.promised.max(self.floor) || is_taken,
-            Step::Propose => round < self.promised || is_taken,
+            Step::Prepare => is_outbid || round < self.floor,
+            Step::Propose => is_outbid && !has_lapsed,
             Step::PreVote | Step::Release => false,
         };
-        let granted = wait == Duration::ZERO && !is_late;
-        if granted && step != Step::PreVote {
-            (self.promised, self.promised_to) = (round, Some(owner));
+        let granted = wait.is_zero() && !is_late;
+
+        if granted && step != Step::PreVote && !is_outbid {
+            self.promised = round;
+            self.promised_to = Some(owner);
+            self.lapses_at = now + times.whole;
         }
         if granted && step == Step::Propose {
-            self.grant = Some(Grant { owner, round, until: now + grant });
+            // The owner may still rely on an earlier request with a longer term (rule E26).
+            let until = held.map_or(now, |held| held.until).max(now + times.term);
+            self.grant = Some(Grant { owner, round, until });
+            self.ended_below = self.ended_below.max(round);
         }
         Some(Vote { ticket, granted, promised: self.promised.max(self.floor), wait })
     }
 
-    /// Forgets a lease whose owner has left.
-    pub(crate) fn on_left(&mut self, id: NodeId) {
-        if let Some(held) = self.grant.filter(|held| held.owner.id == id) {
-            self.release(held.round);
-        }
+    /// Ends the running lease of a process that has left. Returns whether there was one.
+    pub(crate) fn on_left(&mut self, owner: Owner, now: Time) -> bool {
+        let Some(held) = self.grant.filter(|held| held.owner == owner && now < held.until) else {
+            return false;
+        };
+        self.release(held.round);
+        true
     }
 
-    /// Forgets a lease that its owner has given up. No other process has one of the same round. The round ends, so that a late question cannot
-    /// bring it back (rule E16).
+    /// Ends a lease and its round, so that a late request cannot revive it (rule E16).
     fn release(&mut self, round: u64) {
         if self.grant.is_some_and(|held| held.round == round) {
             self.grant = None;
         }
+
+        self.ended_below = self.ended_below.max(round + 1);
         if round >= self.promised {
-            (self.promised, self.promised_to) = (round + 1, None);
+            self.promised = round + 1;
+            self.promised_to = None;
         }
     }
 }

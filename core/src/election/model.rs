@@ -7,12 +7,11 @@
 use std::collections::BTreeSet;
 use std::vec::Vec;
 
-use core::cmp::Reverse;
 use core::time::Duration;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use super::acceptor::{Acceptor, Ask, Owner, Vote};
+use super::acceptor::{Acceptor, Ask, GrantTimes, Owner, Vote};
 use super::proposer::{Progress, Proposer, Stage};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -32,6 +31,8 @@ struct World {
     /// How often each of the two nodes may stand, ask again or give up, and how often voters restart in all.
     turns: [u8; 2],
     restarts: u8,
+    /// Whether the first node leads from the start, and may renew for a term of one tick (rule E26).
+    has_terms: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -56,7 +57,7 @@ struct State {
 enum Broken {
     /// A leader had no greater token than one before it.
     Token,
-    /// A voter agreed to a lower round than it had promised.
+    /// A voter lowered its promise, broke it before it had lapsed, or revived a released round.
     Promise,
     /// A vote for an earlier question counted for the present one.
     Vote,
@@ -66,22 +67,25 @@ impl State {
     /// This state with its voters in a fixed order. Their order makes no difference to what can follow.
     fn representative(&self) -> Self {
         let memory = |voter: usize| {
-            let Acceptor { floor, promised, promised_to, grant, votes_from } = &self.voters[voter];
+            let Acceptor { floor, promised, promised_to, lapses_at, ended_below, grant, votes_from } =
+                &self.voters[voter];
             let grant = grant.map(|grant| (grant.owner, grant.round, grant.until));
-            (*floor, *promised, *promised_to, grant, *votes_from)
+            (*floor, *promised, *promised_to, *lapses_at, *ended_below, grant, *votes_from)
         };
         let votes = |voter: usize| {
             let votes = self.votes.iter().filter(move |(of, ..)| *of == voter);
             votes.map(|(_, node, vote)| (*node, *vote))
         };
-        let granted =
-            |voter: usize| self.nodes.each_ref().map(|node| node.granted.contains(&NodeId(voter as u64)));
+        let granted = |voter: usize| {
+            let requests = self.nodes.iter().flat_map(|node| &node.open);
+            requests.map(move |request| request.granted.contains(&NodeId(voter as u64)))
+        };
         let mut order = [0, 1, 2];
         order.sort_by(|one, other| {
             let by_memory = memory(*one).cmp(&memory(*other));
             by_memory
                 .then_with(|| votes(*one).cmp(votes(*other)))
-                .then_with(|| granted(*one).cmp(&granted(*other)))
+                .then_with(|| granted(*one).cmp(granted(*other)))
         });
         let mut state = self.clone();
         if order == [0, 1, 2] {
@@ -91,9 +95,11 @@ impl State {
         state.voters = order.map(|voter| self.voters[voter].clone());
         state.votes.iter_mut().for_each(|(voter, ..)| *voter = place(*voter));
         state.votes.sort_unstable();
-        for node in &mut state.nodes {
-            node.granted.iter_mut().for_each(|id| *id = NodeId(place(id.0 as usize) as u64));
-            node.granted.sort_unstable();
+        for request in state.nodes.iter_mut().flat_map(|node| &mut node.open) {
+            for id in &mut request.granted {
+                *id = NodeId(place(id.0 as usize) as u64);
+            }
+            request.granted.sort_unstable();
         }
         state
     }
@@ -103,8 +109,41 @@ impl State {
         self.voters.iter().any(|voter| {
             let is_held =
                 voter.grant.is_some_and(|grant| (grant.owner, grant.round) == (owner(node), ask.round));
-            ask.round >= voter.promised || is_held
+            let lowest = if ask.step == Step::Prepare { voter.promised } else { voter.ended_below };
+            ask.round >= lowest || is_held
         })
+    }
+
+    /// Numbers the open requests of each node from 1. All other requests get the ticket 0.
+    fn renumber_tickets(&mut self) {
+        let Self { nodes, asks, votes, .. } = self;
+        let renumbered = |node: usize, ticket| {
+            let index = nodes[node].open.iter().position(|request| request.ask.ticket == ticket);
+            index.map_or(0, |index| index as u64 + 1)
+        };
+
+        for (_, node, vote) in votes.iter_mut() {
+            vote.ticket = renumbered(*node, vote.ticket);
+        }
+        votes.sort_unstable();
+        votes.dedup();
+
+        for (node, ask) in asks.iter_mut() {
+            ask.ticket = renumbered(*node, ask.ticket);
+        }
+        asks.sort_unstable();
+        asks.dedup();
+
+        for node in nodes {
+            for (request, ticket) in node.open.iter_mut().zip(1..) {
+                request.ask.ticket = ticket;
+                request.granted.sort_unstable();
+            }
+            node.ticket = node.open.len() as u64;
+            if node.stage == Stage::Idle {
+                *node = Proposer::new(node.heard, 0);
+            }
+        }
     }
 
     fn leaders(&self) -> usize {
@@ -116,7 +155,8 @@ impl State {
 enum Action {
     /// A node stands, and has heard of this round.
     Stand(usize, u64),
-    AskAgain(usize),
+    /// The retry timer of a node fires, and a new renewal would have this term.
+    AskAgain(usize, Option<Duration>),
     Release(usize),
     Ask(usize, Ask, usize),
     Vote(usize, usize, Vote),
@@ -139,20 +179,53 @@ impl World {
         state.asks.extend(ask.map(|ask| (node, ask)));
     }
 
+    fn elect_first_node(self, state: &mut State) {
+        let mut next = Some(state.nodes[0].stand(Some(0), NOW));
+        while let Some(ask) = next.take() {
+            for voter in 0..2 {
+                let vote = self.vote(state, 0, ask, voter).expect("it is no release");
+                let progress = state.nodes[0].on_vote(NodeId(voter as u64), vote, 2, TICK * self.lease, NOW);
+                if let Progress::Ask(ask) = progress {
+                    next = Some(ask);
+                }
+            }
+        }
+        state.latest = (state.nodes[0].round, 0);
+        state.have_led[0] = true;
+    }
+
+    /// Lets a voter handle a request, and checks that it keeps its promise.
+    fn vote(self, state: &mut State, node: usize, ask: Ask, voter: usize) -> Option<Vote> {
+        let voter = &mut state.voters[voter];
+        let Acceptor { promised, lapses_at, ended_below, .. } = *voter;
+        let whole = TICK * self.grant;
+        let vote = voter.on_ask(owner(node), ask, GrantTimes { term: ask.term.unwrap_or(whole), whole }, NOW);
+
+        let agrees = ask.step != Step::PreVote && vote.is_some_and(|vote| vote.granted);
+        let lowest = if ask.step == Step::Propose && lapses_at <= NOW { ended_below } else { promised };
+        if voter.promised < promised || agrees && ask.round < lowest {
+            state.broken.insert(Broken::Promise);
+        }
+        vote
+    }
+
     fn tick(self, state: &mut State) {
         for voter in &mut state.voters {
-            voter.votes_from = age(voter.votes_from, 0);
+            voter.votes_from = age(voter.votes_from, 0).max(NOW);
+            voter.lapses_at = age(voter.lapses_at, 0);
             if let Some(grant) = &mut voter.grant {
                 grant.until = age(grant.until, 0);
                 voter.grant = voter.grant.filter(|grant| grant.until > NOW);
             }
         }
         for node in &mut state.nodes {
-            node.sent = age(node.sent, self.lease);
+            for request in &mut node.open {
+                request.sent = age(request.sent, self.lease - 1);
+            }
             node.stage = match node.stage {
-                Stage::Prepare(since) => Stage::Prepare(age(since, self.lease)),
-                Stage::Propose(since) => Stage::Propose(age(since, self.lease)),
-                Stage::Lead(until) => Stage::Lead(age(until, 0)),
+                Stage::Prepare(since) => Stage::Prepare(age(since, self.lease - 1)),
+                Stage::Propose(since) => Stage::Propose(age(since, self.lease - 1)),
+                Stage::Lead(until) => Stage::Lead(age(until, 0).max(NOW)),
                 stage @ (Stage::Idle | Stage::PreVote) => stage,
             };
         }
@@ -160,35 +233,23 @@ impl World {
 
     /// Forgets what changes nothing any more, so that states with the same future are the same.
     fn forget(self, state: &mut State) {
-        let State { nodes, asks, votes, broken, .. } = state;
+        let State { nodes, votes, broken, .. } = state;
         votes.retain(|(voter, node, vote)| {
             let node = &nodes[*node];
-            let is_late = vote.granted && vote.ticket != node.ticket;
+            let is_late = vote.granted && node.request(vote.ticket).is_none();
             if is_late {
                 let mut after = node.clone();
                 after.on_vote(NodeId(*voter as u64), *vote, 2, TICK * self.lease, NOW);
-                if (after.stage, after.granted) != (node.stage, node.granted.clone()) {
+                if (after.stage, &after.open) != (node.stage, &node.open) {
                     broken.insert(Broken::Vote);
                 }
             }
             vote.granted && !is_late
         });
-        votes.iter_mut().for_each(|(.., vote)| vote.ticket = 1);
-        votes.sort_unstable();
-        votes.dedup();
-        // Of the questions of a node only the latest one is told from the others. It does to a voter what an earlier one of the same round does.
-        let content = |(node, ask): &(usize, Ask)| (*node, Ask { ticket: 0, ..*ask });
-        asks.iter_mut().for_each(|(node, ask)| ask.ticket = u64::from(ask.ticket == nodes[*node].ticket));
-        asks.sort_unstable_by_key(|ask| (content(ask), Reverse(ask.1.ticket)));
-        asks.dedup_by_key(|ask| content(ask));
-        for node in nodes {
-            node.ticket = 1;
-            node.waits.clear();
-            // Votes beyond a majority change nothing.
-            node.granted.truncate(2);
-            if node.stage == Stage::Idle {
-                *node = Proposer::new(node.heard, 1);
-            }
+        state.renumber_tickets();
+
+        for voter in &mut state.voters {
+            voter.lapses_at = voter.lapses_at.max(NOW);
         }
         if state.restarts == self.restarts {
             let mut asks = core::mem::take(&mut state.asks);
@@ -203,7 +264,7 @@ impl Model for World {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State {
+        let mut state = State {
             voters: [(); 3].map(|()| Acceptor::new(0, NOW)),
             nodes: [(); 2].map(|()| Proposer::new(0, 1)),
             asks: vec![],
@@ -214,7 +275,12 @@ impl Model for World {
             latest: (0, 0),
             have_led: [false; 2],
             broken: BTreeSet::new(),
-        }]
+        };
+
+        if self.has_terms {
+            self.elect_first_node(&mut state);
+        }
+        vec![state]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -223,10 +289,15 @@ impl Model for World {
                 continue;
             }
             if node.stage == Stage::Idle {
+                // The worlds without terms cover a second attempt of the first node.
+                if self.has_terms && place == 0 {
+                    continue;
+                }
                 let heard = BTreeSet::from([node.heard, state.nodes[1 - place].heard.max(node.heard)]);
                 actions.extend(heard.into_iter().map(|heard| Action::Stand(place, heard)));
             } else {
-                actions.push(Action::AskAgain(place));
+                actions.push(Action::AskAgain(place, None));
+                actions.extend(self.has_terms.then_some(Action::AskAgain(place, Some(TICK))));
             }
             if matches!(node.stage, Stage::Propose(_) | Stage::Lead(_)) {
                 actions.push(Action::Release(place));
@@ -253,31 +324,26 @@ impl Model for World {
                 let ask = state.nodes[node].stand(Some(state.ended), NOW);
                 Self::send(&mut state, node, Some(ask));
             }
-            Action::AskAgain(node) => {
+            Action::AskAgain(node, term) => {
                 state.turns[node] += 1;
-                let ask = state.nodes[node].ask_again(lease, NOW);
+                let ask = state.nodes[node].ask_again(term, lease, NOW).or_else(|| state.nodes[node].stop());
                 Self::send(&mut state, node, ask);
             }
             Action::Release(node) => {
                 state.turns[node] += 1;
-                let ask = state.nodes[node].stop(NOW);
+                let ask = state.nodes[node].stop();
                 state.ended = ask.map_or(state.ended, |ask| ask.round);
                 Self::send(&mut state, node, ask);
             }
             Action::Ask(node, ask, voter) => {
-                let promised = state.voters[voter].promised;
-                let vote = state.voters[voter].on_ask(owner(node), ask, TICK * self.grant, NOW);
-                let agrees = ask.step != Step::PreVote && vote.is_some_and(|vote| vote.granted);
-                if state.voters[voter].promised < promised || agrees && ask.round < promised {
-                    state.broken.insert(Broken::Promise);
-                }
+                let vote = self.vote(&mut state, node, ask, voter);
                 state.votes.extend(vote.map(|vote| (voter, node, vote)));
             }
             Action::Vote(voter, node, vote) => {
                 let from = NodeId(voter as u64);
                 match state.nodes[node].on_vote(from, vote, 2, lease, NOW) {
                     Progress::Ask(ask) => Self::send(&mut state, node, Some(ask)),
-                    Progress::Won => {
+                    Progress::Won { .. } => {
                         let lead = (state.nodes[node].round, node);
                         if lead != state.latest && lead.0 <= state.latest.0 {
                             state.broken.insert(Broken::Token);
@@ -287,7 +353,6 @@ impl Model for World {
                     }
                     Progress::None => {}
                 }
-                state.nodes[node].granted.sort_unstable();
             }
             Action::Restart(voter) => {
                 state.restarts += 1;
@@ -339,7 +404,7 @@ fn sound(size: &str) -> World {
     let mut size = size.split(',').map(|number| number.parse::<u8>().expect("a number"));
     let mut next = || size.next().expect("four numbers");
     let (turns, restarts, lease) = ([next(), next()], next(), next().into());
-    World { lease, grant: lease, silence: lease, turns, restarts }
+    World { lease, grant: lease, silence: lease, turns, restarts, has_terms: false }
 }
 
 // Rules E1, E4 and E5.
@@ -351,6 +416,15 @@ fn two_leases_never_overlap() {
         std::eprintln!("{states} states");
         assert_eq!(found, ["one leads after the other"], "{world:?}");
     }
+}
+
+// Rules E4 and E26.
+#[test]
+#[ignore = "long"]
+fn renewals_with_different_terms_never_overlap_with_another_lease() {
+    let (states, found) = explore(World { has_terms: true, ..sound("2,1,0,2") });
+    std::eprintln!("{states} states");
+    assert_eq!(found, ["one leads after the other"]);
 }
 
 // Rule E3.

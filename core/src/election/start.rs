@@ -8,11 +8,18 @@ use super::Election;
 use super::summary::Promises;
 use crate::api::boot::Boot;
 use crate::base::id::Slot;
-use crate::base::time::Time;
+use crate::base::time::{Time, nanos};
 use crate::config::{Config, ElectionMode};
 use crate::context::Ctx;
 use crate::quorum::RosterVersion;
 use crate::wire::{LockSummary, Put as _, Reader};
+
+/// The first field of `locks.slot`. Version 0.1.2 expects its epoch there, so it ignores this format.
+const SAVED_FORMAT: u64 = u64::MAX;
+
+/// For how many leases a saved summary is valid. A process that runs without the disk leaves no trace on it,
+/// but grants no lock for this long: it abstains for one lease, and waits four for unknown locks.
+const SAVED_LEASES: u32 = 5;
 
 /// What a voter knows about the leases and locks from before its start, until it follows its first roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -23,6 +30,8 @@ pub(super) enum Past {
     /// The previous process was the sole voter of this electorate, and has stopped gracefully.
     Saved {
         digest: u64,
+        /// The wall clock at the stop, in nanoseconds.
+        stopped_at: u64,
         summary: Vec<u8>,
     },
 }
@@ -33,16 +42,26 @@ impl Past {
     pub(super) fn restore(boot: &Boot, ceiling: u64) -> Option<Self> {
         let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
         let mut reader = Reader::new(slot(Slot::Locks)?);
-        let (epoch, ballot, digest) = (reader.u64().ok()?, reader.u64().ok()?, reader.u64().ok()?);
+        if reader.u64().ok()? != SAVED_FORMAT {
+            return None;
+        }
+
+        let epoch = reader.u64().ok()?;
+        let ballot = reader.u64().ok()?;
+        let digest = reader.u64().ok()?;
+        let stopped_at = reader.u64().ok()?;
+
+        // A wall clock that was set back does not show how long the stop was.
         let is_current = slot(Slot::Epoch)? == epoch.to_le_bytes() && ballot == ceiling;
-        is_current.then(|| Self::Saved { digest, summary: reader.rest().to_vec() })
+        let is_valid = is_current && stopped_at <= boot.epoch;
+        is_valid.then(|| Self::Saved { digest, stopped_at, summary: reader.rest().to_vec() })
     }
 }
 
 impl Election {
-    /// Whether an earlier process has stored a ballot.
-    pub(crate) const fn has_ballot(&self) -> bool {
-        self.disk.ceiling != 0
+    /// Whether this or an earlier process has stored a ballot.
+    pub(crate) fn has_ballot(&self) -> bool {
+        self.ballot.written() != 0
     }
 
     pub(crate) fn declare_new_cluster(&mut self, now: Time) {
@@ -55,7 +74,7 @@ impl Election {
     }
 
     /// Drops the summary because the electorate has changed, unless this is the one that the past belongs to.
-    pub(super) fn reset_summary(&mut self, roster: RosterVersion, now: Time) {
+    pub(super) fn reset_summary(&mut self, roster: RosterVersion, cx: &Ctx<'_>) {
         self.keeper.reset();
         // An attempt that continues with other voters must not inherit from the previous ones.
         (self.promises, self.inherited) = (Promises::default(), None);
@@ -63,11 +82,16 @@ impl Election {
         if self.electorate.voters.is_empty() {
             return;
         }
+
+        let valid_for = nanos(cx.config.election.lease * SAVED_LEASES);
+        let oldest_stop = self.wall_clock.at(cx.now).saturating_sub(valid_for);
         match core::mem::replace(&mut self.past, Past::Unknown) {
             Past::Empty if roster.number() == 1 => self.keeper.assume(LockSummary::default().encode()),
-            Past::Saved { digest, summary } if digest == self.electorate.digest => {
+            Past::Saved { digest, stopped_at, summary }
+                if digest == self.electorate.digest && stopped_at >= oldest_stop =>
+            {
                 self.keeper.assume(summary);
-                self.acceptor.votes_from = now;
+                self.acceptor.votes_from = cx.now;
             }
             Past::Unknown | Past::Empty | Past::Saved { .. } => {}
         }
@@ -75,8 +99,12 @@ impl Election {
 
     /// Whether this node is one of several voters that grant leases, and does not vote yet (rule E3).
     pub(crate) fn abstains(&self, config: &Config, now: Time) -> bool {
-        let is_voter = config.election.mode == ElectionMode::Lease && self.electorate.has(self.me);
-        is_voter && !self.is_sole_voter() && now < self.acceptor.votes_from
+        self.is_voter(config) && !self.is_sole_voter() && now < self.acceptor.votes_from
+    }
+
+    /// Whether this node takes part in granting leases.
+    pub(crate) fn is_voter(&self, config: &Config) -> bool {
+        config.election.mode == ElectionMode::Lease && self.electorate.has(self.me)
     }
 
     /// Whether this node is the only voter. Voters that were removed still count.
@@ -89,13 +117,16 @@ impl Election {
         if !cx.config.election.durable || !self.is_sole_voter() || self.keeper.summary().is_empty() {
             return;
         }
+
         // If this process joins again, it must invalidate the slot with a greater ballot before it votes.
-        self.proposer.hear(self.disk.written);
-        self.acceptor.promised = self.acceptor.promised.max(self.disk.written);
+        let ballot = self.ballot.written();
+        self.proposer.hear(ballot);
+        self.acceptor.promised = self.acceptor.promised.max(ballot);
+
         let mut bytes = Vec::new();
-        bytes.put_u64s([epoch, self.disk.written, self.electorate.digest]);
+        bytes.put_u64s([SAVED_FORMAT, epoch, ballot, self.electorate.digest, self.wall_clock.at(cx.now)]);
         bytes.put(self.keeper.summary());
-        self.disk.saves += 1;
-        cx.out.store(Slot::Locks, self.disk.saves, &bytes);
+        self.saves += 1;
+        cx.out.store(Slot::Locks, self.saves, &bytes);
     }
 }

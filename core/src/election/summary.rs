@@ -14,9 +14,13 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::acceptor::{Ask, Owner};
+use super::proposer::OPEN_REQUESTS_MAX;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::{LeaseTrailer, LockSummary, Step};
+
+/// The bit that every cookie has. Without it, the field holds the age of a summary in milliseconds.
+const COOKIE_BIT: u64 = 1 << 63;
 
 /// Whether an exchange with the voters, which began at `sent`, has taken less than half a lease.
 ///
@@ -37,12 +41,20 @@ pub(super) struct Keeper {
     cookie: u64,
     /// The encoded summary; empty if there is none.
     summary: Vec<u8>,
+    /// No request that this voter has received extends a lease beyond this time (rule E30).
+    ages_from: Time,
 }
 
 impl Keeper {
     /// Creates a voter without a summary. `random` must differ between processes.
     pub(super) const fn new(random: u64) -> Self {
-        Self { lease: None, ticket: 0, cookie: random >> 2 | 1 << 63, summary: Vec::new() }
+        Self {
+            lease: None,
+            ticket: 0,
+            cookie: random >> 2 | COOKIE_BIT,
+            summary: Vec::new(),
+            ages_from: Time::MAX,
+        }
     }
 
     /// Drops the summary, and ignores the summaries of all requests that were sent until now.
@@ -56,6 +68,7 @@ impl Keeper {
     pub(super) fn assume(&mut self, summary: Vec<u8>) {
         self.reset();
         self.summary = summary;
+        self.ages_from = Time::MAX;
     }
 
     pub(super) fn summary(&self) -> &[u8] {
@@ -63,16 +76,22 @@ impl Keeper {
     }
 
     /// Handles a request. `is_accepted` is true if the voter has granted it, or abstains after its start.
+    /// `grant_end` is the end of a grant of the whole lease that begins now.
     pub(super) fn on_request(
         &mut self,
         owner: Owner,
         ask: Ask,
         is_accepted: bool,
         trailer: LeaseTrailer<'_>,
+        grant_end: Time,
     ) {
+        if ask.step == Step::Propose || !trailer.summary.is_empty() {
+            self.ages_from = grant_end;
+        }
+
         let is_same_lease = self.lease == Some((owner, ask.round));
         let is_fresh = trailer.cookie == self.cookie && trailer.summary.len() <= LockSummary::BYTES_MAX;
-        // A voter that has promised a later round to a losing candidate refuses every renewal of the winner. It
+        // A voter that has promised a later round to a losing candidate refuses the winner for a while. It
         // needs the summary nevertheless, because it may elect the successor.
         let is_accepted = is_accepted || is_fresh;
         match ask.step {
@@ -97,9 +116,12 @@ impl Keeper {
     }
 
     /// The trailer of the vote on a request, if it needs one.
-    pub(super) fn trailer(&self, step: Step, is_granted: bool) -> Option<LeaseTrailer<'_>> {
+    pub(super) fn trailer(&self, step: Step, is_granted: bool, now: Time) -> Option<LeaseTrailer<'_>> {
         match step {
-            Step::Prepare if is_granted => Some(LeaseTrailer { cookie: 0, summary: &self.summary }),
+            Step::Prepare if is_granted => {
+                let age = u32::try_from(now.since(self.ages_from).as_millis()).unwrap_or(u32::MAX);
+                Some(LeaseTrailer { cookie: age.into(), summary: &self.summary })
+            }
             Step::Propose => Some(LeaseTrailer { cookie: self.cookie, summary: &[] }),
             Step::PreVote | Step::Prepare | Step::Release => None,
         }
@@ -114,22 +136,40 @@ pub(super) struct Promises {
     sent: Time,
     /// The maximum of the summaries, or `None` if a voter has none.
     merged: Option<LockSummary>,
+    /// The minimum of their ages. Voters of earlier releases report zero.
+    age: Duration,
+}
+
+/// What a new leader knows about the locks of its predecessors.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Inherited {
+    pub(crate) summary: LockSummary,
+    /// No leader has granted or renewed a lock for at least this long.
+    pub(crate) age: Duration,
 }
 
 impl Promises {
-    pub(super) fn add(&mut self, ticket: u64, sent: Time, summary: &[u8]) {
+    pub(super) fn add(&mut self, ticket: u64, sent: Time, trailer: LeaseTrailer<'_>) {
         if self.ticket != ticket {
-            *self = Self { ticket, sent, merged: Some(LockSummary::default()) };
+            *self = Self { ticket, sent, merged: Some(LockSummary::default()), age: Duration::MAX };
         }
-        match (&mut self.merged, LockSummary::decode(summary)) {
+
+        let millis = u32::try_from(trailer.cookie).unwrap_or(0);
+        self.age = self.age.min(Duration::from_millis(millis.into()));
+        match (&mut self.merged, LockSummary::decode(trailer.summary)) {
             (Some(merged), Some(summary)) => merged.merge(&summary),
             (merged, _) => *merged = None,
         }
     }
 
     /// Returns what a lease inherits that is won now. Without a summary, any lock may be held.
-    pub(super) fn take(&mut self, lease: Duration, now: Time) -> Option<LockSummary> {
-        self.merged.take().filter(|_| is_prompt(self.sent, lease, now))
+    pub(super) fn take(&mut self, lease: Duration, now: Time) -> Option<Inherited> {
+        let summary = self.merged.take()?;
+
+        // The voters have responded at different times. Only the age that all of them had when the Prepare
+        // was sent proves that the previous lease had ended (rule E30).
+        let age = self.age.saturating_sub(now.since(self.sent));
+        is_prompt(self.sent, lease, now).then_some(Inherited { summary, age })
     }
 }
 
@@ -142,8 +182,8 @@ pub(super) struct Publisher {
     cookies: SmallVec<[(NodeId, u64); 4]>,
     /// Whether the summary or a cookie has changed since the last renewal was sent.
     has_changed: bool,
-    /// The ticket and the version of the renewal that waits for its majority.
-    in_flight: Option<(u64, u64)>,
+    /// The ticket and the version of each renewal that waits for its majority, oldest first.
+    in_flight: SmallVec<[(u64, u64); 2]>,
     /// The greatest version that a majority has granted.
     acknowledged: u64,
 }
@@ -157,25 +197,32 @@ impl Publisher {
     /// Notes the cookie in a vote. An outdated one is harmless: the voter then stores no summary, and sends its
     /// cookie again.
     pub(super) fn on_cookie(&mut self, voter: NodeId, cookie: u64) {
-        if cookie != 0 && !self.cookies.contains(&(voter, cookie)) {
+        if cookie & COOKIE_BIT != 0 && !self.cookies.contains(&(voter, cookie)) {
             self.cookies.retain(|(id, _)| *id != voter);
             self.cookies.push((voter, cookie));
             self.has_changed |= !self.summary.is_empty();
         }
     }
 
-    /// Whether a renewal must be sent now. Only one is in flight, because each discards the votes for the last.
-    pub(super) const fn is_due(&self) -> bool {
-        self.has_changed && self.in_flight.is_none()
+    /// Whether a renewal must be sent now. Changes that occur while one is in flight share the next one.
+    pub(super) fn is_due(&self) -> bool {
+        self.has_changed && self.in_flight.is_empty()
     }
 
-    pub(super) const fn on_sent(&mut self, ticket: u64) {
-        (self.in_flight, self.has_changed) = (Some((ticket, self.version)), false);
+    /// Notes the first transmission of a renewal.
+    pub(super) fn on_sent(&mut self, ticket: u64) {
+        if self.in_flight.len() == OPEN_REQUESTS_MAX {
+            self.in_flight.remove(0);
+        }
+        self.in_flight.push((ticket, self.version));
+        self.has_changed = false;
     }
 
     /// Handles the majority for the request with this ticket, which was sent at `sent`.
     pub(super) fn on_granted(&mut self, ticket: u64, sent: Time, lease: Duration, now: Time) {
-        let Some((_, version)) = self.in_flight.take_if(|(own, _)| *own == ticket) else { return };
+        let Some(&(_, version)) = self.in_flight.iter().find(|(own, _)| *own == ticket) else { return };
+        self.in_flight.retain(|(own, _)| *own > ticket);
+
         if is_prompt(sent, lease, now) {
             self.acknowledged = version;
         } else {
@@ -186,7 +233,8 @@ impl Publisher {
     /// Forgets the cookies and the renewal in flight, because the voters have changed.
     pub(super) fn on_new_voters(&mut self) {
         self.cookies.clear();
-        (self.in_flight, self.has_changed) = (None, !self.summary.is_empty());
+        self.in_flight.clear();
+        self.has_changed = !self.summary.is_empty();
     }
 
     pub(super) const fn acknowledged(&self) -> u64 {
@@ -214,7 +262,7 @@ mod tests {
         for (took, is_prompt) in [(1, true), (2, false)] {
             let (summary, now) = (LockSummary::default().encode(), Time::from_secs(took));
             let mut promises = Promises::default();
-            promises.add(7, Time::ZERO, &summary);
+            promises.add(7, Time::ZERO, LeaseTrailer { cookie: 0, summary: &summary });
             assert_eq!(promises.take(LEASE, now).is_some(), is_prompt);
 
             let mut publisher = Publisher::default();
@@ -231,7 +279,9 @@ mod tests {
         let summary = LockSummary::default().encode();
         for votes in [[&summary[..], &[]], [&[], &summary]] {
             let mut promises = Promises::default();
-            votes.into_iter().for_each(|summary| promises.add(7, Time::ZERO, summary));
+            for summary in votes {
+                promises.add(7, Time::ZERO, LeaseTrailer { cookie: 0, summary });
+            }
             assert_eq!(promises.take(LEASE, Time::ZERO), None);
         }
     }

@@ -8,13 +8,14 @@
 //!   voters adopt it at any later time. A restart loses all state, and may lose the latest roster.
 //! - An old voter, of a release without summaries, ignores trailers and sends none.
 //! - Time advances only before an election, by a whole lease. Rounds rise, and elections do not overlap.
+//!   `timing_model` has neither restriction.
 
 use core::time::Duration;
 use std::vec::Vec;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use super::acceptor::{Acceptor, Ask, Owner};
+use super::acceptor::{Acceptor, Ask, GrantTimes, Owner};
 use super::proposer::{Progress, Proposer, Stage};
 use super::summary::{Keeper, Promises, Publisher};
 use crate::base::id::NodeId;
@@ -65,6 +66,8 @@ struct Leader {
     /// Whether it counts the lock, unless it knows nothing, and the version of that summary.
     counts: Option<bool>,
     version: u64,
+    /// The roster of the latest request that a majority has granted.
+    renewed_under: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -139,7 +142,7 @@ impl Leader {
     fn new(node: usize, heard: u64) -> Self {
         let (proposer, promises, publisher) =
             (Proposer::new(heard, 0), Promises::default(), Publisher::default());
-        Self { node, proposer, promises, publisher, counts: None, version: 0 }
+        Self { node, proposer, promises, publisher, counts: None, version: 0, renewed_under: 0 }
     }
 }
 
@@ -173,24 +176,28 @@ impl World {
         let (&Request { owner, roster, ask, .. }, now) = (request, state.now);
         let State { voters, leader, .. } = state;
         let is_sender = owner == Owner { id: id(leader.node), boot: voters[leader.node].boot };
-        let majority = self.majority(voters[leader.node].roster);
+        let majority = self.majority(roster);
         let voter = Some(&mut voters[to]).filter(|voter| voter.roster == roster)?;
-        let vote = voter.acceptor.on_ask(owner, ask, LEASE, now);
+        let vote = voter.acceptor.on_ask(owner, ask, GrantTimes { term: LEASE, whole: LEASE }, now);
         let is_accepted = vote.is_some_and(|vote| vote.granted) || now < voter.acceptor.votes_from;
         let trailer = LeaseTrailer { cookie: request.cookies[to], summary: &request.summary };
         let trailer = Some(trailer).filter(|trailer| !trailer.summary.is_empty()).unwrap_or_default();
-        voter.keeper.on_request(owner, ask, is_accepted, trailer);
+        voter.keeper.on_request(owner, ask, is_accepted, trailer, Time::MAX);
         let vote = vote.filter(|_| is_sender)?;
-        let trailer = voter.keeper.trailer(ask.step, vote.granted).filter(|_| !self.is_old(to));
-        let (trailer, stage, sent) =
-            (trailer.unwrap_or_default(), leader.proposer.stage, leader.proposer.sent);
-        if matches!(stage, Stage::Prepare(_)) && vote.granted && vote.ticket == leader.proposer.ticket {
-            leader.promises.add(vote.ticket, sent, trailer.summary);
-        }
+        let trailer = voter.keeper.trailer(ask.step, vote.granted, now).filter(|_| !self.is_old(to));
+        let trailer = trailer.unwrap_or_default();
         leader.publisher.on_cookie(id(to), trailer.cookie);
+
+        let sent = leader.proposer.request(vote.ticket)?.sent;
+        if matches!(leader.proposer.stage, Stage::Prepare(_)) && vote.granted {
+            leader.promises.add(vote.ticket, sent, trailer);
+        }
         match leader.proposer.on_vote(id(to), vote, majority, LEASE, now) {
             Progress::Ask(ask) => return Some(ask),
-            Progress::Won => leader.publisher.on_granted(vote.ticket, sent, LEASE, now),
+            Progress::Won { .. } => {
+                leader.publisher.on_granted(vote.ticket, sent, LEASE, now);
+                leader.renewed_under = roster;
+            }
             Progress::None => {}
         }
         state.is_held |= leader.counts == Some(true) && leader.publisher.acknowledged() == leader.version;
@@ -215,7 +222,7 @@ impl World {
 
     fn renew(&self, state: &mut State, counts: Option<bool>, to: Set) -> Option<()> {
         self.count(state, counts);
-        let ask = state.leader.proposer.ask_again(LEASE, state.now)?;
+        let ask = state.leader.proposer.renew(None, state.now)?;
         self.send(state, ask, to);
         Some(())
     }
@@ -230,7 +237,7 @@ impl World {
         self.send(state, ask, propose);
         state.leader.proposer.leads(state.now)?;
         let inherited = state.leader.promises.take(LEASE, state.now).filter(|_| !self.is_old(node));
-        state.inherited = inherited.map(|summary| summary.counters().next().is_some());
+        state.inherited = inherited.map(|inherited| inherited.summary.counters().next().is_some());
         state.leader.counts = state.inherited;
         Some(())
     }
@@ -258,7 +265,7 @@ impl World {
         // The renewal by a majority stands for the wait until earlier leases have expired.
         let majority = self.majority(state.roster);
         let is_settled = state.voters[node].roster == state.roster
-            && state.leader.proposer.granted.len() >= majority
+            && state.leader.renewed_under == state.roster
             && nodes(self.rosters[state.roster])
                 .filter(|it| state.voters[*it].roster == state.roster)
                 .count()
@@ -274,7 +281,7 @@ impl State {
         self.voters[node].roster = self.roster;
         self.voters[node].keeper.reset();
         if node == self.leader.node {
-            self.leader.proposer.forget_votes();
+            self.leader.proposer.on_new_voters();
             self.leader.publisher.on_new_voters();
         }
     }
@@ -298,7 +305,10 @@ impl Model for World {
                 budget: self.budget,
             };
             let others = self.rosters[0] & !1;
-            nodes(self.refusing).for_each(|node| state.voters[node].acceptor.promised = 2 * LOCK_TOKENS);
+            for node in nodes(self.refusing) {
+                state.voters[node].acceptor.promised = 2 * LOCK_TOKENS;
+                state.voters[node].acceptor.lapses_at = Time::ZERO + LEASE;
+            }
             self.elect(&mut state, 0, others, others).expect("a majority grants the lease");
             self.renew(&mut state, Some(is_held), others).expect("the node leads");
             assert_eq!(state.is_held, is_held);
@@ -352,7 +362,7 @@ impl Model for World {
             }
             Action::Release { counts, to } => {
                 self.count(&mut state, counts);
-                let ask = state.leader.proposer.stop(state.now)?;
+                let ask = state.leader.proposer.stop()?;
                 self.send(&mut state, ask, to);
             }
             Action::Deliver { request, to } => {
@@ -368,7 +378,7 @@ impl Model for World {
                 state.budget.restarts -= 1;
                 state.voters[node] = Voter::new(node, last.voters[node].boot + 1, roster, state.now + LEASE);
                 if node == state.leader.node {
-                    state.leader.proposer.stop(state.now);
+                    state.leader.proposer.stop();
                 }
             }
             Action::Elect { node, after, prepare, propose } => {
@@ -406,7 +416,9 @@ impl State {
     fn forget(&mut self) {
         let Leader { node, proposer, .. } = &mut self.leader;
         let (node, round) = (*node, proposer.round);
-        proposer.waits.clear();
+        for request in &mut proposer.open {
+            request.refused.clear();
+        }
         if proposer.stage == Stage::Idle || self.budget.elections == 0 {
             self.leader = Leader::new(node, round);
             self.leader.proposer.round = round;

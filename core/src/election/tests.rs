@@ -1,5 +1,7 @@
 //! The election among a few nodes on a network without loss.
 
+mod slow;
+
 use std::vec::Vec;
 
 use super::Leadership;

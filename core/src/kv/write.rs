@@ -11,7 +11,7 @@ use crate::api::command::{Answer, Expect, Unchanged, Write};
 use crate::base::collections::one_by_one;
 use crate::base::id::Version;
 use crate::base::key::Key;
-use crate::base::time::Time;
+use crate::base::time::{Time, WallClock};
 use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::membership::Peers;
@@ -20,21 +20,19 @@ use crate::wire::KvPurpose;
 /// Generates write timestamps from the clock, always above every timestamp seen so far (rule D9).
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct TimestampSource {
-    /// The first epoch of this process, in nanoseconds since 1970, and the time at which it began.
-    epoch: u64,
-    since: Time,
+    wall_clock: WallClock,
     /// The greatest stamp that was seen or given.
     last: u64,
 }
 
 impl TimestampSource {
     pub(super) fn new(epoch: u64, since: Time) -> Self {
-        Self { epoch: epoch.min(EPOCH_CREDIBLE), since, last: 0 }
+        Self { wall_clock: WallClock::new(epoch.min(EPOCH_CREDIBLE), since), last: 0 }
     }
 
     /// The time of day in nanoseconds since 1970, as far as this process knows.
     pub(super) const fn clock(&self, now: Time) -> u64 {
-        self.epoch.saturating_add(now.as_nanos().saturating_sub(self.since.as_nanos()))
+        self.wall_clock.at(now)
     }
 
     /// Notes the stamp of another write.

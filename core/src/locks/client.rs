@@ -112,6 +112,11 @@ impl LockRequest {
         }
     }
 
+    /// Returns when the request was last sent, if the leader has not responded to that.
+    pub(super) fn unanswered(&self) -> Option<Time> {
+        if self.asked > self.answered { self.asked } else { None }
+    }
+
     /// When the state next changes without a response.
     pub(super) fn ends(&self) -> Time {
         self.released.map_or(self.until, |released| released.until.min(self.until))

@@ -84,6 +84,13 @@ impl Counters {
         counters
     }
 
+    /// Deducts the time for which no leader has renewed the inherited locks (rule E30).
+    pub(super) fn shorten_inherited(&mut self, age: Duration, now: Time) {
+        for locks in self.unclaimed.values_mut() {
+            locks.until = now + locks.until.since(now).saturating_sub(age);
+        }
+    }
+
     fn is_unknown(&self, now: Time) -> bool {
         self.unknown_until.is_some_and(|until| now < until)
     }

@@ -21,17 +21,19 @@ const FREED_WITHIN: Duration = Duration::from_millis(10);
 type Responses = BTreeMap<Requester, Lists>;
 
 impl Locks {
-    /// Starts a new table if this node has won a lease. `inherited` returns the summary of that lease.
+    /// Starts a new table if this node has won a lease. `inherited` returns its summary, with the age.
     pub(crate) fn follow(
         &mut self,
         lease: Option<u64>,
-        inherited: impl FnOnce() -> Option<LockSummary>,
+        inherited: impl FnOnce() -> Option<(LockSummary, Duration)>,
         cx: &Ctx<'_>,
     ) {
         match lease {
             _ if self.places.lease == lease.unwrap_or(0) => {}
             Some(lease) => {
-                self.places.begin(lease, inherited().as_ref(), &cx.config.election, cx.now);
+                let (summary, age) = inherited().unzip();
+                self.places.begin(lease, summary.as_ref(), &cx.config.election, cx.now);
+                self.places.counters.shorten_inherited(age.unwrap_or_default(), cx.now);
                 self.deadlines.arm(Timer::Place, cx.now + cx.config.election.lease / 8, cx.now);
             }
             None => self.places.end(),
@@ -58,6 +60,10 @@ impl Locks {
                 cx.stats.locks_refused += u64::from(self.places.is_full());
                 continue;
             };
+            if cx.forwarded.is_some() {
+                self.places.protect_from_leave(entry.name, asker);
+            }
+
             if let Some(winner) = self.grant(entry.name, peers, cx).filter(|winner| winner.asker != asker) {
                 self.add_state(entry.name, winner.asker, winner.requested_at, &mut responses, cx);
             }

@@ -35,6 +35,8 @@ pub(super) struct QueueEntry {
     /// Since when it has wanted the name, and until when the place is reserved.
     since: Time,
     until: Time,
+    /// The part of the reservation that forwarded requests have made. A leave does not shorten it.
+    protected_until: Time,
     /// The reservation for the TTL of the request.
     reservation: Reservation,
     /// How often the process has said that it waits since it was granted the lock.
@@ -241,6 +243,7 @@ impl LockTable {
                     token,
                     since,
                     until,
+                    protected_until: Time::ZERO,
                     reservation,
                     unacknowledged: 0,
                     missed: 0,
@@ -365,12 +368,22 @@ impl LockTable {
         words
     }
 
+    /// Notes that the latest request for a name was forwarded. An envelope has no incarnation, so the request
+    /// may follow a leave and a rejoin that this leader has not learned of yet (rule E28).
+    pub(super) fn protect_from_leave(&mut self, name: &str, requester: Requester) {
+        let Some(queue) = self.lines.get_mut(name) else { return };
+        if let Some(entry) = queue.places.iter_mut().find(|entry| entry.is_of(requester)) {
+            entry.protected_until = entry.until;
+        }
+    }
+
     /// Ends the entries of a process that has left. A lock that it did not release may still be in use, and
     /// stays reserved until `stopped`. The member's next process may already hold locks of its own.
     pub(super) fn on_left(&mut self, id: NodeId, boot: u64, stopped: Time) {
         let places = self.lines.values_mut().flat_map(|line| &mut line.places);
         for place in places.filter(|place| (place.asker.id, place.asker.boot) == (id, boot)) {
-            place.until = if place.token == 0 { Time::ZERO } else { place.until.min(stopped) };
+            let end = if place.token == 0 { Time::ZERO } else { stopped.max(place.protected_until) };
+            place.until = place.until.min(end);
         }
     }
 

@@ -1,11 +1,38 @@
 //! Messages to one member, and their way through another member when the direct link fails (rule B24).
 
+use alloc::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+
 use super::Peers;
 use super::table::Entry;
+use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::context::{Ctx, ReturnPath};
 use crate::reconcile::Partner;
 use crate::wire::{Forward, Forwarded, Forwarding, Message, forwardable};
+
+/// The number of members whose last forwarder is remembered.
+const FORWARDERS_MAX: usize = 64;
+
+/// The members from which forwarded messages have arrived, each with its last forwarder, oldest first.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Forwarders(VecDeque<(NodeId, NodeId)>);
+
+impl Forwarders {
+    pub(crate) fn remember(&mut self, sender: NodeId, forwarder: NodeId) {
+        self.0.retain(|(id, _)| *id != sender);
+        if self.0.len() == FORWARDERS_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back((sender, forwarder));
+    }
+
+    fn of(&self, sender: NodeId) -> Option<NodeId> {
+        self.0.iter().find(|(id, _)| *id == sender).map(|(_, forwarder)| *forwarder)
+    }
+}
 
 /// Whether the receiver has responded to the previous message of this kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,14 +62,30 @@ impl Peers<'_> {
         if cx.forwarded.is_some_and(|path| path.sender == to.id) {
             return;
         }
-        // The probes know one member that reaches others. It may not reach this one, or not forward.
-        let bridge = self.bridge_to(to.id).and_then(|id| Some(Partner { id, addr: self.receiver(id)? }));
-        let is_other =
-            |id| id != to.id && bridge.is_none_or(|bridge| bridge.id != id) && self.is_responsive(id);
-        let random = (attempt == Attempt::Retry).then(|| self.partner(rng, is_other)).flatten();
-        for forwarder in bridge.into_iter().chain(random) {
-            cx.send_through(forwarder.addr, forwarder.id, to.id, message);
+
+        let forwarders = match attempt {
+            Attempt::First => self.bridge_to(to.id).into_iter().collect(),
+            Attempt::Retry => self.retry_forwarders(to.id, rng),
+        };
+        for id in forwarders {
+            if let Some(addr) = self.receiver(id) {
+                cx.send_through(addr, id, to.id, message);
+            }
         }
+    }
+
+    /// Returns the forwarders for a retry: the last one that worked, the bridge that the probes have found,
+    /// and a random member in case neither reaches the receiver.
+    fn retry_forwarders(self, to: NodeId, rng: &mut Rng) -> SmallVec<[NodeId; 3]> {
+        let is_usable = |id| id != to && self.is_responsive(id);
+        let bridge = self.membership.detector.prober.bridge.map(|(bridge, _)| bridge);
+        let known = self.membership.forwarders.of(to).into_iter().chain(bridge);
+
+        let mut chosen: SmallVec<[NodeId; 3]> = known.filter(|id| is_usable(*id)).collect();
+        chosen.dedup();
+        let random = self.partner(rng, |id| is_usable(id) && !chosen.contains(&id));
+        chosen.extend(random.map(|partner| partner.id));
+        chosen
     }
 
     /// Handles an envelope from the process `boot` of a member. Returns the message in it, with its original

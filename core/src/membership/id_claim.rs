@@ -248,11 +248,14 @@ impl Membership {
             // Questions of the process that had the id may still arrive.
             self.name.duplicates.note(held_by, cx.now);
         }
-        if rejoins && ![0, self.members.own.boot()].contains(&held_by) {
+
+        // A leave ends the lease and the locks of its boot, and may still be spreading (rule E28).
+        let was_replaced = ![0, self.members.own.boot()].contains(&held_by);
+        if rejoins {
             self.members.own.identity.renew(number);
             cx.link.set_boot(number);
         }
-        if !rejoins || self.members.own.boot() == number {
+        if !rejoins || was_replaced {
             self.members.own.identity.take(waiting.seniority());
         }
         self.members.phase = Phase::Running;

@@ -71,6 +71,11 @@ impl Unconfirmed {
         self.0.iter().find(|write| write.overdue_at <= now).map(|write| write.slot)
     }
 
+    /// Whether the latest write to this slot is unconfirmed.
+    pub(crate) fn contains(&self, slot: Slot) -> bool {
+        self.0.iter().any(|write| write.slot == slot)
+    }
+
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }

@@ -275,7 +275,8 @@ impl UpperLayers {
         let lease = self.lease(cx);
         if is_needed || lease.is_some() || !self.locks.is_idle() || !self.shards.is_idle() {
             let leader = self.election.leader(peers, cx);
-            self.locks.follow(lease, || self.election.take_inherited(), cx);
+            let inherited = || self.election.take_inherited().map(|it| (it.summary, it.age));
+            self.locks.follow(lease, inherited, cx);
             self.locks.follow_leader(leader, peers, cx);
         }
         // A sole voter acknowledges immediately, and its grants can change the summary again.

@@ -18,7 +18,8 @@ const SPARSE_ENTRY_BYTES: usize = 3;
 /// The bytes after the fields of a lease message. Earlier releases ignore them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaseTrailer<'a> {
-    /// In a vote, the voter's current cookie. In a request, the last cookie from that voter, or 0.
+    /// In a vote, the voter's current cookie. In a request, the last cookie from that voter, or 0. A vote on
+    /// a Prepare has the age of its summary instead, in milliseconds.
     pub cookie: u64,
     /// An encoded summary, or no bytes if the sender has none.
     pub summary: &'a [u8],

@@ -9,6 +9,9 @@ const PROPOSER: &str = "core/src/election/proposer.rs";
 
 /// The exhaustive check of the lease.
 const MODEL: By = By::Model("election::model::two_leases_never_overlap");
+const TERMS_MODEL: By =
+    By::Model("election::model::renewals_with_different_terms_never_overlap_with_another_lease");
+const TIMING_MODEL: By = By::Model("election::timing_model::terms_lapses_and_ages_hide_no_held_lock");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -20,11 +23,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-grant-is-shorter-than-the-lease",
         checks: &["CE1"],
-        patches: &[(
-            VOTING,
-            "self.acceptor.on_ask(owner, ask, settings.grant(), cx.now)",
-            "self.acceptor.on_ask(owner, ask, settings.lease / 3, cx.now)",
-        )],
+        patches: &[(VOTING, "term: settings.grant_for(ask.term)", "term: settings.lease / 3")],
         by: By::ElectionSweep,
     },
     Mutant {
@@ -40,14 +39,50 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-renewal-counts-from-the-answer",
         checks: &["CE1"],
-        patches: &[(PROPOSER, "until.max(self.sent + lease)", "until.max(now + lease)")],
+        patches: &[(PROPOSER, "until.max(sent + term", "until.max(now + term")],
         by: MODEL,
     },
     Mutant {
         name: "a-vote-for-an-earlier-question-counts",
         checks: &["CE1"],
-        patches: &[(PROPOSER, "if vote.ticket != self.ticket || self.stage", "if self.stage")],
+        patches: &[(PROPOSER, "open.ask.ticket == vote.ticket", "open.ask.ticket >= vote.ticket")],
         by: MODEL,
+    },
+    Mutant {
+        name: "a-retransmission-recomputes-its-term",
+        checks: &["CE1", "E26"],
+        patches: &[(
+            PROPOSER,
+            "latest.refused.clear();",
+            "latest.refused.clear(); latest.ask.term = latest.ask.term.and(term);",
+        )],
+        by: TERMS_MODEL,
+    },
+    Mutant {
+        name: "a-short-term-shortens-a-grant",
+        checks: &["CE1", "E26"],
+        patches: &[(
+            ACCEPTOR,
+            "held.map_or(now, |held| held.until).max(now + times.term)",
+            "now + times.term",
+        )],
+        by: TERMS_MODEL,
+    },
+    Mutant {
+        name: "a-lapsed-promise-revives-a-released-round",
+        checks: &["CE1", "E29"],
+        patches: &[(ACCEPTOR, "now >= self.lapses_at && round >= self.ended_below", "now >= self.lapses_at")],
+        by: MODEL,
+    },
+    Mutant {
+        name: "the-last-vote-decides-the-age-of-the-summary",
+        checks: &["CE4", "E30"],
+        patches: &[(
+            "core/src/election/summary.rs",
+            "self.age.min(Duration::from_millis(millis.into()))",
+            "Duration::from_millis(millis.into())",
+        )],
+        by: TIMING_MODEL,
     },
     Mutant {
         name: "a-vote-that-arrives-twice-counts-twice",
@@ -65,7 +100,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-voter-breaks-its-promise",
         checks: &["CE1", "CE2"],
         patches: &[
-            (ACCEPTOR, "round < self.promised.max(self.floor) || is_taken", "is_taken"),
+            (ACCEPTOR, "is_outbid || round < self.floor", "is_taken"),
             (ACCEPTOR, "round < self.promised || is_taken", "is_taken"),
         ],
         by: MODEL,
@@ -79,7 +114,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-leader-goes-on-after-it-has-given-up",
         checks: &["CE1"],
-        patches: &[(PROPOSER, "        self.stage = Stage::Idle;\n        had.then", "        had.then")],
+        patches: &[(PROPOSER, "self.stage = Stage::Idle;", "")],
         by: MODEL,
     },
     Mutant {
@@ -107,18 +142,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "voters-answer-a-candidate-with-another-lease",
         checks: &["CE1", "E3"],
-        patches: &[(
-            VOTING,
-            "round.max(ended) > credible || voters != self.electorate.digest",
-            "round.max(ended) > credible || voters == 0",
-        )],
+        patches: &[(VOTING, "voters == self.electorate.digest", "voters != 0")],
         by: By::Scenario("election::rosters::voters_with_another_lease_grant_none"),
     },
     Mutant {
         name: "a-refused-candidate-unseats-the-leader",
         checks: &["CE3", "E6"],
         patches: &[
-            (ACCEPTOR, "if granted && step != Step::PreVote {", "if !is_late && step != Step::PreVote {"),
+            (ACCEPTOR, "if granted && step != Step::PreVote &&", "if !is_late && step != Step::PreVote &&"),
             (
                 PROPOSER,
                 "if ended.is_none() { Stage::PreVote } else { self.prepare(now) }",
@@ -144,7 +175,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "priorities-do-not-count",
         checks: &["CE3"],
-        patches: &[(ELECTION, "let rank = (candidacy.priority, id);", "let rank = (own.0, id);")],
+        patches: &[(
+            ELECTION,
+            "is_demoted(id), candidacy.priority, id)",
+            "is_demoted(id), candidacy.priority & 0, id)",
+        )],
         by: By::ElectionSweep,
     },
     Mutant {

@@ -52,14 +52,6 @@ impl Lan {
             self.command(id, command);
         }
     }
-
-    /// The next boot of node 1, with the latest content of its disk.
-    fn boot_from_disk(&self) -> Boot {
-        let mut boot = boot(1, self.now.as_nanos());
-        let latest = |slot| self.stored.iter().rfind(|(id, of, ..)| (*id, *of) == (1, slot));
-        boot.restore(|slot| latest(slot).map(|(.., bytes)| bytes.clone()));
-        boot
-    }
 }
 
 /// Returns another name that shares the counter of `name`.
@@ -242,7 +234,7 @@ fn a_node_that_has_joined_or_restored_a_roster_or_a_ballot_is_not_new() {
     let mut lan = sole_voter();
     assert_eq!(lan.refused(1, Command::NewCluster), Rejected::NotNew);
     for slot in [Slot::Roster, Slot::Ballot] {
-        let mut boot = lan.boot_from_disk();
+        let mut boot = lan.boot_from_disk(1);
         boot.restored.retain(|(other, _)| *other == slot);
         lan.nodes.insert(1, Node::new(boot, durable(), lan.now).expect("a valid disk"));
         assert_eq!(lan.refused(1, Command::NewCluster), Rejected::NotNew, "{slot:?}");
@@ -271,7 +263,7 @@ fn leave(lan: &mut Lan) {
 }
 
 fn restart(lan: &mut Lan) {
-    lan.start_named(lan.boot_from_disk(), &durable(), 1, None);
+    lan.start_named(lan.boot_from_disk(1), &durable(), 1, None);
 }
 
 // Rule E25.
@@ -331,4 +323,64 @@ fn a_clone_of_a_sole_voter_does_not_use_the_saved_summary() {
     restart(&mut lan);
     lan.event(1, Event::Seed([7; 32]));
     assert!(lan.millis_to_lock(1, "x") > FULL_WAIT);
+}
+
+// Rule E25.
+#[test]
+fn a_saved_summary_is_valid_for_a_stop_of_zero_to_five_leases() {
+    for (clock_step, is_valid) in [(-2, false), (22, true), (24, false)] {
+        let mut lan = sole_voter();
+        lan.run(2_000);
+        leave(&mut lan);
+
+        let mut boot = lan.boot_from_disk(1);
+        boot.epoch = boot.epoch.saturating_add_signed(clock_step * 1_000_000_000);
+        lan.start_named(boot, &durable(), 1, None);
+        assert_eq!(lan.millis_to_lock(1, "x") < FULL_WAIT, is_valid, "{clock_step} s");
+    }
+}
+
+// Rule E25.
+#[test]
+fn a_saved_summary_without_a_time_causes_the_full_wait() {
+    let mut lan = sole_voter();
+    leave(&mut lan);
+
+    // Version 0.1.2 wrote neither the format nor the time.
+    let (.., bytes) = lan.stored.iter_mut().rfind(|write| write.1 == Slot::Locks).expect("it was stored");
+    bytes.drain(32..40);
+    bytes.drain(..8);
+    restart(&mut lan);
+    assert!(lan.millis_to_lock(1, "x") > FULL_WAIT);
+}
+
+// Rule E28.
+#[test]
+fn a_leave_shortens_a_reservation_unless_a_forwarded_request_has_made_it() {
+    for (is_forwarded, wait) in [(false, 5_000..7_000), (true, 19_000..22_000)] {
+        let mut lan = group();
+        if is_forwarded {
+            lan.broken.push((4, lan.lease_owner()));
+        }
+        lan.millis_to_lock(4, "x");
+
+        lan.command(4, Command::Leave { within: Duration::ZERO });
+        let took = lan.millis_to_lock(1, "x");
+        assert!(wait.contains(&took), "{took} ms");
+    }
+}
+
+// Rule E28.
+#[test]
+fn a_rejoin_takes_a_new_boot_in_the_same_epoch() {
+    let mut lan = group();
+    let before = lan.nodes[&4].clone();
+    lan.command(4, LEAVE);
+    lan.run(1_000);
+    lan.command(4, Command::Join { seeds: Vec::new() });
+    lan.run(3_000);
+    lan.millis_to_lock(4, "x");
+
+    assert_ne!(lan.nodes[&4].boot(), before.boot());
+    assert_eq!(lan.nodes[&4].incarnation().epoch, before.incarnation().epoch);
 }

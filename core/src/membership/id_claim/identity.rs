@@ -161,6 +161,8 @@ pub(in crate::membership) struct Identity {
     is_provisional: bool,
     /// The epoch at the start of the process. It does not move with jumps, so that forged epochs do not add up (rule A3).
     first_epoch: u64,
+    /// The first incarnation after the latest rejoin. Earlier ones have another boot.
+    rejoined: Incarnation,
     doubt: Option<IdChallenge>,
     self_ask: Option<SelfAsk>,
     /// The oldest is the first.
@@ -175,6 +177,7 @@ impl Identity {
             rank: Rank { seniority: epoch, draws: 0, boot },
             is_provisional: true,
             first_epoch: epoch,
+            rejoined: Incarnation::NONE,
             doubt: None,
             self_ask: None,
             duplicates: SmallVec::new(),
@@ -215,9 +218,10 @@ impl Identity {
         self.rank.seniority != before
     }
 
-    /// Becomes a new process, for a rejoin after another process had the id.
+    /// Takes a new boot for a rejoin. The seniority stays.
     pub(in crate::membership) fn renew(&mut self, boot: u64) {
-        self.rank = Rank { seniority: self.incarnation.epoch, draws: 0, boot };
+        self.rejoined = self.incarnation;
+        self.rank.boot = boot;
         self.end_questions();
     }
 
@@ -284,7 +288,7 @@ impl Identity {
                 Reaction::Nothing
             };
         }
-        if incarnation.epoch < self.incarnation.epoch {
+        if incarnation.epoch < self.incarnation.epoch || incarnation < self.rejoined {
             return Reaction::Nothing;
         }
         // A process that is considered gone is not challenged. If it is still running, it challenges this

@@ -1,0 +1,82 @@
+//! The ballot: the upper bound on a voter's promises that is stored on its disk (rule E5).
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::boot::Boot;
+use crate::base::id::Slot;
+use crate::base::limits::LOCK_TOKENS;
+use crate::base::time::nanos;
+use crate::context::Ctx;
+use crate::error::ConfigError;
+
+/// A restored ballot must be below this bound, which leaves room for later rounds (rule A3). Rounds start
+/// above the epoch, so the bound is well above the greatest epoch, 2⁶³.
+const BALLOT_END: u64 = 3 << 62;
+
+/// The maximum number of unconfirmed writes that are remembered.
+const WRITES_MAX: usize = 16;
+
+/// The stored bound, and the writes that raise it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Ballot {
+    /// Rounds below this one may be promised.
+    durable: u64,
+    /// The serial number and the bound of each unconfirmed write, oldest first.
+    writes: Vec<(u64, u64)>,
+    serial: u64,
+}
+
+/// Returns how far a write reaches beyond its round, so that a contested election needs no further write.
+///
+/// Rounds are nanoseconds, and a restart skips the unused ones. A margin well below the abstention after a
+/// restart keeps tokens from running ahead of the wall clock, which orders them after a loss of all disks.
+pub(super) fn margin(lease: Duration) -> u64 {
+    nanos(lease / 2).min(4 * LOCK_TOKENS)
+}
+
+impl Ballot {
+    pub(super) fn restore(boot: &Boot) -> Result<Self, ConfigError> {
+        let Some((slot, bytes)) = boot.restored.iter().find(|(slot, _)| *slot == Slot::Ballot) else {
+            return Ok(Self::default());
+        };
+
+        match bytes.as_slice().try_into().map(u64::from_le_bytes) {
+            Ok(durable) if durable < BALLOT_END => Ok(Self { durable, ..Self::default() }),
+            _ => Err(ConfigError::Restored { slot: *slot }),
+        }
+    }
+
+    pub(super) const fn covers(&self, round: u64) -> bool {
+        round < self.durable
+    }
+
+    /// Returns the bound of the latest write, whether or not it is confirmed, or 0 if there was none.
+    pub(super) fn written(&self) -> u64 {
+        self.writes.last().map_or(self.durable, |(_, bound)| *bound)
+    }
+
+    /// Starts a write that covers `round`, unless an earlier write does.
+    pub(super) fn cover(&mut self, round: u64, margin: u64, cx: &mut Ctx<'_>) {
+        if round < self.written() {
+            return;
+        }
+
+        // The oldest writes complete first, so the previous one is the least useful.
+        self.writes.truncate(WRITES_MAX - 1);
+        let bound = round + margin.max(1);
+        self.serial += 1;
+        self.writes.push((self.serial, bound));
+        cx.out.store(Slot::Ballot, self.serial, &bound.to_le_bytes());
+    }
+
+    /// Handles a confirmation. Bounds only rise, so a write counts even if a later one is in flight.
+    pub(super) fn on_stored(&mut self, serial: u64) {
+        if let Some(index) = self.writes.iter().position(|(written, _)| *written == serial) {
+            self.durable = self.writes[index].1;
+            self.writes.drain(..=index);
+        }
+    }
+}

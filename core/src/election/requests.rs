@@ -1,0 +1,333 @@
+//! The candidate's and the leader's side of the lease messages: it sends requests and counts their votes.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::acceptor::{Ask, Owner, Vote};
+use super::proposer::{Progress, Stage};
+use super::summary::{Inherited, Publisher};
+use super::voting::{Incoming, with_trailer};
+use super::{Election, Timer};
+use crate::api::boot::EPOCH_CREDIBLE;
+use crate::base::id::NodeId;
+use crate::base::time::{Time, nanos};
+use crate::context::Ctx;
+use crate::membership::{Attempt, Peers};
+use crate::reconcile::Partner;
+use crate::wire::{Election as Kinds, LeaseAsk, LeaseTrailer, LockSummary, Step};
+
+/// Everything that a ticket fixes. A vote does not show which transmission it responds to, so all
+/// transmissions must be identical (rule E4).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Outgoing {
+    ask: Ask,
+    owner: Owner,
+    /// The successor that a release names.
+    successor: NodeId,
+    /// The voters, each with its cookie.
+    voters: Vec<(NodeId, u64)>,
+    majority: usize,
+    digest: u64,
+    summary: Vec<u8>,
+}
+
+impl Outgoing {
+    fn message(&self) -> Kinds {
+        let Ask { step, ticket, round, ended, term } = self.ask;
+
+        // Earlier releases read this field only in a release, and grant the whole lease (rule E26).
+        let heir = term.map_or(self.successor, |term| NodeId(nanos(term)));
+        Kinds::LeaseAsk(LeaseAsk {
+            step,
+            ticket,
+            round,
+            boot: self.owner.boot,
+            voters: self.digest,
+            heir,
+            ended,
+        })
+    }
+
+    fn trailer(&self, cookie: u64) -> Option<LeaseTrailer<'_>> {
+        (!self.summary.is_empty()).then_some(LeaseTrailer { cookie, summary: &self.summary })
+    }
+
+    fn cookie(&self, voter: NodeId) -> Option<u64> {
+        self.voters.iter().find(|(id, _)| *id == voter).map(|(_, cookie)| *cookie)
+    }
+}
+
+/// Returns the time after which a vote is probably lost.
+fn response_timeout(peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
+    peers.timeout().unwrap_or(cx.config.membership.probe_timeout) * 2
+}
+
+impl Election {
+    /// Takes the summary that this node's lease has inherited from its predecessors.
+    pub(crate) const fn take_inherited(&mut self) -> Option<Inherited> {
+        self.inherited.take()
+    }
+
+    /// Sets the summary for the following renewals of this node's lease.
+    pub(crate) fn set_summary(&mut self, version: u64, summary: &LockSummary) {
+        self.publisher.set(version, summary.encode());
+    }
+
+    /// Renews the lease early if the voters are missing the latest summary. Returns the latest version that a
+    /// majority has granted.
+    pub(crate) fn publish_summary(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> u64 {
+        while self.publisher.is_due() && self.proposer.leads(cx.now).is_some() {
+            self.renew(self.next_term(peers, cx), peers, cx);
+        }
+        self.publisher.acknowledged()
+    }
+
+    /// Sends a new renewal, if this node leads.
+    pub(super) fn renew(&mut self, term: Option<Duration>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if let Some(ask) = self.proposer.renew(term, cx.now) {
+            self.begin_step(ask, peers, cx);
+        }
+    }
+
+    /// Returns the term for a new renewal, or `None` for the whole lease (rule E26).
+    pub(super) fn next_term(&self, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<Duration> {
+        let term = self.term.next(cx.extended.election.lease_term?, response_timeout(peers, cx), cx.now);
+
+        // A short term is useless unless the other voters can elect a successor.
+        let is_replaceable = self.electorate.voters.len() > self.electorate.majority;
+        (is_replaceable && term < cx.config.election.lease).then_some(term)
+    }
+
+    /// Sends a request that is not a retry.
+    pub(super) fn begin_step(&mut self, ask: Ask, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.retries = 0;
+        if matches!(self.proposer.stage, Stage::Propose(_)) {
+            self.publisher = Publisher::default();
+        }
+
+        // A step that follows a forwarded vote needs the same detours.
+        self.send(ask, Attempt::retry_if(cx.forwarded.is_some()), peers, cx);
+    }
+
+    /// Repeats the current request, or renews the lease.
+    pub(super) fn on_ask_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if self.proposer.stage == Stage::Idle {
+            return;
+        }
+
+        // Nothing can be lost between a sole voter and its disk, and a new round would need another write.
+        if self.is_sole_voter() && !self.waiting.is_empty() {
+            return self.deadlines.arm(Timer::Ask, cx.now + cx.config.election.patience, cx.now);
+        }
+
+        let responses = self.proposer.open.last().map(|latest| latest.granted.len() + latest.refused.len());
+        let attempt = Attempt::retry_if(responses.is_some_and(|count| count < self.electorate.voters.len()));
+        self.retries = if responses.is_some() { self.retries.saturating_add(1) } else { 0 };
+
+        let term = self.next_term(peers, cx);
+        let Some(ask) = self.proposer.ask_again(term, cx.config.election.lease, cx.now) else {
+            return self.on_attempt_failed(peers, cx);
+        };
+
+        // Voters that do not have the new roster yet respond only to the last renewal under the previous one.
+        let previous = self.outgoing.iter().rfind(|request| request.digest != self.electorate.digest);
+        if let Some(previous) = previous.filter(|it| self.proposer.request(it.ask.ticket).is_some()).cloned()
+        {
+            self.transmit(&previous, attempt, peers, cx);
+        }
+        self.send(ask, attempt, peers, cx);
+    }
+
+    /// Ends the lease or the attempt, and notifies the voters if they may have granted the lease (rule E16).
+    pub(super) fn release(
+        &mut self,
+        successor: NodeId,
+        attempt: Attempt,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        // Only a process that is leading may send a summary (rule E24).
+        if self.proposer.leads(cx.now).is_none() {
+            self.publisher = Publisher::default();
+        }
+
+        self.deadlines.cancel(Timer::Ask);
+        self.deadlines.cancel(Timer::End);
+        if let Some(ask) = self.proposer.stop() {
+            let request = Outgoing { successor, ..self.compose(ask, peers) };
+            self.transmit(&request, attempt, peers, cx);
+        }
+        self.publish(0, cx);
+    }
+
+    /// Releases a lease that has expired. The voters may have granted renewals whose votes were lost, and would
+    /// otherwise refuse other candidates for another lease.
+    pub(super) fn release_expired(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if matches!(self.proposer.stage, Stage::Lead(until) if until <= cx.now) {
+            self.term.measure(cx.now, cx.config.election.lease, cx.now);
+
+            // This node may be in a minority, so it lets no successor skip the pre-vote.
+            self.release(NodeId::NOBODY, Attempt::Retry, peers, cx);
+        }
+    }
+
+    /// Sends an open request for the first time or again, and sets the timer for its retry.
+    fn send(&mut self, ask: Ask, attempt: Attempt, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.outgoing.retain(|request| self.proposer.request(request.ask.ticket).is_some());
+        let known = self.outgoing.iter().find(|request| request.ask.ticket == ask.ticket).cloned();
+        let request = known.unwrap_or_else(|| {
+            let request = self.compose(ask, peers);
+            self.outgoing.push(request.clone());
+            request
+        });
+
+        let delay = self.retry_delay(ask, peers, cx);
+        self.deadlines.arm(Timer::Ask, cx.now + delay, cx.now);
+        self.transmit(&request, attempt, peers, cx);
+    }
+
+    /// Fixes the content of a new ticket.
+    fn compose(&mut self, ask: Ask, peers: Peers<'_>) -> Outgoing {
+        let is_renewal = matches!(self.proposer.stage, Stage::Lead(_));
+        if is_renewal {
+            self.publisher.on_sent(ask.ticket);
+        }
+
+        let has_summary = is_renewal || ask.step == Step::Release;
+        Outgoing {
+            ask,
+            owner: Owner { id: self.me, boot: peers.boot() },
+            successor: NodeId::NOBODY,
+            voters: self.electorate.voters.iter().map(|id| (*id, self.publisher.cookie(*id))).collect(),
+            majority: self.electorate.majority,
+            digest: self.electorate.digest,
+            summary: if has_summary { self.publisher.summary().to_vec() } else { Vec::new() },
+        }
+    }
+
+    /// Returns the time until the next retry, which doubles up to a limit.
+    fn retry_delay(&mut self, ask: Ask, peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
+        let settings = &cx.config.election;
+        let term = ask.term.unwrap_or(settings.lease);
+        let first = response_timeout(peers, cx).clamp(settings.patience.min(term / 64), term / 4);
+
+        // A pre-vote has no deadline. The other requests need enough attempts to survive heavy loss.
+        let limit = match ask.step {
+            Step::PreVote => settings.patience * (2 + self.above),
+            Step::Prepare | Step::Propose | Step::Release => term / 16,
+        };
+        let delay = (first * (1 << self.retries.min(16))).min(limit.max(first));
+        delay - self.rng.jitter(delay / 4)
+    }
+
+    /// Sends a request to those of its voters that have not granted it, including this node.
+    fn transmit(&mut self, request: &Outgoing, attempt: Attempt, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let open = self.proposer.request(request.ask.ticket);
+        let has_granted = |id| open.is_some_and(|open| open.granted.contains(&id));
+
+        for &(id, cookie) in &request.voters {
+            // A leader that cannot receive may have marked the voters down.
+            let is_release = request.ask.step == Step::Release && id != self.me && !peers.has_left(id);
+            let addr = peers.receiver(id).or_else(|| if is_release { peers.addr(id) } else { None });
+            if !has_granted(id)
+                && let Some(addr) = addr
+            {
+                let message = with_trailer(request.message(), request.trailer(cookie));
+                peers.send(Partner { id, addr }, &message, attempt, &mut self.rng, cx);
+            }
+        }
+
+        // The local vote comes last, because it can complete this step and start the next.
+        if !has_granted(self.me) && request.digest == self.electorate.digest {
+            let trailer = request.cookie(self.me).and_then(|cookie| request.trailer(cookie));
+            let local = Incoming { from: None, owner: request.owner, ask: request.ask, is_forwarded: false };
+            self.vote(local, trailer.unwrap_or_default(), peers, cx);
+        }
+    }
+
+    /// Counts a vote for its own ticket, among the voters of that ticket.
+    pub(super) fn on_vote(
+        &mut self,
+        from: NodeId,
+        vote: Vote,
+        trailer: LeaseTrailer<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        // These are useful even if the request has its majority already.
+        if self.electorate.has(from) {
+            self.proposer.hear(vote.promised);
+            self.publisher.on_cookie(from, trailer.cookie);
+        }
+
+        let is_its_request = |it: &&Outgoing| it.ask.ticket == vote.ticket && it.cookie(from).is_some();
+        let Some(&Outgoing { majority, .. }) = self.outgoing.iter().find(is_its_request) else { return };
+        let Some(sent) = self.proposer.request(vote.ticket).map(|request| request.sent) else { return };
+
+        let stage = self.proposer.stage;
+        if matches!(stage, Stage::Prepare(_)) && vote.granted {
+            self.promises.add(vote.ticket, sent, trailer);
+        }
+        // All disks may have been lost. Then only the wall clock is above the earlier tokens (rule E5).
+        if stage == Stage::PreVote && vote.granted && cx.config.election.durable && !self.has_ballot() {
+            self.proposer.hear(self.wall_clock.at(cx.now).min(EPOCH_CREDIBLE - 1));
+        }
+
+        match self.proposer.on_vote(from, vote, majority, cx.config.election.lease, cx.now) {
+            Progress::Ask(ask) => self.begin_step(ask, peers, cx),
+            Progress::Won { sent, term } => {
+                self.on_granted(stage, vote.ticket, sent, cx);
+                self.keep_leading(sent, term, peers, cx);
+            }
+            Progress::None => self.wait_for_voters(vote.ticket, majority, cx),
+        }
+    }
+
+    /// Updates the summary after the majority for an election or a renewal. `before` is the previous stage.
+    fn on_granted(&mut self, before: Stage, ticket: u64, sent: Time, cx: &Ctx<'_>) {
+        let lease = cx.config.election.lease;
+        if matches!(before, Stage::Propose(_)) {
+            self.inherited = self.promises.take(lease, cx.now);
+        } else {
+            self.term.measure(sent, lease, cx.now);
+            self.publisher.on_granted(ticket, sent, lease, cx.now);
+        }
+    }
+
+    /// Sets the timers of a lease that was won or extended, and publishes its token.
+    fn keep_leading(&mut self, sent: Time, term: Option<Duration>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Stage::Lead(until) = self.proposer.stage else { return };
+        let lease = cx.config.election.lease;
+        self.deadlines.arm(Timer::End, until, cx.now);
+
+        // A later renewal that is in flight keeps its retry timer.
+        let due = self.term.on_granted(sent, term, lease);
+        if self.proposer.open.is_empty() {
+            self.deadlines.arm(Timer::Ask, due, cx.now);
+        }
+
+        self.schedule.on_leader(Owner { id: self.me, boot: peers.boot() }, lease, cx.now);
+        self.deadlines.cancel(Timer::Stand);
+        self.publish(self.proposer.round, cx);
+    }
+
+    /// Moves the retry to the time at which a majority can agree, if the refusals show that time (rule E6).
+    fn wait_for_voters(&mut self, ticket: u64, majority: usize, cx: &Ctx<'_>) {
+        let wait = self.proposer.request(ticket).and_then(|request| request.free_in(majority));
+        let Some(wait) = wait.filter(|wait| !wait.is_zero()) else { return };
+
+        let retry_at = cx.now + wait + cx.config.election.patience * self.above;
+        let has_all_votes = self.proposer.request(ticket).is_some_and(|request| {
+            request.granted.len() + request.refused.len() == self.electorate.voters.len()
+        });
+        if has_all_votes && self.proposer.stage == Stage::PreVote {
+            self.retries = 0;
+            self.deadlines.arm(Timer::Ask, retry_at, cx.now);
+        } else {
+            // A missing vote may only have been lost, and the later stages have a deadline.
+            self.deadlines.arm_by(Timer::Ask, retry_at, cx.now);
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! When a voter stands for the lease (rules E6 and E27).
+//!
+//! Candidates that stand concurrently outbid each other. They therefore stand in the order of their ranks, and
+//! defer to a candidate that is further along. Every deferral is bounded, and none affects safety.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::acceptor::{Ask, Owner};
+use super::proposer::Stage;
+use super::{Election, Others, Timer};
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::context::Ctx;
+use crate::membership::{Attempt, Peers};
+use crate::wire::Step;
+
+/// For how many leases a leader that has failed ranks below the other candidates.
+const DEMOTION_LEASES: u32 = 6;
+
+/// What a voter remembers to choose the time at which it stands.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Schedule {
+    /// Whether this node may request the lease.
+    may_lead: bool,
+    /// Until this time, another member is expected to have or to win the lease.
+    defers_until: Time,
+    /// The latest round whose Prepare has postponed this node's attempt.
+    deferred_round: u64,
+    /// A pre-vote does not postpone this node's attempt before this time.
+    yields_from: Time,
+    /// The number of attempts that have failed since there was a leader.
+    failures: u32,
+    /// The recent leaders that have not handed over their lease, each with the time of its last request.
+    leaders: Vec<(Owner, Time)>,
+}
+
+impl Schedule {
+    /// Whether a member ranks last, because an election means that it has failed as the leader.
+    pub(super) fn is_demoted(&self, id: NodeId) -> bool {
+        self.leaders.iter().any(|(leader, _)| leader.id == id)
+    }
+
+    /// Notes that a process has won or renewed the lease.
+    pub(super) fn on_leader(&mut self, owner: Owner, lease: Duration, now: Time) {
+        self.failures = 0;
+        self.yields_from = now;
+        self.defers_until = now;
+        self.leaders.retain(|(leader, seen)| leader.id != owner.id && now < *seen + lease * DEMOTION_LEASES);
+        self.leaders.push((owner, now));
+    }
+
+    /// Prevents further attempts until the view is evaluated again.
+    pub(super) fn on_gave_up(&mut self, me: NodeId) {
+        self.may_lead = false;
+        self.on_handover(me);
+    }
+
+    pub(super) fn on_handover(&mut self, id: NodeId) {
+        self.leaders.retain(|(leader, _)| leader.id != id);
+    }
+
+    /// Returns how long this voter refuses the pre-vote of a candidate that has crashed as the leader. The
+    /// candidate's new process does not know that it ranks last.
+    pub(super) fn penalty(&self, candidate: Owner, lease: Duration, now: Time) -> Duration {
+        let has_crashed =
+            self.leaders.iter().any(|(leader, _)| leader.id == candidate.id && *leader != candidate);
+        match self.leaders.last() {
+            Some((_, seen)) if has_crashed && self.may_lead => (*seen + lease * 2).since(now),
+            _ => Duration::ZERO,
+        }
+    }
+}
+
+impl Election {
+    /// Schedules an attempt after a change of the view.
+    pub(super) fn follow_lease(
+        &mut self,
+        may_lead: bool,
+        others: &Others,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        self.schedule.may_lead = may_lead;
+        if !may_lead {
+            return self.give_up(peers, cx);
+        }
+        if self.proposer.leads(cx.now).is_some() {
+            return;
+        }
+
+        // A sole voter that knows the past has no other candidate to wait for.
+        let settings = &cx.config.election;
+        let is_alone = self.is_sole_voter() && !self.keeper.summary().is_empty();
+        let patience = settings.patience / if is_alone { 16 } else { 1 };
+
+        // A leader's record can outlast its lease by a long suspicion timeout, so only renewals postpone an
+        // attempt for longer than one lease.
+        let wait = match others.leader {
+            Some(_) => settings.grant(),
+            None => patience + self.rng.jitter(patience / 4),
+        };
+        let free = self.schedule.defers_until.max(cx.now + wait);
+        self.deadlines.arm_by(Timer::Stand, free + patience * self.above, cx.now);
+    }
+
+    pub(super) fn on_stand_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        match self.proposer.stage {
+            Stage::Idle => self.stand(None, peers, cx),
+            // The view has changed, so a voter may have returned.
+            Stage::PreVote => self.on_ask_due(peers, cx),
+            Stage::Prepare(_) | Stage::Propose(_) | Stage::Lead(_) => {}
+        }
+    }
+
+    fn stand(&mut self, ended: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let ask = self.proposer.stand(ended, cx.now);
+        self.begin_step(ask, peers, cx);
+    }
+
+    /// Ends an attempt that was outbid or has expired, and schedules the next one with a backoff.
+    pub(super) fn on_attempt_failed(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.release(NodeId::NOBODY, Attempt::Retry, peers, cx);
+
+        // The usual cause of a first failure is the higher round of a restarted voter, and not a rival.
+        let settings = &cx.config.election;
+        let factor = (1 << self.schedule.failures.min(16)) - 1;
+        let backoff = (settings.patience * factor).min(settings.lease) / 2;
+        self.schedule.failures = self.schedule.failures.saturating_add(1);
+
+        self.schedule.yields_from = cx.now;
+        self.schedule.defers_until = cx.now + backoff + self.rng.jitter(backoff);
+        self.deadlines.arm(Timer::Stand, self.schedule.defers_until, cx.now);
+    }
+
+    /// Postpones this node's attempt because of another member's request, if that member is likely to lead.
+    pub(super) fn defer_to(
+        &mut self,
+        owner: Owner,
+        ask: Ask,
+        is_granted: bool,
+        peers: Peers<'_>,
+        cx: &Ctx<'_>,
+    ) {
+        let settings = &cx.config.election;
+        match ask.step {
+            // A candidate that cannot receive repeats its pre-vote forever, so this happens once per lease.
+            Step::PreVote if is_granted && self.may_yield_to(owner.id, peers, cx.now) => {
+                self.schedule.yields_from = cx.now + settings.lease;
+                self.defer_until(self.schedule.defers_until.max(cx.now), peers, cx);
+            }
+            // The candidate may have to wait for the disks of other voters.
+            Step::Prepare if is_granted && ask.round > self.schedule.deferred_round => {
+                self.schedule.deferred_round = ask.round;
+                self.defer_until(cx.now + settings.lease / 2, peers, cx);
+            }
+            // The other voters probably grant this lease, even if this one cannot.
+            Step::Propose if ask.round >= self.acceptor.ended_below => {
+                self.schedule.on_leader(owner, settings.lease, cx.now);
+                self.defer_until(cx.now + settings.grant_for(ask.term), peers, cx);
+            }
+            Step::PreVote | Step::Prepare | Step::Propose | Step::Release => {}
+        }
+    }
+
+    fn may_yield_to(&self, id: NodeId, peers: Peers<'_>, now: Time) -> bool {
+        let own = self.rank(self.me, self.own);
+        matches!(self.proposer.stage, Stage::Idle | Stage::PreVote)
+            && now >= self.schedule.yields_from
+            && peers.candidate(id).is_some_and(|(_, _, candidacy)| self.rank(id, candidacy) > own)
+    }
+
+    /// Abandons an attempt that has proposed nothing yet, and stands at `free`, after the higher candidates.
+    pub(super) fn defer_until(&mut self, free: Time, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let free = free.max(self.acceptor.granted_until(cx.now).unwrap_or(free));
+        self.schedule.defers_until = free;
+        if !self.schedule.may_lead || matches!(self.proposer.stage, Stage::Propose(_) | Stage::Lead(_)) {
+            return;
+        }
+
+        self.proposer.stop();
+        self.deadlines.cancel(Timer::Ask);
+        self.above = self.others(peers, cx.config).above;
+        self.deadlines.arm(Timer::Stand, free + cx.config.election.patience * self.above, cx.now);
+    }
+
+    /// Handles the first copy of another member's release, which may name a successor (rule E16).
+    pub(super) fn on_released(
+        &mut self,
+        leader: NodeId,
+        round: u64,
+        successor: NodeId,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        if successor != NodeId::NOBODY {
+            self.schedule.on_handover(leader);
+        }
+
+        // A late release must not disturb the next election or the next leader.
+        let is_free = matches!(self.proposer.stage, Stage::Idle | Stage::PreVote)
+            && self.acceptor.granted_until(cx.now).is_none();
+        if !is_free {
+            return;
+        }
+
+        let has_rival = self.schedule.deferred_round > round;
+        if successor == self.me && self.own.stands {
+            self.stand(Some(round), peers, cx);
+        } else if successor != NodeId::NOBODY || has_rival {
+            self.defer_until(cx.now + cx.config.election.patience, peers, cx);
+        } else if self.proposer.stage == Stage::Idle {
+            self.defer_until(cx.now, peers, cx);
+        } else {
+            self.deadlines.arm_by(Timer::Ask, cx.now, cx.now);
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! Elections with slow disks, long round trips, short terms and failing leaders.
+
+use core::time::Duration;
+
+use super::{config, voters};
+use crate::api::command::Command;
+use crate::api::event::Event;
+use crate::base::id::Slot;
+use crate::config::{Config, ElectionMode};
+use crate::lan::{Lan, boot};
+use crate::readiness::Readiness;
+use crate::wire::Kind;
+
+const TERM: Duration = Duration::from_secs(1);
+
+fn durable() -> Config {
+    let mut config = config(ElectionMode::Lease);
+    config.election.durable = true;
+    config
+}
+
+/// Voters with disks, of which the last one leads.
+fn cluster(size: u64, term: Option<Duration>) -> Lan {
+    let mut lan = Lan::new(0);
+    lan.confirms_ballots = true;
+    lan.extended.election.lease_term = term;
+    for id in 1..=size {
+        lan.start(boot(id, 1), &durable());
+    }
+
+    lan.run(4_000);
+    lan.command(1, Command::ChangeRoster(voters(1..=size)));
+    lan.run(8_000);
+    assert_eq!(lan.leader().0, size);
+    lan
+}
+
+impl Lan {
+    fn restart_voter(&mut self, id: u64) {
+        self.start_with_seeds(id, self.boot_from_disk(id), &durable(), &[1, 2, 3]);
+    }
+
+    /// Runs until there is a leader with a token above `previous`, and returns its id and its token.
+    #[track_caller]
+    fn next_leader(&mut self, previous: u64, within: Duration) -> (u64, u64) {
+        let deadline = self.now + within;
+        while self.now <= deadline {
+            if let [(id, token)] = self.leaders()[..]
+                && token != previous
+            {
+                assert!(token > previous, "the token has fallen from {previous} to {token}");
+                return (id, token);
+            }
+            self.run(20);
+        }
+        panic!("no new leader within {within:?}");
+    }
+
+    /// Crashes the leader, and returns its token.
+    fn crash_leader(&mut self) -> u64 {
+        let (id, token) = self.leaders()[0];
+        self.nodes.remove(&id);
+        token
+    }
+}
+
+/// The time in which a crashed leader must be replaced on a fast network.
+fn failover() -> Duration {
+    durable().election.grant() + durable().election.patience
+}
+
+// Rule E5.
+#[test]
+fn slow_disks_delay_a_failover_by_one_write() {
+    for (size, millis) in [(3, 1_000), (3, 2_400), (5, 500), (5, 2_000), (3, 8_000)] {
+        let mut lan = cluster(size, None);
+        lan.restart_voter(1);
+        lan.run(7_000);
+
+        lan.ballot_delay = Duration::from_millis(millis);
+        let token = lan.crash_leader();
+        lan.next_leader(token, failover() + lan.ballot_delay);
+    }
+}
+
+// Rule E4.
+#[test]
+fn a_leader_keeps_its_lease_when_the_round_trip_rises() {
+    for millis in [200, 500, 1_000] {
+        let mut lan = cluster(3, None);
+        let leaders = lan.leaders();
+
+        lan.delay = Duration::from_millis(millis);
+        lan.run(20_000);
+        assert_eq!(lan.leaders(), leaders, "with {millis} ms each way");
+    }
+}
+
+// Rule E27.
+#[test]
+fn candidates_on_slow_links_need_one_attempt() {
+    for (size, millis) in [(3, 200), (3, 450), (5, 450)] {
+        let mut lan = cluster(size, None);
+        lan.delay = Duration::from_millis(millis);
+        lan.run(5_000);
+
+        // The last renewal arrives, and three round trips follow.
+        let token = lan.crash_leader();
+        lan.next_leader(token, failover() + lan.delay * 7);
+    }
+}
+
+// Rule E16.
+#[test]
+fn a_leader_that_cannot_receive_is_replaced_after_one_lease() {
+    let mut lan = cluster(3, None);
+    lan.deaf = vec![3];
+    lan.next_leader(lan.leader().1, failover());
+}
+
+// Rule E27.
+#[test]
+fn leaders_in_a_crash_loop_lose_to_a_stable_voter() {
+    let mut lan = cluster(3, None);
+    for id in [3, 2] {
+        let token = lan.crash_leader();
+        lan.restart_voter(id);
+        assert_eq!(lan.next_leader(token, failover()).0, id - 1);
+        lan.run(2_000);
+    }
+}
+
+// Rule E29.
+#[test]
+fn a_voter_that_has_promised_a_loser_supports_the_leader_after_one_lease() {
+    let mut lan = cluster(3, None);
+    let leaders = lan.leaders();
+    let voter = lan.nodes.get_mut(&1).expect("it runs");
+    voter.machines.siblings.change().election.acceptor.promised += 1;
+
+    lan.run(6_000);
+    lan.nodes.remove(&2);
+    lan.run(10_000);
+    assert_eq!(lan.leaders(), leaders);
+}
+
+// Rule E26.
+#[test]
+fn a_crashed_leader_is_replaced_after_one_term() {
+    let mut lan = cluster(3, Some(TERM));
+    let token = lan.crash_leader();
+    lan.next_leader(token, TERM + TERM / 10);
+}
+
+// Rule E26.
+#[test]
+fn the_term_grows_after_a_delayed_renewal() {
+    let mut lan = cluster(3, Some(TERM));
+    let leaders = lan.leaders();
+    for outage in [600, 1_800] {
+        lan.lost = vec![Kind::LeaseVote, Kind::Forwarded];
+        lan.run(outage);
+        lan.lost.clear();
+        lan.run(3_000);
+    }
+    assert_eq!(lan.leaders(), leaders);
+}
+
+// Rule E26.
+#[test]
+fn a_short_term_survives_a_roster_that_spreads_slowly() {
+    let mut lan = cluster(3, Some(TERM));
+    let leaders = lan.leaders();
+
+    // The leader first republishes its roster. The first copy of its renewal is lost too.
+    lan.lost = vec![Kind::RosterPart, Kind::Forwarded, Kind::LeaseAsk];
+    lan.refused(3, Command::ChangeRoster(voters(2..=3)));
+    lan.lost.pop();
+    lan.run(2_000);
+
+    lan.lost.clear();
+    lan.run(8_000);
+    assert_eq!(lan.leaders(), leaders);
+}
+
+// Rule E5.
+#[test]
+fn tokens_rise_after_ten_restarts_and_a_wipe_of_all_voters() {
+    for size in [1, 3] {
+        let mut lan = cluster(size, None);
+        lan.run(20_000);
+        let mut token = lan.leader().1;
+        for _ in 0..10 {
+            // A sole voter restarts fastest after a graceful stop.
+            lan.command(1, Command::Leave { within: Duration::ZERO });
+            for id in 1..=size {
+                lan.start_with_seeds(id, lan.boot_from_disk(id), &durable(), &[1]);
+            }
+            token = lan.next_leader(token, failover() * 2).1;
+        }
+
+        for id in 1..=size {
+            lan.start(boot(id, lan.now.as_nanos()), &durable());
+        }
+        lan.run(3_000);
+        lan.command(1, Command::ChangeRoster(voters(1..=size)));
+        lan.next_leader(token, failover());
+    }
+}
+
+// Rule E3.
+#[test]
+fn a_durable_voter_is_not_ready_until_its_first_write_is_confirmed() {
+    let mut lan = cluster(3, None);
+    lan.restart_voter(1);
+    lan.run(7_000);
+    assert_eq!(lan.nodes[&1].readiness(lan.now), Readiness::Unstored(Slot::Epoch));
+
+    let write = lan.stored.iter().rfind(|write| (write.0, write.1) == (1, Slot::Epoch));
+    let serial = write.expect("each start writes its epoch").2;
+    lan.event(1, Event::Stored { slot: Slot::Epoch, serial });
+    assert_eq!(lan.nodes[&1].readiness(lan.now), Readiness::Ready);
+}
+
+// Rule E28.
+#[test]
+fn a_leave_ends_a_lease_unless_a_forwarded_request_has_extended_it() {
+    for is_forwarded in [false, true] {
+        let mut lan = cluster(3, None);
+        if is_forwarded {
+            lan.lost = vec![Kind::LeaseAsk];
+        }
+        lan.run(3_000);
+
+        // The voters learn of the leave, but not of the release.
+        lan.lost = vec![Kind::LeaseAsk, Kind::Forward];
+        lan.command(3, Command::Leave { within: TERM });
+        lan.run(500);
+        let acceptor = &lan.nodes[&1].machines.siblings.get().election.acceptor;
+        assert_eq!(acceptor.granted_until(lan.now).is_some(), is_forwarded);
+    }
+}

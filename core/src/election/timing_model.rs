@@ -1,0 +1,438 @@
+//! An exhaustive check of the rules that depend on time, in combination: terms (rule E26), lapsing promises
+//! (rule E29) and ageing summaries (rule E30).
+//!
+//! It complements `summary_model`, which has roster changes but coarse time. Here a lease has three ticks, time
+//! can pass between any two steps, and elections overlap with each other and with the running lease.
+//!
+//! - There are three voters. Node 0 leads at first, and each of the others may stand once.
+//! - A request reaches its sender and at most one other voter. Some requests also arrive late, or again.
+//! - There is one lock. While it is held, every leader renews it for as long as it leads.
+
+use core::time::Duration;
+use std::vec::Vec;
+
+use stateright::{Checker, HasDiscoveries, Model, Property};
+
+use super::acceptor::{Acceptor, Ask, GrantTimes, Owner, Vote};
+use super::proposer::{Progress, Proposer, Stage};
+use super::summary::{Inherited, Keeper, Promises, Publisher};
+use crate::base::id::NodeId;
+use crate::base::limits::LOCK_TOKENS;
+use crate::base::time::Time;
+use crate::wire::{LeaseTrailer, LockSummary, Step};
+
+const TICK: Duration = Duration::from_secs(1);
+const LEASE: Duration = Duration::from_secs(3);
+
+/// How many steps of each kind are left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Budget {
+    ticks: u8,
+    renewals: u8,
+    late: u8,
+    restarts: u8,
+    elections: u8,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct World {
+    budget: Budget,
+    /// When a promise lapses and when a summary begins to age. Both are one lease in a correct world.
+    lapses_after: Duration,
+    ages_after: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Node {
+    acceptor: Acceptor,
+    keeper: Keeper,
+    candidate: Option<Candidate>,
+    has_stood: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Candidate {
+    proposer: Proposer,
+    promises: Promises,
+    publisher: Publisher,
+    /// The next step of the election, which has not reached a voter yet.
+    next: Option<Ask>,
+    /// Whether its summary counts the lock, and the version of that summary.
+    counts: bool,
+    version: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Request {
+    from: usize,
+    ask: Ask,
+    cookies: [u64; 3],
+    summary: Vec<u8>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct State {
+    now: Time,
+    nodes: [Node; 3],
+    sent: Vec<Request>,
+    is_held: bool,
+    /// The latest time at which a leader could renew the lock.
+    led_until: Time,
+    latest_token: u64,
+    budget: Budget,
+    /// What has happened in the last step.
+    outcome: Option<Outcome>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Outcome {
+    LockOmitted,
+    AgeOverstated,
+    TokenFell,
+    Aged,
+    Lapsed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    Tick,
+    Renew { node: usize, term: Option<Duration>, counts: bool, to: usize },
+    Release { node: usize, to: usize },
+    Stand { node: usize, round: u64, to: usize },
+    Continue { node: usize, to: usize },
+    Deliver { request: usize, to: usize },
+    Restart(usize),
+}
+
+const fn owner(node: usize) -> Owner {
+    Owner { id: NodeId(node as u64 + 1), boot: 1 }
+}
+
+impl Node {
+    fn leads(&self, now: Time) -> bool {
+        self.candidate.as_ref().is_some_and(|candidate| candidate.proposer.leads(now).is_some())
+    }
+}
+
+impl World {
+    /// Sends a request to its sender and to one other voter, or only to the sender if `to` is the sender.
+    fn send(&self, state: &mut State, from: usize, ask: Ask, to: usize) -> Option<()> {
+        let publisher = &state.nodes[from].candidate.as_ref()?.publisher;
+        let cookies = core::array::from_fn(|voter| publisher.cookie(owner(voter).id));
+        let request = Request { from, ask, cookies, summary: publisher.summary().to_vec() };
+
+        self.deliver(state, &request, from);
+        if to != from {
+            self.deliver(state, &request, to);
+        }
+        state.sent.push(request);
+        Some(())
+    }
+
+    /// Lets a voter handle a request, as `voting.rs` does.
+    fn deliver(&self, state: &mut State, request: &Request, to: usize) -> Option<()> {
+        let Request { from, ask, .. } = *request;
+        let now = state.now;
+        let Node { acceptor, keeper, .. } = &mut state.nodes[to];
+
+        let times = GrantTimes { term: ask.term.unwrap_or(LEASE), whole: self.lapses_after };
+        let vote = acceptor.on_ask(owner(from), ask, times, now);
+        let is_granted = vote.is_some_and(|vote| vote.granted);
+        if is_granted && ask.round < acceptor.promised {
+            state.outcome.get_or_insert(Outcome::Lapsed);
+        }
+
+        let cookie = if request.summary.is_empty() { 0 } else { request.cookies[to] };
+        let trailer = LeaseTrailer { cookie, summary: &request.summary };
+        keeper.on_request(
+            owner(from),
+            ask,
+            is_granted || now < acceptor.votes_from,
+            trailer,
+            now + self.ages_after,
+        );
+
+        let keeper = keeper.clone();
+        state.count(from, to, vote?, keeper.trailer(ask.step, is_granted, now).unwrap_or_default())
+    }
+
+    fn apply(&self, state: &mut State, action: Action) -> Option<()> {
+        let now = state.now;
+        match action {
+            Action::Tick => {
+                state.budget.ticks = state.budget.ticks.checked_sub(1)?;
+                state.now = now + TICK;
+                if state.nodes.iter().any(|node| node.leads(now)) {
+                    state.led_until = state.now;
+                }
+            }
+            Action::Renew { node, term, counts, to } => {
+                state.budget.renewals = state.budget.renewals.checked_sub(1)?;
+                let ask = state.renew(node, term, counts)?;
+                self.send(state, node, ask, to)?;
+            }
+            Action::Release { node, to } => {
+                let ask = state.nodes[node].candidate.as_mut()?.proposer.stop()?;
+                self.send(state, node, ask, to)?;
+            }
+            Action::Stand { node, round, to } => {
+                state.budget.elections = state.budget.elections.checked_sub(1)?;
+                let ask = state.stand(node, round);
+                self.send(state, node, ask, to)?;
+            }
+            Action::Continue { node, to } => {
+                let ask = state.nodes[node].candidate.as_mut()?.next.take()?;
+                self.send(state, node, ask, to)?;
+            }
+            Action::Deliver { request, to } => {
+                state.budget.late = state.budget.late.checked_sub(1)?;
+                let request = state.sent[request].clone();
+                self.deliver(state, &request, to);
+            }
+            Action::Restart(node) => {
+                state.budget.restarts = state.budget.restarts.checked_sub(1)?;
+                let node = &mut state.nodes[node];
+                node.acceptor = Acceptor::new(node.acceptor.promised + 1, now + LEASE);
+                node.keeper.reset();
+                node.candidate = None;
+            }
+        }
+        Some(())
+    }
+
+    /// Node 0 leads, and all voters have its summary. Voter 2 may have promised a later round to a loser.
+    fn start(&self, counts: bool, is_contested: bool) -> Option<State> {
+        let acceptor = Acceptor::new(0, Time::ZERO);
+        let node = Node { acceptor, keeper: Keeper::new(0), candidate: None, has_stood: false };
+        let mut state = State {
+            now: Time::ZERO,
+            nodes: [node.clone(), node.clone(), node],
+            sent: Vec::new(),
+            is_held: false,
+            led_until: Time::ZERO,
+            latest_token: 0,
+            budget: Budget { elections: 2, renewals: 3, ..self.budget },
+            outcome: None,
+        };
+
+        if is_contested {
+            self.apply(&mut state, Action::Stand { node: 2, round: 2, to: 2 })?;
+        }
+        self.apply(&mut state, Action::Stand { node: 0, round: 1, to: 1 })?;
+        self.apply(&mut state, Action::Continue { node: 0, to: 1 })?;
+        for _ in 0..3 {
+            let ask = state.renew(0, None, counts)?;
+            self.send(&mut state, 0, ask, 1)?;
+            let request = state.sent.pop()?;
+            self.deliver(&mut state, &request, 2);
+        }
+
+        assert_eq!(state.is_held, counts);
+        state.sent.retain(|request| request.from != 0 || request.ask.step != Step::Prepare);
+        Some(State { budget: self.budget, outcome: None, ..state })
+    }
+}
+
+impl State {
+    fn stand(&mut self, node: usize, round: u64) -> Ask {
+        let mut proposer = Proposer::new((round - 1) * LOCK_TOKENS, 0);
+        let ask = proposer.stand(Some(0), self.now);
+
+        self.nodes[node].has_stood = true;
+        self.nodes[node].candidate = Some(Candidate {
+            proposer,
+            promises: Promises::default(),
+            publisher: Publisher::default(),
+            next: None,
+            counts: false,
+            version: 0,
+        });
+        ask
+    }
+
+    /// Creates a renewal. A leader stops counting the lock only after the lock has ended.
+    fn renew(&mut self, node: usize, term: Option<Duration>, counts: bool) -> Option<Ask> {
+        let leader = self.nodes[node].candidate.as_mut()?;
+        let ask = leader.proposer.renew(term, self.now)?;
+
+        leader.version += u64::from(counts && !leader.counts);
+        leader.counts = counts;
+        self.is_held &= counts;
+
+        let mut summary = LockSummary::default();
+        if counts {
+            summary.add(0, 1, 4);
+        }
+        leader.publisher.set(leader.version, summary.encode());
+        leader.publisher.on_sent(ask.ticket);
+        Some(ask)
+    }
+
+    /// Lets a candidate handle a vote, as `requests.rs` does.
+    fn count(&mut self, node: usize, voter: usize, vote: Vote, trailer: LeaseTrailer<'_>) -> Option<()> {
+        let candidate = self.nodes[node].candidate.as_mut()?;
+        candidate.publisher.on_cookie(owner(voter).id, trailer.cookie);
+
+        let Proposer { stage, round, .. } = candidate.proposer;
+        let sent = candidate.proposer.request(vote.ticket)?.sent;
+        if matches!(stage, Stage::Prepare(_)) && vote.granted {
+            candidate.promises.add(vote.ticket, sent, trailer);
+        }
+
+        match candidate.proposer.on_vote(owner(voter).id, vote, 2, LEASE, self.now) {
+            Progress::None => {}
+            Progress::Ask(ask) => candidate.next = Some(ask),
+            Progress::Won { .. } if matches!(stage, Stage::Propose(_)) => {
+                let inherited = core::mem::take(&mut candidate.promises).take(LEASE, self.now);
+                self.outcome = self.check_election(round, inherited);
+                self.latest_token = round;
+                self.led_until = self.now;
+            }
+            Progress::Won { sent, .. } => {
+                candidate.publisher.on_granted(vote.ticket, sent, LEASE, self.now);
+                self.is_held |= candidate.counts && candidate.publisher.acknowledged() == candidate.version;
+            }
+        }
+        Some(())
+    }
+
+    fn check_election(&self, round: u64, inherited: Option<Inherited>) -> Option<Outcome> {
+        if round <= self.latest_token {
+            return Some(Outcome::TokenFell);
+        }
+
+        let Inherited { summary, age } = inherited?;
+        if self.is_held && summary.counters().next().is_none() {
+            Some(Outcome::LockOmitted)
+        } else if age > self.now.since(self.led_until) {
+            Some(Outcome::AgeOverstated)
+        } else {
+            (!age.is_zero()).then_some(Outcome::Aged)
+        }
+    }
+
+    /// Forgets what has no effect any more, so that states with the same future are equal.
+    fn forget(&mut self) {
+        let now = self.now;
+        for Node { acceptor, candidate, .. } in &mut self.nodes {
+            acceptor.grant.take_if(|grant| grant.until <= now);
+            acceptor.lapses_at = acceptor.lapses_at.max(now);
+            acceptor.votes_from = acceptor.votes_from.max(now);
+
+            candidate.take_if(|candidate| match candidate.proposer.stage {
+                Stage::Idle | Stage::PreVote => true,
+                Stage::Prepare(since) | Stage::Propose(since) => {
+                    now >= since + LEASE || self.budget.late == 0 && candidate.next.is_none()
+                }
+                Stage::Lead(until) => now >= until,
+            });
+            if let Some(Candidate { proposer, .. }) = candidate {
+                proposer.heard = proposer.round;
+                for request in &mut proposer.open {
+                    request.refused.clear();
+                }
+            }
+        }
+
+        if self.budget.late == 0 {
+            self.sent.clear();
+        }
+        self.sent.sort_by_key(|request| (request.from, request.ask));
+    }
+
+    /// Whether another election can still be won.
+    fn has_future(&self) -> bool {
+        let is_standing = |node: &Node| node.candidate.is_some() && !node.leads(self.now);
+        self.budget.elections > 0 || self.nodes.iter().any(is_standing)
+    }
+}
+
+impl Model for World {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        let variants = [(false, false), (false, true), (true, false), (true, true)];
+        variants.map(|(counts, is_contested)| self.start(counts, is_contested).expect("node 0 wins")).into()
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        if !state.has_future() {
+            return;
+        }
+
+        actions.push(Action::Tick);
+        for (node, own) in state.nodes.iter().enumerate() {
+            actions.extend((state.budget.restarts > 0).then_some(Action::Restart(node)));
+            actions.extend((0..state.sent.len()).map(|request| Action::Deliver { request, to: node }));
+
+            for to in 0..3 {
+                if own.leads(state.now) {
+                    actions.push(Action::Release { node, to });
+                    for term in [None, Some(TICK)] {
+                        actions.extend([false, true].map(|counts| Action::Renew { node, term, counts, to }));
+                    }
+                } else if own.candidate.is_some() {
+                    actions.push(Action::Continue { node, to });
+                } else if !own.has_stood {
+                    actions.extend([2, 3].map(|round| Action::Stand { node, round, to }));
+                }
+            }
+        }
+    }
+
+    fn next_state(&self, last: &State, action: Action) -> Option<State> {
+        let mut state = State { outcome: None, ..last.clone() };
+        self.apply(&mut state, action)?;
+        state.forget();
+        Some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always("one leads at a time", |_, state: &State| {
+                state.nodes.iter().filter(|node| node.leads(state.now)).count() <= 1
+            }),
+            Property::always("tokens rise", |_, it: &State| it.outcome != Some(Outcome::TokenFell)),
+            Property::always("a held lock is inherited", |_, it: &State| {
+                it.outcome != Some(Outcome::LockOmitted)
+            }),
+            Property::always("the age is true", |_, it: &State| it.outcome != Some(Outcome::AgeOverstated)),
+            Property::sometimes("a summary ages", |_, it: &State| it.outcome == Some(Outcome::Aged)),
+            Property::sometimes("a promise lapses", |_, it: &State| it.outcome == Some(Outcome::Lapsed)),
+        ]
+    }
+}
+
+const fn world([ticks, renewals, late, restarts, elections]: [u8; 5]) -> World {
+    World {
+        budget: Budget { ticks, renewals, late, restarts, elections },
+        lapses_after: LEASE,
+        ages_after: LEASE,
+    }
+}
+
+fn explore(world: World) -> impl Checker<World> {
+    let checker = world.checker().finish_when(HasDiscoveries::AnyFailures).spawn_dfs().join();
+    std::eprintln!("{:?}: {} states", world.budget, checker.unique_state_count());
+    checker
+}
+
+// Rules E26, E29 and E30.
+#[test]
+#[ignore = "long"]
+fn terms_lapses_and_ages_hide_no_held_lock() {
+    for budget in [[6, 2, 0, 0, 2], [5, 2, 1, 0, 1], [4, 1, 1, 0, 2], [5, 1, 1, 1, 1]] {
+        explore(world(budget)).assert_properties();
+    }
+}
+
+// Rules E29 and E30.
+#[test]
+#[ignore = "long"]
+fn lapsing_or_ageing_after_one_term_is_unsafe() {
+    let correct = world([5, 1, 0, 0, 2]);
+    explore(World { ages_after: TICK, ..correct }).assert_any_discovery("the age is true");
+    explore(World { lapses_after: Duration::ZERO, ..correct })
+        .assert_any_discovery("a held lock is inherited");
+}
