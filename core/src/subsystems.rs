@@ -583,6 +583,7 @@ impl Subsystems {
                     store.on_started(membership.peers(), cx);
                     kv.on_started(membership.peers(), cx);
                     quorum.rosters.on_started(membership.peers(), cx);
+                    election.on_started(membership.peers().epoch(), cx);
                 }
                 Signal::FirstContact => {
                     broadcast.on_first_contact(membership.peers(), cx);
@@ -648,6 +649,7 @@ impl Subsystems {
                     kv.on_stopped(cx);
                     queries.on_stopped(cx);
                     quorum.rosters.on_stopped(cx);
+                    election.on_stopped(cx.now);
                     siblings.locks_mut(cx).on_stopped(membership.peers(), cx);
                 }
             }

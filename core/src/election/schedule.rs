@@ -145,6 +145,11 @@ impl Election {
         cx: &Ctx<'_>,
     ) {
         let settings = &cx.config.election;
+
+        // Prepares can cross while both wait for the disks. Exactly one of the two candidates must give way.
+        let is_ahead = matches!(self.proposer.stage, Stage::Prepare(_))
+            && (self.proposer.round, self.me) > (ask.round, owner.id);
+
         match ask.step {
             // A candidate that cannot receive repeats its pre-vote forever, so this happens once per lease.
             Step::PreVote if is_granted && self.may_yield_to(owner.id, peers, cx.now) => {
@@ -152,7 +157,7 @@ impl Election {
                 self.defer_until(self.schedule.defers_until.max(cx.now), peers, cx);
             }
             // The candidate may have to wait for the disks of other voters.
-            Step::Prepare if is_granted && ask.round > self.schedule.deferred_round => {
+            Step::Prepare if is_granted && !is_ahead && ask.round > self.schedule.deferred_round => {
                 self.schedule.deferred_round = ask.round;
                 self.defer_until(cx.now + settings.lease / 2, peers, cx);
             }

@@ -1,4 +1,4 @@
-//! The two cases in which a voter knows the past, and can skip the waits after its start (rule E25).
+//! The waits of a voter after a start or a rejoin, and the cases in which it can skip them (rules E3 and E25).
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Election;
 use super::summary::Promises;
-use crate::api::boot::Boot;
+use crate::api::boot::{Boot, EPOCH_CREDIBLE};
 use crate::base::id::Slot;
 use crate::base::time::{Time, nanos};
 use crate::config::{Config, ElectionMode};
@@ -34,6 +34,17 @@ pub(super) enum Past {
         stopped_at: u64,
         summary: Vec<u8>,
     },
+}
+
+/// Whether this process has its id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Presence {
+    /// It has never had the id.
+    New,
+    /// It has the id, or knows that no other process has voted with it.
+    Continuous,
+    /// It has left at this time.
+    Left(Time),
 }
 
 impl Past {
@@ -67,6 +78,42 @@ impl Election {
     pub(crate) fn declare_new_cluster(&mut self, now: Time) {
         self.past = Past::Empty;
         self.acceptor.votes_from = now;
+        self.presence = Presence::Continuous;
+    }
+
+    /// Starts the abstention when this process takes its id. Until then, another process may have had the id
+    /// and voted with it (rule E3).
+    pub(crate) fn on_started(&mut self, epoch: u64, cx: &Ctx<'_>) {
+        let settings = &cx.config.election;
+        let left_at = match core::mem::replace(&mut self.presence, Presence::Continuous) {
+            Presence::Left(at) => at,
+            Presence::Continuous => return,
+            Presence::New => {
+                self.acceptor.votes_from = cx.now + settings.grant();
+                return;
+            }
+        };
+
+        // During a shorter absence, any other process has abstained.
+        let absence = cx.now.since(left_at);
+        if settings.mode != ElectionMode::Lease || absence < settings.lease {
+            return;
+        }
+
+        let floor = epoch.max(self.wall_clock.at(cx.now).min(EPOCH_CREDIBLE - 1));
+        self.acceptor.floor = self.acceptor.floor.max(floor);
+        self.proposer.hear(floor);
+
+        if !self.is_sole_voter() || absence > settings.lease * SAVED_LEASES {
+            self.acceptor.votes_from = cx.now + settings.grant();
+            self.keeper.reset();
+        }
+    }
+
+    pub(crate) fn on_stopped(&mut self, now: Time) {
+        if self.presence == Presence::Continuous {
+            self.presence = Presence::Left(now);
+        }
     }
 
     pub(crate) fn forget_past(&mut self) {
@@ -92,6 +139,7 @@ impl Election {
             {
                 self.keeper.assume(summary);
                 self.acceptor.votes_from = cx.now;
+                self.presence = Presence::Continuous;
             }
             Past::Unknown | Past::Empty | Past::Saved { .. } => {}
         }

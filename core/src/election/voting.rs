@@ -168,7 +168,7 @@ impl Election {
 
         // The highest round goes first, so that only one candidate continues.
         let mut waiting = core::mem::take(&mut self.waiting);
-        waiting.sort_by_key(|request| core::cmp::Reverse(request.ask.round));
+        waiting.sort_by_key(|request| core::cmp::Reverse((request.ask.round, request.owner.id)));
         for request in waiting {
             let is_abandoned = request.from.is_none() && self.proposer.stage == Stage::Idle;
             if peers.is_in_group() && !is_abandoned {

@@ -17,7 +17,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-voter-that-restarts-votes-at-once",
         checks: &["CE1"],
-        patches: &[(ELECTION, "let votes_from = now + config.election.grant();", "let votes_from = now;")],
+        patches: &[(ACCEPTOR, "self.votes_from.since(now)", "Duration::ZERO")],
         by: By::ElectionSweep,
     },
     Mutant {

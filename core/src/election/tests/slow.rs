@@ -3,11 +3,12 @@
 use core::time::Duration;
 
 use super::{config, voters};
+use crate::api::boot::Boot;
 use crate::api::command::Command;
 use crate::api::event::Event;
 use crate::base::id::Slot;
 use crate::config::{Config, ElectionMode};
-use crate::lan::{Lan, boot};
+use crate::lan::{Lan, addr, boot};
 use crate::readiness::Readiness;
 use crate::wire::Kind;
 
@@ -239,4 +240,29 @@ fn a_leave_ends_a_lease_unless_a_forwarded_request_has_extended_it() {
         let acceptor = &lan.nodes[&1].machines.siblings.get().election.acceptor;
         assert_eq!(acceptor.granted_until(lan.now).is_some(), is_forwarded);
     }
+}
+
+// Rule E3.
+#[test]
+fn a_replacement_abstains_from_the_time_at_which_it_gets_the_id() {
+    let mut lan = cluster(3, None);
+    let replacement = Boot { addr: addr(9), ..boot(1, lan.now.as_nanos()) };
+    lan.start_with_seeds(9, replacement, &durable(), &[2]);
+    lan.run(7_000);
+
+    lan.command(1, Command::Leave { within: TERM });
+    lan.run(4_500);
+    assert!(lan.nodes[&9].machines.siblings.get().election.abstains(&durable(), lan.now));
+}
+
+// Rule E5.
+#[test]
+fn the_rising_epochs_of_a_voter_in_a_crash_loop_do_not_abort_a_slow_election() {
+    let mut lan = cluster(3, None);
+    lan.ballot_delay = Duration::from_secs(2);
+    for _ in 0..6 {
+        lan.restart_voter(3);
+        lan.run(1_500);
+    }
+    assert_eq!(lan.leaders().len(), 1);
 }

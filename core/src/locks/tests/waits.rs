@@ -384,3 +384,13 @@ fn a_rejoin_takes_a_new_boot_in_the_same_epoch() {
     assert_ne!(lan.nodes[&4].boot(), before.boot());
     assert_eq!(lan.nodes[&4].incarnation().epoch, before.incarnation().epoch);
 }
+
+// Rule E25.
+#[test]
+fn a_sole_voter_that_rejoins_after_five_leases_does_not_trust_its_summary() {
+    let mut lan = sole_voter();
+    leave(&mut lan);
+    lan.run(25_000);
+    lan.command(1, Command::Join { seeds: Vec::new() });
+    assert!(lan.millis_to_lock(1, "x") > FULL_WAIT);
+}
