@@ -299,6 +299,17 @@ fn replay(dir: &Path, args: &[&str]) -> (Option<i32>, Vec<String>, String) {
 }
 
 #[test]
+fn a_journal_of_0_1_2_is_listed_and_names_its_commit() {
+    let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/44b95e9/journal");
+    let (code, lines, error) = replay(&journal, &["--events"]);
+    assert_eq!(code, Some(0), "{error}");
+
+    let (last, events) = lines.split_last().expect("lines");
+    assert!(!events.is_empty() && events.iter().all(|line| !line.contains("unreadable")), "{events:?}");
+    assert!(last.ends_with("written by bruit 0.1.2: replay it with commit 44b95e9"), "{last}");
+}
+
+#[test]
 fn a_journal_of_another_release_is_listed_and_not_replayed() {
     let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/7517a0c/journal");
     let reason = "written by bruit 0.1.0: replay it with commit 7517a0c";
