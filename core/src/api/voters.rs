@@ -11,7 +11,8 @@ use crate::base::id::NodeId;
 
 /// The initial voters of a cluster, for [`Command::NameVoters`](crate::Command::NameVoters).
 ///
-/// All members must use the same list, in the same order. A repeated voter counts once.
+/// All members must use the same list. They should use the same order, because different orders can delay the
+/// first roster by `quorum.timeout`. A repeated voter counts once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voters(Vec<(NodeId, String)>);
 

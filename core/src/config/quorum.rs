@@ -17,6 +17,9 @@ pub struct QuorumConfig {
     ///
     /// Default 1 minute, as in libopenstorage/gossip. Set it above the longest partition that the application
     /// can tolerate, so that shorter partitions have no effect.
+    ///
+    /// It is also how long [named voters](crate::Command::NameVoters) wait for the first roster before another
+    /// voter creates it.
     pub timeout: Duration,
     /// The domain timeout: how long nodes in an unreachable domain stay suspected before they count as down.
     /// A domain is a group of roster nodes, such as a data centre. The timeout restarts while this node has

@@ -1,14 +1,18 @@
-//! Creates the first roster of a cluster from a list of voters that is configured identically on every host.
+//! Creates the first roster of a cluster from a list of voters that is configured on every host (rule E17).
+//!
+//! The first running voter in the list creates the roster. If none appears, the voters step in one at a time.
 
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Quorum, Roster, RosterChange, Timer, View, Voters};
 use crate::api::command::Answer;
 use crate::base::id::NodeId;
-use crate::config::ElectionMode;
+use crate::base::time::Time;
+use crate::config::{Config, ElectionMode};
 use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::membership::Peers;
@@ -16,6 +20,12 @@ use crate::membership::Peers;
 /// For how many probe intervals a node must be the first running voter before it creates the roster. A node
 /// that has just started may not know all members yet.
 const STABLE_PERIODS: u32 = 3;
+
+/// How long each voter leaves to the previous one before it steps in. Even with a short `quorum.timeout`, the
+/// previous voter needs time to create and announce its roster.
+fn step_in_timeout(config: &Config) -> Duration {
+    config.quorum.timeout.max(config.membership.probe_interval * STABLE_PERIODS * 4)
+}
 
 /// Which member should create the first roster, when all members are configured with the same list of voters.
 #[doc(alias = "bootstrap")]
@@ -39,7 +49,7 @@ impl View<'_> {
     /// share.
     ///
     /// Use this to show which voters are missing. [`Command::NameVoters`](crate::Command::NameVoters) creates
-    /// the roster itself.
+    /// the roster itself, and lets another voter step in after a timeout, which this method does not show.
     #[must_use]
     pub fn first_roster(self, voters: &[String]) -> FirstRoster {
         let ids: Vec<NodeId> = voters.iter().map(|name| NodeId::from_name(name)).collect();
@@ -87,11 +97,24 @@ enum Creator {
     Me,
 }
 
+/// This node's part in creating the first roster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Role {
+    /// It must not create a roster.
+    Passive,
+    /// It is the first running voter in its list.
+    First,
+    /// It steps in after one timeout, and one more for each running voter with a lower id. Those voters may
+    /// run a release that never steps in.
+    Fallback { since: Time, lower_ids: u32 },
+}
+
 /// The named voters of a node that has no roster yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Bootstrap {
     ids: Vec<NodeId>,
     roster: Roster,
+    role: Role,
     /// The version of the view when the creator was last determined, and whether this node had joined.
     inputs: Option<(u64, bool)>,
 }
@@ -101,7 +124,8 @@ impl Quorum {
         let roster = voters.roster();
         let roster = roster.changed(RosterChange::Replace(roster.clone()), self.rosters.own.me)?;
         let is_needed = !roster.nodes.is_empty() && !self.has_roster();
-        self.bootstrap = is_needed.then(|| Bootstrap { ids: voters.ids(), roster, inputs: None });
+        self.bootstrap =
+            is_needed.then(|| Bootstrap { ids: voters.ids(), roster, role: Role::Passive, inputs: None });
         self.deadlines.cancel(Timer::FirstRoster);
         self.has_named_voters = !voters.ids().is_empty();
         Ok(Answer::Done)
@@ -117,29 +141,75 @@ impl Quorum {
         let Some(mut bootstrap) = self.bootstrap.take().filter(|_| !self.has_roster()) else {
             return self.deadlines.cancel(Timer::FirstRoster);
         };
+
         let inputs = Some((peers.version(), peers.may_publish().is_ok()));
         if core::mem::replace(&mut bootstrap.inputs, inputs) != inputs {
-            if self.creator(&bootstrap.ids, peers) == Creator::Me {
-                // In a new cluster no roster can be in transit, and with all voters running the creator is certain.
-                let is_certain = self.is_new_cluster && bootstrap.ids.iter().all(|id| self.runs(*id, peers));
-                let due = cx.now
-                    + cx.config.membership.probe_interval * if is_certain { 0 } else { STABLE_PERIODS };
-                self.deadlines.arm_by(Timer::FirstRoster, due, cx.now);
-            } else {
+            let role = self.role(&bootstrap, peers, cx.now);
+            if core::mem::replace(&mut bootstrap.role, role) != role {
                 self.deadlines.cancel(Timer::FirstRoster);
+            }
+            if let Some(due) = self.creation_time(&bootstrap, peers, cx) {
+                self.deadlines.arm_by(Timer::FirstRoster, due, cx.now);
             }
         }
         self.bootstrap = Some(bootstrap);
     }
 
+    /// Returns when this node creates the roster if it keeps its role.
+    fn creation_time(&self, bootstrap: &Bootstrap, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<Time> {
+        let stable = cx.now + cx.config.membership.probe_interval * STABLE_PERIODS;
+        match bootstrap.role {
+            Role::Passive => None,
+            Role::First => {
+                // In a new cluster no roster can be in transit, and with all voters running the creator is
+                // certain.
+                let is_certain = self.is_new_cluster && bootstrap.ids.iter().all(|id| self.runs(*id, peers));
+                Some(if is_certain { cx.now } else { stable })
+            }
+            Role::Fallback { since, lower_ids } => {
+                Some(stable.max(since + step_in_timeout(cx.config) * (lower_ids + 1)))
+            }
+        }
+    }
+
     pub(super) fn create_first_roster(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Some(mut bootstrap) = self.bootstrap.take() else { return };
-        if self.creator(&bootstrap.ids, peers) == Creator::Me {
+        if self.role(&bootstrap, peers, cx.now) == bootstrap.role {
             // If the change is rejected, the wait starts again.
             drop(self.rosters.change(RosterChange::Replace(bootstrap.roster.clone()), None, peers, cx));
+            bootstrap.role = Role::Passive;
         }
-        (bootstrap.inputs, self.is_new_cluster) = (None, false);
+
+        bootstrap.inputs = None;
+        self.is_new_cluster = false;
         self.bootstrap = Some(bootstrap);
+    }
+
+    fn role(&self, bootstrap: &Bootstrap, peers: Peers<'_>, now: Time) -> Role {
+        let voters = &bootstrap.ids;
+        let may_step_in = match self.creator(voters, peers) {
+            Creator::Me => return Role::First,
+            Creator::Other(_) => true,
+            Creator::Nobody => self.are_all_rosters_stale(voters, peers),
+            Creator::Undecided => false,
+        };
+
+        let me = self.rosters.own.me;
+        let running = || voters.iter().copied().filter(|id| self.runs(*id, peers));
+        if !may_step_in || running().count() <= voters.len() / 2 || !running().any(|id| id == me) {
+            return Role::Passive;
+        }
+
+        // A voter that comes and goes changes the order, but must not restart the wait.
+        let since = if let Role::Fallback { since, .. } = bootstrap.role { since } else { now };
+        let lower_ids = u32::try_from(running().filter(|id| *id < me).count()).expect("a roster is small");
+        Role::Fallback { since, lower_ids }
+    }
+
+    /// Whether no live member has a verified roster, and no named voter is known to have any roster.
+    fn are_all_rosters_stale(&self, voters: &[NodeId], peers: Peers<'_>) -> bool {
+        let is_followed = peers.live_held().any(|(_, held)| held.is_some() && held.is_verified);
+        !self.has_roster() && !is_followed && !voters.iter().any(|id| peers.held(*id).is_some())
     }
 
     /// Refuses a lock request that no leader will ever grant, or that comes before this node has joined. With
@@ -176,3 +246,6 @@ impl Quorum {
         (id == self.rosters.own.me && peers.may_publish().is_ok()) || peers.live_addr(id).is_some()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -68,6 +68,10 @@ pub(crate) fn voters(node: &Node, names: &[String]) -> Option<WarningView> {
             let missing = harmless(&missing.join(", "));
             format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{other}")
         }
+        FirstRoster::Exists if quorum.roster().is_none() => {
+            "waiting for another member's roster, which may be stale: run `bruit status` on the other members"
+                .to_owned()
+        }
         FirstRoster::Exists => {
             let held = quorum.nodes().filter(|node| node.seat.voter).map(|node| node.seat.name.as_str());
             let held: BTreeSet<_> = held.collect();

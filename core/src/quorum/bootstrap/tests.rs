@@ -1,0 +1,137 @@
+//! First starts with named voters.
+
+use std::vec::Vec;
+
+use core::time::Duration;
+
+use crate::lan::{Lan, boot};
+use crate::quorum::{RosterChange, Voters};
+use crate::{Boot, Command, Config, ElectionMode, NodeId, Notice, Slot};
+
+/// `quorum.timeout`, in milliseconds.
+const TIMEOUT: u64 = 12_000;
+
+fn config() -> Config {
+    let mut config = Config::local("test");
+    config.election.mode = ElectionMode::Lease;
+    config.quorum.timeout = Duration::from_millis(TIMEOUT);
+    config
+}
+
+fn named(ids: &[u64]) -> Voters {
+    Voters::with_ids(ids.iter().map(|id| (NodeId(*id), format!("node-{id}"))))
+}
+
+/// Starts one member for each list of voters, with ids from 1.
+fn cluster(lists: &[&[u64]]) -> Lan {
+    let mut lan = Lan::with(0, &config());
+    for (id, list) in (1..).zip(lists) {
+        lan.start(boot(id, 1), &config());
+        lan.command(id, Command::NameVoters(named(list)));
+    }
+    lan
+}
+
+/// Adds a member whose disk has a roster of voters that no longer exist.
+fn add_stale_member(lan: &mut Lan, id: u64) {
+    let mut old = Lan::with(id, &config());
+    old.run(3_000);
+    old.command(id, Command::ChangeRoster(RosterChange::Replace(named(&[7, 8, 9]).roster())));
+    old.run(1_000);
+
+    let restored = [Slot::Roster, Slot::Life].map(|wanted| {
+        let stored = old.stored.iter().rfind(|(by, slot, ..)| (*by, *slot) == (id, wanted));
+        (wanted, stored.expect("the slot was written").3.clone())
+    });
+    lan.start(Boot { restored: restored.into(), ..boot(id, 2) }, &config());
+}
+
+/// Returns the first member that adopted a roster.
+fn creator(lan: &Lan) -> Option<u64> {
+    lan.notices.iter().find(|(_, notice)| matches!(notice, Notice::Roster { .. })).map(|(id, _)| *id)
+}
+
+fn leaders(lan: &Lan) -> usize {
+    lan.nodes.values().filter(|node| node.election().token(lan.now).is_some()).count()
+}
+
+#[track_caller]
+fn assert_one_generation_with_a_leader(lan: &Lan) {
+    let mut generations: Vec<_> = lan.nodes.values().map(|node| node.quorum().life()).collect();
+    generations.dedup();
+    assert_eq!((generations.len(), leaders(lan)), (1, 1));
+}
+
+#[track_caller]
+fn assert_created_after(lan: &mut Lan, timeouts: u64, by: u64) {
+    lan.run(timeouts * TIMEOUT);
+    assert_eq!(creator(lan), None);
+
+    lan.run(TIMEOUT);
+    assert_eq!(creator(lan), Some(by));
+    assert_one_generation_with_a_leader(lan);
+}
+
+#[test]
+fn the_first_listed_voter_creates_the_roster() {
+    assert_created_after(&mut cluster(&[&[3, 2, 1], &[3, 2, 1], &[3, 2, 1]]), 0, 3);
+}
+
+// Rule E17.
+#[test]
+fn the_lowest_id_steps_in_if_each_voter_waits_for_another() {
+    assert_created_after(&mut cluster(&[&[2, 3, 1], &[1, 3, 2], &[1, 2, 3]]), 1, 1);
+}
+
+#[test]
+fn the_next_id_steps_in_if_the_lowest_does_not() {
+    assert_created_after(&mut cluster(&[&[], &[1, 2, 3], &[1, 2, 3]]), 2, 2);
+}
+
+// Rule E17.
+#[test]
+fn the_stale_disk_of_a_non_voter_delays_the_roster_by_one_timeout() {
+    let mut lan = cluster(&[&[3, 2, 1], &[3, 2, 1], &[3, 2, 1]]);
+    add_stale_member(&mut lan, 4);
+    assert_created_after(&mut lan, 1, 1);
+}
+
+#[test]
+fn no_voter_steps_in_while_a_named_voter_has_a_roster() {
+    let mut lan = cluster(&[&[1, 2, 3], &[1, 2, 3]]);
+    add_stale_member(&mut lan, 3);
+    lan.run(3 * TIMEOUT);
+    assert_eq!(creator(&lan), None);
+}
+
+#[test]
+fn a_minority_does_not_step_in() {
+    let mut lan = cluster(&[&[1, 3, 4]]);
+    add_stale_member(&mut lan, 2);
+    lan.run(2 * TIMEOUT);
+    assert_eq!(creator(&lan), None);
+}
+
+#[test]
+fn a_non_voter_does_not_step_in() {
+    let mut lan = cluster(&[&[2, 3, 4], &[], &[]]);
+    lan.run(2 * TIMEOUT);
+    assert_eq!(creator(&lan), None);
+}
+
+#[test]
+fn concurrent_first_rosters_of_the_same_voters_give_one_leader() {
+    let mut lan = Lan::with(3, &config());
+    lan.run(4_000);
+    for (id, list) in [(1, [1, 2, 3]), (2, [2, 3, 1]), (3, [3, 1, 2])] {
+        lan.command(id, Command::NameVoters(named(&list)));
+    }
+
+    for _ in 0..TIMEOUT / 10 {
+        lan.run(10);
+        assert!(leaders(&lan) <= 1);
+    }
+
+    assert!(lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::LeftAside { .. })));
+    assert_one_generation_with_a_leader(&lan);
+}
