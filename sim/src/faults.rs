@@ -34,7 +34,7 @@ use core::fmt;
 use core::str::FromStr;
 use core::time::Duration;
 
-use bruit_core::{Admission, BroadcastConfig, Config, Time};
+use bruit_core::{Admission, BroadcastConfig, Config, ExtendedConfig, NodeId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::Index;
@@ -181,6 +181,7 @@ impl Act {
                     op,
                     Op::Every { .. }
                         | Op::Set { .. }
+                        | Op::SetFor { .. }
                         | Op::TinyLimits
                         | Op::Former { .. }
                         | Op::Downgrades
@@ -188,7 +189,9 @@ impl Act {
                 )
         };
         match &self.op {
-            Op::Set { .. } | Op::TinyLimits | Op::Downgrades | Op::NewCluster if !self.at.is_zero() => {
+            Op::Set { .. } | Op::SetFor { .. } | Op::TinyLimits | Op::Downgrades | Op::NewCluster
+                if !self.at.is_zero() =>
+            {
                 Err("`at` must be 0s, because it applies to the whole run")
             }
             Op::Every { period, .. } if *period < Op::PERIOD_MIN => Err("`period` must be at least 1ms"),
@@ -244,6 +247,12 @@ impl Plan {
     #[must_use]
     pub fn config(&self) -> Config {
         self.checked_config().0
+    }
+
+    /// Returns the further settings of the member with this id. The plan must be [valid](Self::validate).
+    #[must_use]
+    pub fn extended_config(&self, id: NodeId) -> ExtendedConfig {
+        overrides::ExtendedConfigs::new(self.acts.iter().map(|act| &act.op)).unwrap_or_default().of(id)
     }
 
     /// Returns the configuration without [`Op::Set`]. The playground uses it, to stay free of the serde code.

@@ -43,7 +43,7 @@ use core::time::Duration;
 use std::io::Write as _;
 use std::sync::Arc;
 
-use bruit_core::{Config, Time};
+use bruit_core::{Config, ExtendedConfig, Time};
 
 use crate::faults::Kind;
 use crate::kernel::{Check, Cluster, Happening};
@@ -84,6 +84,7 @@ pub fn check<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Test<A> {
         nodes: 3..=5,
         seeds: 0..100,
         config: Config::lan("test"),
+        extended: ExtendedConfig::default(),
         has_config: false,
         voters: 0,
         is_stressed: false,
@@ -107,6 +108,7 @@ pub struct Test<A> {
     nodes: RangeInclusive<u32>,
     seeds: Range<u64>,
     config: Config,
+    extended: ExtendedConfig,
     /// Whether the test has given its own configuration.
     has_config: bool,
     voters: u32,
@@ -126,6 +128,7 @@ impl<A> Clone for Test<A> {
             nodes: self.nodes.clone(),
             seeds: self.seeds.clone(),
             config: self.config.clone(),
+            extended: self.extended.clone(),
             has_config: self.has_config,
             voters: self.voters,
             is_stressed: self.is_stressed,
@@ -173,6 +176,13 @@ impl<A: App> Test<A> {
     pub fn config(mut self, config: Config) -> Self {
         config.validate().unwrap_or_else(|error| panic!("the configuration is invalid: {error}"));
         (self.config, self.has_config) = (config, true);
+        self
+    }
+
+    /// Sets the further settings of the nodes, such as `election.lease_term`. They are validated against the
+    /// [`config`](Self::config) when the test runs.
+    pub const fn extended_config(mut self, extended: ExtendedConfig) -> Self {
+        self.extended = extended;
         self
     }
 
@@ -303,8 +313,13 @@ impl<A: App> Test<A> {
     /// Returns the failure of the lowest failing seed, regardless of the number of cores.
     ///
     /// # Panics
-    /// Panics if `BRUIT_SEED` is set to anything other than a seed or a range of seeds.
+    /// Panics if `BRUIT_SEED` is set to anything other than a seed or a range of seeds, or if the
+    /// [`extended_config`](Self::extended_config) is invalid.
     pub fn try_run(&self) -> Result<(), Box<Failure>> {
+        self.extended
+            .validate(&self.config)
+            .unwrap_or_else(|error| panic!("the configuration is invalid: {error}"));
+
         let asked = std::env::var("BRUIT_SEED").ok();
         let seeds = asked.map_or_else(|| self.seeds.clone(), |text| run::seeds(&text));
         if let Some(seed) = run::first_failure(self, seeds.clone()) {

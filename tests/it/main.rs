@@ -12,6 +12,7 @@ mod doc_links;
 mod documents;
 mod election;
 mod embedding;
+mod extended_config;
 mod hash_ring;
 mod hostile;
 mod identity;

@@ -35,6 +35,13 @@ fn invalid_settings_and_loads_are_rejected() {
     for (step, reason) in [
         (r#"at = "0s", op = "set", setting = "election.leese", value = "2s""#, "unknown setting"),
         (r#"at = "0s", op = "set", setting = "mtu", value = 5"#, "mtu"),
+        (r#"at = "0s", op = "set", setting = "election.lease_term", value = "6s""#, "must not exceed"),
+        (
+            r#"at = "0s", op = "set-for", nodes = "n2", setting = "election.lease_term", value = "6s""#,
+            "must not exceed",
+        ),
+        (r#"at = "0s", op = "set-for", nodes = "n9", setting = "election.lease_term", value = "1s""#, "n9"),
+        (r#"at = "0s", op = "set-for", nodes = "n2", setting = "mtu", value = 1300"#, "accepts only"),
         (r#"at = "1s", op = "set", setting = "mtu", value = 1300"#, "`at` must be 0s"),
         (
             r#"at = "1s", op = "every", period = "0s", until = "2s", do = [{ op = "heal-all" }]"#,

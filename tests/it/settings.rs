@@ -9,8 +9,8 @@ use core::fmt::Write;
 use core::time::Duration;
 use std::path::{Path, PathBuf};
 
-use bruit_core::{Config, ConfigError};
-use serde_json::{Map, Value};
+use bruit_core::{Config, ConfigError, ExtendedConfig};
+use serde_json::{Map, Value, json};
 
 const BEGIN: &str = "<!-- made by tests/it/settings.rs -->\n";
 /// The parts of [`Config`] with the types and the files that define them.
@@ -22,6 +22,20 @@ const PARTS: [(&str, &str, &str); 6] = [
     ("quorum", "QuorumConfig", "config/quorum.rs"),
     ("election", "ElectionConfig", "config/election.rs"),
 ];
+/// The sections of [`ExtendedConfig`]. One that [`Config`] also has continues that part's table.
+const EXTENDED_PARTS: [(&str, &str, &str); 1] =
+    [("election", "ExtendedElectionConfig", "config/extended.rs")];
+
+/// The settings of a preset, with the defaults of [`ExtendedConfig`] in the same sections.
+fn all_settings(preset: &Config) -> Value {
+    let mut all = json!(preset);
+    for (part, settings) in json!(ExtendedConfig::default()).as_object().expect("a struct") {
+        for (name, value) in settings.as_object().expect("a section") {
+            all[part][name] = value.clone();
+        }
+    }
+    all
+}
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests lie in the repository").into()
@@ -64,7 +78,7 @@ fn meanings(list: &str) -> String {
 fn the_settings_that_matter_exist() {
     let page = std::fs::read_to_string(root().join("docs/settings.md")).expect("the page exists");
     let (introduction, _) = page.split_once(BEGIN).expect("the page has a list");
-    let lan = serde_json::to_value(Config::lan("any")).expect("settings are plain data");
+    let lan = all_settings(&Config::lan("any"));
     let rows = introduction.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let missing = |name: &&str| lan.pointer(&format!("/{}", name.replace('.', "/"))).is_none();
     let names: Vec<&str> = rows.filter(|name| *name != "preset").collect();
@@ -82,14 +96,20 @@ fn shared() -> Vec<String> {
 
 fn list_of_settings() -> String {
     let compared = shared();
-    let presets = [Config::lan("any"), Config::local("any"), Config::wan("any")]
-        .map(|it| serde_json::to_value(it).expect("plain data"));
+    let presets = [Config::lan("any"), Config::local("any"), Config::wan("any")].map(|it| all_settings(&it));
     let mut text = String::new();
-    for (part, name, file) in PARTS {
+    let mut parts = [&PARTS[..], &EXTENDED_PARTS].concat();
+    parts.sort_by_key(|(part, ..)| PARTS.iter().position(|(other, ..)| other == part).unwrap_or(PARTS.len()));
+    let mut previous = None;
+    for (part, name, file) in parts {
         let source = std::fs::read_to_string(root().join("core/src").join(file)).expect("a source");
         let title = if part.is_empty() { "General" } else { part };
-        let _ =
-            write!(text, "\n### {title}\n\n| setting | default | limits | meaning |\n|---|---|---|---|\n");
+        if previous.replace(part) != Some(part) {
+            let _ = write!(
+                text,
+                "\n### {title}\n\n| setting | default | limits | meaning |\n|---|---|---|---|\n"
+            );
+        }
         for (field, meaning) in fields(&source, name) {
             let path = if part.is_empty() { field.to_owned() } else { format!("{part}.{field}") };
             let pointer = format!("/{}", path.replace('.', "/"));
@@ -163,6 +183,7 @@ fn shown(value: &Value, field: &str) -> String {
         }
         Value::String(name) => format!("`{name}`"),
         Value::Number(number) => grouped(number.as_u64().expect("settings are not negative"), field),
+        Value::Null => "`off`".to_owned(),
         other => format!("`{other}`"),
     }
 }
@@ -216,11 +237,12 @@ fn named(limit: &str) -> String {
 
 /// What `validate` says if the setting has its least and its greatest value.
 fn limits(pointer: &str) -> String {
-    let lan = serde_json::to_value(Config::lan("any")).expect("plain data");
+    let lan = all_settings(&Config::lan("any"));
     let refused = |value: Value| {
-        let mut config = lan.clone();
-        *config.pointer_mut(pointer).expect("a setting") = value;
-        serde_json::from_value::<Config>(config).ok()?.validate().err()
+        let mut trees = [json!(Config::lan("any")), json!(ExtendedConfig::default())];
+        *trees.iter_mut().find_map(|tree| tree.pointer_mut(pointer)).expect("a setting") = value;
+        let (config, extended): (Config, ExtendedConfig) = serde_json::from_value(json!(trees)).ok()?;
+        config.validate().and_then(|()| extended.validate(&config)).err()
     };
     let field = pointer[1..].replace('/', ".");
     match lan.pointer(pointer).expect("a setting") {
@@ -236,7 +258,7 @@ fn limits(pointer: &str) -> String {
                 format!("{} to {}", grouped(min, &field), grouped(max, &field))
             })
         }
-        Value::Object(table) if is_duration(table) => {
+        value if value.is_null() || value.as_object().is_some_and(is_duration) => {
             let time = |time: Duration| serde_json::to_value(time).expect("plain data");
             let (mut least, mut most) = (None, Vec::new());
             if let Some(ConfigError::Exceeds { field: limit, limit_field, .. }) =

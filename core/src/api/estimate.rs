@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use crate::base::logarithm::{log2_milli, log10_ceil, log10_milli};
 use crate::base::time::nanos;
-use crate::config::{Config, LEASE_RENEWALS};
+use crate::config::{Config, ExtendedConfig, LEASE_RENEWALS, TERM_RENEWALS};
 use crate::wire::{CRC_BYTES, HEADER_BYTES, LEASE_ASK_BYTES, PROBE_BYTES};
 
 /// The expected timings and traffic of a cluster, assuming no packet loss and a single crash.
@@ -39,7 +39,8 @@ pub struct Estimate {
     /// quorum is lost `quorum.timeout` later.
     pub quorum_doubted: Duration,
     /// The mean failover time after the leader crashes, with leases. The old lease must expire and the
-    /// failure must be detected. If the leader resigns or leaves, failover takes three round trips.
+    /// failure must be detected. If the leader resigns or leaves, failover takes three round trips. With
+    /// `election.lease_term`, a crash costs about one term.
     #[doc(alias = "failover")]
     pub leader_replaced: Duration,
     /// How many times one member sends one update.
@@ -55,6 +56,19 @@ impl Estimate {
     /// Computes the estimates for a cluster of `members` members that uses `config`.
     #[must_use]
     pub fn new(config: &Config, members: u32) -> Self {
+        Self::new_extended(config, &ExtendedConfig::default(), members)
+    }
+
+    /// Computes the estimates like [`Estimate::new`], with further settings.
+    ///
+    /// A lease term counts from three members on. The estimate assumes that at least three of them vote, and
+    /// that the links are fast enough for the term.
+    #[must_use]
+    pub fn new_extended(config: &Config, extended: &ExtendedConfig, members: u32) -> Self {
+        let election = &config.election;
+        let term = extended.election.lease_term.filter(|term| members >= 3 && *term < election.lease);
+        let renewal_interval = term.map_or(election.lease / LEASE_RENEWALS, |term| term / TERM_RENEWALS);
+
         let settings = &config.membership;
         let interval = settings.probe_interval;
         let suspicion_min = suspicion_min(config, members);
@@ -78,10 +92,10 @@ impl Estimate {
             spread,
             known_by_all,
             quorum_doubted: interval * (u32::from(settings.isolation_periods) + 1),
-            leader_replaced: known_by_all.max(config.election.grant()) + config.election.patience,
+            leader_replaced: term.unwrap_or_else(|| known_by_all.max(election.grant()) + election.patience),
             transmissions: retransmissions(config, members),
             settled_bytes_per_second: 2 * per_second(PROBE_BYTES, interval),
-            lease_bytes_per_second: per_second(LEASE_ASK_BYTES, config.election.lease / LEASE_RENEWALS),
+            lease_bytes_per_second: per_second(LEASE_ASK_BYTES, renewal_interval),
         }
     }
 }

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::{Config, ElectionConfig, at_most};
 use crate::error::ConfigError;
 
+/// How often a leader renews its lease within `election.lease_term`.
+pub(crate) const TERM_RENEWALS: u32 = 10;
+
 /// Further settings of a node, in addition to its [`Config`].
 ///
 /// Applications may write `Config` as a struct literal, so it cannot gain fields. This struct can. Its
@@ -36,8 +39,8 @@ pub struct ExtendedConfig {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ExtendedElectionConfig {
-    /// The term for which this node renews its lease while it leads. If the leader crashes, failover takes
-    /// about one term instead of one `election.lease`. From `election.patience` to `election.lease`.
+    /// A shorter duration for this node's lease renewals, so that failover after its crash takes about one
+    /// term instead of one `election.lease`. From `election.patience` to `election.lease`.
     ///
     /// Default `None` in every preset: each renewal lasts a whole lease. One second suits `lan` (measured).
     /// The cost is that a leader that pauses for about one term loses its role, and that the leader renews

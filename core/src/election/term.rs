@@ -8,10 +8,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::base::time::Time;
-use crate::config::LEASE_RENEWALS;
-
-/// The number of renewals in one term.
-const RENEWALS: u32 = 10;
+use crate::config::{LEASE_RENEWALS, TERM_RENEWALS};
 
 /// A term lasts for at least this many response timeouts.
 const TIMEOUTS: u32 = 8;
@@ -43,7 +40,7 @@ impl Term {
     /// Notes that the request from `sent` was granted. Returns when the next renewal is due.
     pub(super) fn on_granted(&mut self, sent: Time, term: Option<Duration>, lease: Duration) -> Time {
         self.renewed = sent;
-        self.due = sent + term.map_or(lease / LEASE_RENEWALS, |term| term / RENEWALS);
+        self.due = sent + term.map_or(lease / LEASE_RENEWALS, |term| term / TERM_RENEWALS);
         self.due
     }
 

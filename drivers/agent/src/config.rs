@@ -1,5 +1,6 @@
 //! The configuration: a preset, and a TOML file with the options of the agent and the settings that differ from the preset. A
-//! setting has its name in [`bruit_udp::Config`]; a duration is a text such as `"500ms"`. The broadcast has presets of its own.
+//! setting has its name in [`bruit_udp::Config`] or [`ExtendedConfig`]; a duration is a text such as
+//! `"500ms"`. The broadcast has presets of its own.
 //!
 //! Files: [`options`] (the options, as the command line defines them), [`file`](mod@file) (the file), [`sources`] (which of flag, variable
 //! and file counts), [`effective`](mod@in_force) (what `bruit config` prints), [`example`].
@@ -26,7 +27,7 @@ mod options;
 mod sources;
 
 use bruit_driver::overlay;
-use bruit_udp::core::{BroadcastConfig, Config};
+use bruit_udp::core::{BroadcastConfig, Config, ExtendedConfig};
 use toml::{Table, Value};
 
 use crate::base::failure::Failure;
@@ -38,7 +39,10 @@ pub(crate) use file::ConfigFile;
 pub(crate) use sources::{ArgsError, ResolvedOptions, read};
 
 /// Loads the settings that the arguments and their file describe, and validates them.
-pub(crate) fn load(args: &ConfigArgs, file: Option<&ConfigFile>) -> Result<Config, Failure> {
+pub(crate) fn load(
+    args: &ConfigArgs,
+    file: Option<&ConfigFile>,
+) -> Result<(Config, ExtendedConfig), Failure> {
     let settings = file.map(|file| file.settings.clone()).unwrap_or_default();
     let blamed = |error: &str| file.map_or_else(|| error.to_owned(), |file| file.blame(error));
     // A name of another type is refused with all other settings.
@@ -50,14 +54,14 @@ pub(crate) fn load(args: &ConfigArgs, file: Option<&ConfigFile>) -> Result<Confi
             "no cluster name: pass --cluster NAME, or set `cluster` in the --config file".into(),
         ));
     };
-    let config = overridden(preset(args.preset, cluster), settings, given)
+    let (config, extended) = overridden(preset(args.preset, cluster), settings, given)
         .map_err(|error| Failure::Usage(blamed(&error)))?;
-    config.validate().map_err(|error| {
+    config.validate().and_then(|()| extended.validate(&config)).map_err(|error| {
         let text = error.to_string();
         let is_option = given.is_some() && text.starts_with("cluster ");
         Failure::Usage(if is_option { format!("--{text}") } else { blamed(&text) })
     })?;
-    Ok(config)
+    Ok((config, extended))
 }
 
 /// The variables among these that look like options of the agent, and are none: a mistyped one would have no effect. Kubernetes sets
@@ -106,17 +110,21 @@ fn broadcast(name: &Value) -> Result<BroadcastConfig, String> {
     }
 }
 
-fn overridden(mut preset: Config, mut file: Table, cluster: Option<&str>) -> Result<Config, String> {
+fn overridden(
+    mut preset: Config,
+    mut file: Table,
+    cluster: Option<&str>,
+) -> Result<(Config, ExtendedConfig), String> {
     if let Some(named) =
         file.get_mut("broadcast").and_then(Value::as_table_mut).and_then(|it| it.remove("preset"))
     {
         preset.broadcast = broadcast(&named)?;
     }
-    let mut config = overlay::apply(&preset, file)?;
+    let (mut config, extended) = overlay::apply_extended(&preset, &ExtendedConfig::default(), file)?;
     if let Some(cluster) = cluster {
         cluster.clone_into(&mut config.cluster);
     }
-    Ok(config)
+    Ok((config, extended))
 }
 
 #[cfg(test)]
@@ -130,7 +138,7 @@ mod tests {
     };
 
     fn over(text: &str) -> Result<Config, String> {
-        overridden(Config::lan("docs"), text.parse().expect("TOML"), None)
+        overridden(Config::lan("docs"), text.parse().expect("TOML"), None).map(|(config, _)| config)
     }
 
     #[track_caller]
@@ -162,7 +170,8 @@ mod tests {
 
     #[test]
     fn no_option_hides_a_setting() {
-        let settings = Table::try_from(Config::lan("any")).expect("settings are plain data");
+        let settings = overlay::to_table(&Config::lan("any"), &ExtendedConfig::default())
+            .expect("settings are plain data");
         let is_option = |key: &&String| options::agent_options().iter().any(|option| option.is_called(key));
         assert_eq!(settings.keys().find(is_option), None);
     }
@@ -172,9 +181,15 @@ mod tests {
         for config in [Config::lan("x"), Config::wan("x"), Config::local("x"), Config::memberlist_wan("x")] {
             for broadcast in [config.broadcast.clone(), BroadcastConfig::bimodal(), BroadcastConfig::pull()] {
                 let config = Config { broadcast, ..config.clone() };
-                let text = text(&in_force(&ResolvedOptions::default(), "lan", &config, &[]));
+                let text = text(&in_force(
+                    &ResolvedOptions::default(),
+                    "lan",
+                    &config,
+                    &ExtendedConfig::default(),
+                    &[],
+                ));
                 let read = overridden(Config::lan("y"), text.parse().expect("TOML"), None);
-                assert_eq!(read.expect("valid"), config, "{text}");
+                assert_eq!(read.expect("valid"), (config, ExtendedConfig::default()), "{text}");
             }
         }
     }

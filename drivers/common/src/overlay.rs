@@ -3,15 +3,20 @@
 //! A duration is a string such as `"500ms"`. An enum variant is given by name or, if it has settings, as a
 //! table `{ name = { settings } }`. Omitted settings keep their values. If the override selects a different
 //! enum variant, that variant's omitted settings take their values from the broadcast preset that uses the
-//! variant.
+//! variant. An optional duration may also be `"off"`.
 
-use bruit_core::{BroadcastConfig, Config};
+use bruit_core::{BroadcastConfig, Config, ExtendedConfig};
+use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
 use crate::text::duration;
 
 /// The settings that are absent unless they are given.
 const OPTIONAL: [&str; 1] = ["broadcast.first.multicast.group"];
+
+/// The settings of type `Option<Duration>` in [`ExtendedConfig`]. TOML has no null, so `None` is [`OFF`].
+const OPTIONAL_DURATIONS: [&str; 1] = ["election.lease_term"];
+const OFF: &str = "off";
 
 /// Returns `config` with the overrides in `over` applied. The result is not validated.
 ///
@@ -21,6 +26,72 @@ const OPTIONAL: [&str; 1] = ["broadcast.first.multicast.group"];
 pub fn apply(config: &Config, over: Table) -> Result<Config, String> {
     let mut table = Table::try_from(config).map_err(|error| error.to_string())?;
     merge(&mut table, over, "")?;
+    deserialize(table)
+}
+
+/// Like [`apply`], for both structs of settings. They share the sections of `over`.
+///
+/// # Errors
+///
+/// See [`apply`].
+pub fn apply_extended(
+    config: &Config,
+    extended: &ExtendedConfig,
+    over: Table,
+) -> Result<(Config, ExtendedConfig), String> {
+    let mut table = to_table(config, extended)?;
+    merge(&mut table, over, "")?;
+
+    // Each struct rejects the other's settings, so move the extended ones to a table of their own.
+    let mut moved = Table::new();
+    for (section, key, _) in extended_settings(extended)? {
+        let is_optional = OPTIONAL_DURATIONS.contains(&format!("{section}.{key}").as_str());
+        let value = section_mut(&mut table, &section).remove(&key);
+        if let Some(value) = value.filter(|value| !is_optional || value.as_str() != Some(OFF)) {
+            section_mut(&mut moved, &section).insert(key, value);
+        }
+    }
+    table.retain(|_, section| !section.as_table().is_some_and(Table::is_empty));
+
+    Ok((deserialize(table)?, deserialize(moved)?))
+}
+
+/// Returns the settings of both structs in one table, which [`apply_extended`] accepts.
+///
+/// # Errors
+///
+/// Fails if a value is too large for TOML.
+pub fn to_table(config: &Config, extended: &ExtendedConfig) -> Result<Table, String> {
+    let mut table = Table::try_from(config).map_err(|error| error.to_string())?;
+    for (section, key, value) in extended_settings(extended)? {
+        section_mut(&mut table, &section).insert(key, value);
+    }
+    Ok(table)
+}
+
+/// Returns the section, key and value of every setting, including those that are off.
+fn extended_settings(extended: &ExtendedConfig) -> Result<Vec<(String, String, Value)>, String> {
+    let mut table = Table::try_from(extended).map_err(|error| error.to_string())?;
+    for (section, key) in OPTIONAL_DURATIONS.iter().filter_map(|path| path.split_once('.')) {
+        section_mut(&mut table, section).entry(key).or_insert_with(|| OFF.into());
+    }
+
+    let mut settings = Vec::new();
+    for (section, values) in &table {
+        for (key, value) in values.as_table().into_iter().flatten() {
+            settings.push((section.clone(), key.clone(), value.clone()));
+        }
+    }
+    Ok(settings)
+}
+
+/// Returns a section, which is created if it is missing.
+fn section_mut<'a>(table: &'a mut Table, name: &str) -> &'a mut Table {
+    let section = table.entry(name).or_insert_with(|| Table::new().into());
+    section.as_table_mut().expect("an override cannot change the type of a section")
+}
+
+fn deserialize<T: DeserializeOwned>(table: Table) -> Result<T, String> {
     table.try_into().map_err(|error: toml::de::Error| {
         let text = error.to_string().trim_end().replace('\n', " ");
         text.replace("struct Duration", "a duration such as \"500ms\"")
@@ -40,6 +111,9 @@ fn merge(base: &mut Table, over: Table, path: &str) -> Result<(), String> {
             return Err(format!("there is no setting {path}; there are {}", known.join(", ")));
         };
         match (slot, value) {
+            (slot, value) if OPTIONAL_DURATIONS.contains(&path.as_str()) => {
+                *slot = optional_duration(value, &path)?
+            }
             (slot, value) if is_phase(&path) => choose(slot, value, &path)?,
             (Value::Table(inner), Value::Table(over)) if !is_duration(inner) => merge(inner, over, &path)?,
             (slot, value) => *slot = converted(slot, value, &path)?,
@@ -125,6 +199,15 @@ fn converted(setting: &Value, value: Value, path: &str) -> Result<Value, String>
         }
         (setting, value) if setting.same_type(&value) => fitting(value, path),
         (setting, value) => Err(format!("{path} is {value}, but must be {}", article(setting.type_str()))),
+    }
+}
+
+fn optional_duration(value: Value, path: &str) -> Result<Value, String> {
+    match value.as_str() {
+        Some(OFF) => Ok(value),
+        Some(text) => parsed(text, path),
+        None if value.as_table().is_some_and(is_duration) => Ok(value),
+        None => Err(format!("{path} is {value}, but must be a duration such as \"1s\", or \"{OFF}\"")),
     }
 }
 

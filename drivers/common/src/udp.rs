@@ -6,7 +6,7 @@
 //! the **shared** state (`Shared`), which guards the **driver** ([`Driver`](crate::Driver)) with a mutex:
 //!
 //! ```text
-//!  Builder ── Setup::open ──► Opened ── run(wake-up) ──► handle   the methods for the application, by handle_methods!
+//!  Builder ─NodeSetup::open─► Opened ── run(wake-up) ──► handle   the methods for the application, by handle_methods!
 //!             (sockets bound,                              │
 //!              epoch durable)          driver's loop ──► Shared   mutex, sending socket, wake-up, names, tracing
 //!                                       by Turn            │
@@ -18,12 +18,14 @@
 //! An implementation adds a `WakeUp`, an event loop and the handle's waiting methods. The loop sleeps until a
 //! datagram arrives, `Turn::sleep` elapses or `WakeUp::wake_loop` is called.
 
+mod basic_setup;
 mod custom;
 mod gso;
 mod handle;
 mod lock;
 mod multicast;
 mod new_port;
+mod setters;
 mod setup;
 mod shards;
 mod shared;
@@ -33,6 +35,8 @@ mod trace;
 mod turn;
 
 #[doc(hidden)]
+pub use basic_setup::Setup;
+#[doc(hidden)]
 pub use gso::{Received, accept as accept_runs, receive};
 pub use handle::LeftForGood;
 #[doc(hidden)]
@@ -41,7 +45,7 @@ pub use handle::{GOODBYE_WITHIN, LEAVE_SLACK, PING_TIMEOUT, has_given_up_vote};
 pub use lock::LockUse;
 pub use multicast::{Interface, Multicast};
 #[doc(hidden)]
-pub use setup::{Opened, Setup, addresses};
+pub use setup::{NodeSetup, Opened, addresses};
 #[doc(hidden)]
 pub use shards::{ShardUse, ShardsUse, time_to_drain};
 #[doc(hidden)]
@@ -69,9 +73,10 @@ pub mod exports {
     pub use bruit_core::store::{Change, Holding, Snapshot, Value};
     pub use bruit_core::{
         Admission, AdmissionPolicy, Answer, Broadcast, BroadcastConfig, Command, Config, ConfigError,
-        ElectionConfig, ElectionMode, Expect, Incarnation, Key, KeyId, Keyring, Member, MemberChange,
-        MemberState, MembershipConfig, MessageId, Node, NodeId, Notice, Obituary, Phase, PingId, Placement,
-        Query, QuorumConfig, Rejected, Reply, Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
+        ElectionConfig, ElectionMode, Expect, ExtendedConfig, ExtendedElectionConfig, Incarnation, Key,
+        KeyId, Keyring, Member, MemberChange, MemberState, MembershipConfig, MessageId, Node, NodeId, Notice,
+        Obituary, Phase, PingId, Placement, Query, QuorumConfig, Rejected, Reply, Route, Slot, Stats,
+        StoreConfig, Tags, Time, Version, Write,
     };
 
     pub use crate::clock::Clock;

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bruit_core::Config;
-use bruit_driver::udp::{Opened, Setup, Turn, accept_runs};
+use bruit_driver::udp::{NodeSetup, Opened, Turn, accept_runs};
 use bruit_driver::{Keys, Runtime, Socket, StartError};
 use tokio::net::UdpSocket;
 
@@ -18,7 +18,7 @@ use crate::wake::TaskWakeUp;
 #[derive(Clone, Debug)]
 #[must_use = "it does nothing until it is started"]
 pub struct Builder {
-    setup: Setup,
+    setup: NodeSetup,
     keys: Option<Keys>,
     voters: Option<Vec<String>>,
     new_cluster: Option<bool>,
@@ -68,6 +68,7 @@ impl Bruit {
 impl Builder {
     bruit_driver::builder_methods!(keys, voters, new_cluster, gso, runtime, socket);
     bruit_driver::voters_method!();
+    bruit_driver::extended_config_method!();
     bruit_driver::gso_method!();
     bruit_driver::socket_method!();
 

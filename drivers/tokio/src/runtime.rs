@@ -7,7 +7,7 @@ use std::mem;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use bruit_driver::udp::{Opened, Setup, addresses};
+use bruit_driver::udp::{NodeSetup, Opened, addresses};
 use bruit_driver::{Runtime, Socket, StartError};
 
 thread_local! {
@@ -57,7 +57,7 @@ pub(crate) enum BindTarget {
 
 /// Opens a node in a runtime, on the first address that can be bound. Nothing here waits for another thread.
 pub(crate) async fn open(
-    setup: Setup,
+    setup: NodeSetup,
     place: BindTarget,
     runtime: Arc<dyn Runtime>,
 ) -> Result<(Opened, Arc<dyn Socket>), StartError> {

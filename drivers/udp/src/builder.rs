@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread;
 
 use bruit_core::Config;
-use bruit_driver::udp::{Opened, Setup, Turn, accept_runs};
+use bruit_driver::udp::{NodeSetup, Opened, Turn, accept_runs};
 use bruit_driver::{Keys, Notices, Socket, StartError};
 use mio::net::UdpSocket;
 use mio::{Interest, Poll, Token, Waker};
@@ -22,7 +22,7 @@ const WAKER: Token = Token(usize::MAX);
 #[derive(Clone, Debug)]
 #[must_use = "it does nothing until it is started"]
 pub struct Builder {
-    setup: Setup,
+    setup: NodeSetup,
     keys: Option<Keys>,
     voters: Option<Vec<String>>,
     new_cluster: Option<bool>,
@@ -70,6 +70,7 @@ impl Bruit {
 impl Builder {
     bruit_driver::builder_methods!(keys, voters, new_cluster, gso, socket);
     bruit_driver::voters_method!();
+    bruit_driver::extended_config_method!();
     bruit_driver::gso_method!();
     bruit_driver::socket_method!();
 

@@ -4,12 +4,13 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use bruit_core::{Boot, Command, Config, Node, NodeId, Phase, Time};
+use bruit_core::{Boot, Command, Config, ExtendedConfig, Node, NodeId, Phase, Time};
 use serde::Serialize;
 
 use crate::base::{Index, TraceHash, panics};
 use crate::checks::{Bounds, Checks, rests};
 use crate::faults::limits::LimitProbe;
+use crate::faults::overrides::ExtendedConfigs;
 use crate::faults::{Kind, Plan, renewal};
 use crate::kernel::{Applied, Check, Cluster, Op, Sim, Violation, held_alive};
 use crate::network::{Counters, Lost};
@@ -123,6 +124,7 @@ pub(crate) fn nodes_for<'a>(
     config: Config,
     ops: impl Iterator<Item = &'a Op> + Clone,
 ) -> Sim<Node> {
+    let extended = ExtendedConfigs::new(ops.clone()).unwrap_or_default();
     let is_tiny = ops.clone().any(|op| *op == Op::TinyLimits);
     let has_downgrades = ops.clone().any(|op| *op == Op::Downgrades);
     let named = ops.flat_map(|op| if let Op::Former { nodes } = op { &nodes[..] } else { &[] });
@@ -130,7 +132,10 @@ pub(crate) fn nodes_for<'a>(
     Sim::new(seed, move |boot: Boot| {
         let is_former = former.contains(&boot.id);
         let is_downgraded = is_former || has_downgrades && boot.seed[0] & 1 == 1;
-        let node = Node::new(boot, config.clone(), Time::ZERO).expect("the configuration was validated");
+        // Earlier releases have none of the extended settings.
+        let extended = if is_downgraded { ExtendedConfig::default() } else { extended.of(boot.id) };
+        let node = Node::new_extended(boot, config.clone(), extended, Time::ZERO)
+            .expect("the configuration was validated");
         let node = if is_downgraded { node.without_lock_summaries() } else { node };
         let node = if is_tiny { node.with_tiny_limits() } else { node };
         if is_former { node.without_lives().without_kv() } else { node }

@@ -111,7 +111,9 @@ impl<P: Process> Sim<P> {
                 self.command(node, Command::ChangeRoster(RosterChange::Replace(roster)))
             }
             // These were read when the nodes were created.
-            Op::Former { .. } | Op::Set { .. } | Op::TinyLimits | Op::Downgrades => Ok(()),
+            Op::Former { .. } | Op::Set { .. } | Op::SetFor { .. } | Op::TinyLimits | Op::Downgrades => {
+                Ok(())
+            }
             Op::HandOver { leaves, lasts } => self.hand_over(leaves, lasts),
             Op::KeyFile { node, keys, unsealed } => self.set_key_file(node, &keys, unsealed),
             Op::Rotate { node, now } => self.rotate_keys(node, now),

@@ -504,7 +504,8 @@ pub enum Op {
     },
     /// Changes one setting of all members for the whole run. The operation must be scheduled at time zero.
     Set {
-        /// The path of the setting in [`Config`](bruit_core::Config), such as `election.mode`.
+        /// The path of the setting in [`Config`](bruit_core::Config) or
+        /// [`ExtendedConfig`](bruit_core::ExtendedConfig), such as `election.mode`.
         setting: String,
         /// The value. A duration is a string such as `2s`.
         value: Value,
@@ -581,6 +582,18 @@ pub enum Op {
         /// The duration of each write. Zero restores the default.
         #[serde(with = "crate::base::span")]
         delay: Duration,
+    },
+    /// Changes one setting of some members for the whole run, and takes precedence over [`Set`](Self::Set).
+    /// The operation must be scheduled at time zero.
+    SetFor {
+        /// The members.
+        #[serde(with = "crate::base::names::group")]
+        nodes: Vec<Index>,
+        /// The path of the setting in [`ExtendedConfig`](bruit_core::ExtendedConfig), such as
+        /// `election.lease_term`.
+        setting: String,
+        /// The value. A duration is a string such as `2s`, or `off` if it is optional.
+        value: Value,
     },
 }
 

@@ -113,9 +113,11 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::TakeOver { node, former: other }
         | Op::BreakLink { from: node, to: other, .. }
         | Op::Voters { node, first: other, .. } => one(node) && one(other),
-        Op::Former { nodes } | Op::Face { nodes, .. } | Op::Service { nodes } | Op::Learn { nodes } => {
-            some(nodes)
-        }
+        Op::Former { nodes }
+        | Op::SetFor { nodes, .. }
+        | Op::Face { nodes, .. }
+        | Op::Service { nodes }
+        | Op::Learn { nodes } => some(nodes),
         Op::QueryTo { node, to, .. } => one(node) && some(to),
         Op::Cut { cut, .. } => return renumber_cut(cut, map).then_some(op),
         Op::Heal { cut } => cuts.get(cut).map(|new| *cut = *new).is_some(),

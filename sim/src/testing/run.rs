@@ -101,10 +101,12 @@ impl<A: App> Test<A> {
             config.election.mode = ElectionMode::Lease;
         }
         let durable_voters = if self.has_config { 0 } else { u64::from(voters) };
+        let extended = self.extended.clone();
         let mut sim = Sim::new(plan.seed, move |boot| {
             let mut config = config.clone();
             config.election.durable |= boot.id.0 <= durable_voters;
-            let node = Node::new(boot, config, Time::ZERO).expect("the configuration was validated");
+            let node = Node::new_extended(boot, config, extended.clone(), Time::ZERO)
+                .expect("the configuration was validated");
             Hosted::new(new(), node).with(workload.clone())
         });
         (sim.voters, sim.is_new_cluster) = (voters, voters > 0);

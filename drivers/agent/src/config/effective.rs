@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
-use bruit_udp::core::Config;
+use bruit_driver::overlay;
+use bruit_udp::core::{Config, ExtendedConfig};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
@@ -42,9 +43,10 @@ pub(crate) fn in_force(
     given: &ResolvedOptions,
     preset: &str,
     config: &Config,
+    extended: &ExtendedConfig,
     chosen: &[(&str, String)],
 ) -> Vec<SettingView> {
-    let table = Table::try_from(config).unwrap_or_default();
+    let table = overlay::to_table(config, extended).unwrap_or_default();
     let mut settings = Vec::new();
     for option in agent_options() {
         let name = option.name();

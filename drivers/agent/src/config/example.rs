@@ -2,8 +2,9 @@
 
 use std::fmt::Write;
 
-use bruit_udp::core::Config;
-use toml::{Table, Value};
+use bruit_driver::overlay;
+use bruit_udp::core::{Config, ExtendedConfig};
+use toml::Value;
 
 use super::effective::{quoted, value_text};
 use super::options::agent_options;
@@ -41,7 +42,7 @@ pub(super) fn example() -> String {
     }
     text += "\n# Protocol settings. Durations are strings such as \"500ms\".\n\
              # Settings marked as shared must be the same on all members.\n";
-    let table = Table::try_from(Config::lan("my-cluster")).unwrap_or_default();
+    let table = overlay::to_table(&Config::lan("my-cluster"), &ExtendedConfig::default()).unwrap_or_default();
     let (parts, single): (Vec<_>, Vec<_>) = table.iter().partition(|(_, value)| value.is_table());
     for (name, value) in single.into_iter().filter(|(name, _)| *name != "cluster") {
         setting(&mut text, "", name, value);

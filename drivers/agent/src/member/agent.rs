@@ -154,8 +154,9 @@ fn start(
     tags: &Tags,
     keys: Option<(Keys, String)>,
 ) -> Result<(Bruit, Notices), Failure> {
-    let Plan { config, bind, multicast, identity, voters, .. } = plan.clone();
+    let Plan { config, extended, bind, multicast, identity, voters, .. } = plan.clone();
     let mut builder = Builder::new(&identity.name, config)
+        .extended_config(extended)
         .zone(shortened(&args.zone, ZONE_BYTES_MAX))
         .meta(args.meta.as_bytes())
         .gso(!args.no_gso);

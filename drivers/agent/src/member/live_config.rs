@@ -42,7 +42,7 @@ impl LiveConfig {
         tags: OwnTags,
         chosen: Vec<(&'static str, String)>,
     ) -> Self {
-        let settings = config::in_force(given, &plan.preset, &plan.config, &chosen);
+        let settings = config::in_force(given, &plan.preset, &plan.config, &plan.extended, &chosen);
         let now = LiveState { tags, settings, seeds: plan.seeds.clone() };
         Self { words: std::env::args_os().collect(), chosen, now: Mutex::new(now) }
     }
@@ -92,7 +92,7 @@ impl LiveConfig {
             return Err("no configuration file to reload: the agent was started without --config".to_owned());
         }
         let plan = Plan::of(&args, &given).map_err(|failure| failure.to_string())?;
-        let settings = config::in_force(&given, &plan.preset, &plan.config, &self.chosen);
+        let settings = config::in_force(&given, &plan.preset, &plan.config, &plan.extended, &self.chosen);
 
         let mut now = self.lock();
         let mut done = ReloadView::default();

@@ -361,7 +361,7 @@ mod tests {
     fn text(args: &[&str], notice: Notice<'static>) -> String {
         let cli = Cli::parse_from([&["bruit", "agent", "--cluster", "shop"], args].concat());
         let CliCommand::Agent(args) = cli.does else { panic!("it is the agent") };
-        let config = config::load(&args.config, None).expect("valid");
+        let (config, _) = config::load(&args.config, None).expect("valid");
         let member = |id: NodeId| Seen {
             name: format!("web-{}", id.0),
             addr: Some(addr(id.0)),

@@ -6,7 +6,7 @@ use bruit_driver::split_list;
 use bruit_udp::Interface;
 use bruit_udp::core::broadcast::FirstPhase;
 use bruit_udp::core::limits::NAME_BYTES_MAX;
-use bruit_udp::core::{Config, ElectionMode};
+use bruit_udp::core::{Config, ElectionMode, ExtendedConfig};
 use clap::ValueEnum;
 
 use crate::base::failure::Failure;
@@ -24,6 +24,7 @@ pub(crate) type Group = (SocketAddr, Option<Interface>);
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) config: Config,
+    pub(crate) extended: ExtendedConfig,
     /// The value of `--bind`, or the default of `--dev`.
     pub(crate) bind: String,
     pub(crate) multicast: Option<Group>,
@@ -43,7 +44,8 @@ impl Plan {
 
     fn unblamed(args: &AgentArgs, given: &ResolvedOptions) -> Result<Self, Failure> {
         let dev_args = args.dev.then(|| dev::config_args(args, given)).transpose()?;
-        let mut config = config::load(dev_args.as_ref().unwrap_or(&args.config), given.file.as_ref())?;
+        let (mut config, extended) =
+            config::load(dev_args.as_ref().unwrap_or(&args.config), given.file.as_ref())?;
         if args.dev {
             config.election.mode = ElectionMode::Lease;
         }
@@ -58,7 +60,7 @@ impl Plan {
         let preset = args.config.preset.to_possible_value();
         let preset = preset.map_or_else(String::new, |it| it.get_name().to_owned());
         let voters = if args.dev { vec![identity.name.clone()] } else { voters(args, &mut config)? };
-        Ok(Self { config, bind, multicast, identity, seeds, preset, voters })
+        Ok(Self { config, extended, bind, multicast, identity, seeds, preset, voters })
     }
 }
 

@@ -40,7 +40,7 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     let read = keys.map(|(keys, _)| keys.read()).transpose().map_err(StartError::from);
     read.and_then(|_| start(&args, &plan))
         .map_err(|error| invalid(given.blame(start_failure(&error, &args))))?;
-    let mut settings = config::in_force(&given, &plan.preset, &plan.config, &[]);
+    let mut settings = config::in_force(&given, &plan.preset, &plan.config, &plan.extended, &[]);
     settings.retain(|setting| !setting.default);
     if json {
         print(json!({ "valid": true, "settings": settings }));
@@ -81,6 +81,6 @@ fn start(args: &AgentArgs, plan: &Plan) -> Result<(), StartError> {
     let mut boot = Boot::new(id, name.clone(), addr, 0, [0; 32]);
     (boot.zone, boot.meta) = (args.zone.clone(), args.meta.clone().into_bytes());
     boot.tags = args.tag.iter().cloned().collect();
-    Node::new(boot, plan.config.clone(), Time::ZERO)?;
+    Node::new_extended(boot, plan.config.clone(), plan.extended.clone(), Time::ZERO)?;
     Ok(())
 }

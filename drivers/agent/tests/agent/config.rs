@@ -283,3 +283,43 @@ fn tags_that_were_set_while_running_are_there_after_a_restart() {
     assert_eq!(tags(&a), "extra=yes\nrack=1\nrole=cache\n", "a flag with another value is the later change");
     stop(a);
 }
+
+#[test]
+fn a_lease_term_is_validated_printed_and_estimated() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = |term: &str| written(dir.path(), &format!("cluster = 'c'\n[election]\nlease_term = {term}\n"));
+
+    // A conflict with the preset's `patience` points to the section.
+    for (wrong, line) in [("'1ms'", "line 2"), ("'6s'", "line 3"), ("'soon'", "line 3"), ("1", "line 3")] {
+        let output = check(&file(wrong));
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains("election.lease_term"), "{error}");
+        assert!(error.contains(line), "{error}");
+    }
+
+    let [whole, short] = ["\"off\"", "\"1s\""].map(|term| {
+        let file = file(term);
+        assert!(text(&check(&file)).contains(&format!("lease_term = {term}")));
+
+        let output = bruit().args(["estimate", "--nodes", "3", "--json", "--config", &file]).output();
+        let estimate: serde_json::Value =
+            serde_json::from_str(&text(&output.expect("it runs"))).expect("JSON");
+        estimate["lease_bytes_per_second"].as_u64().expect("a number")
+    });
+    assert!(short > 16 * whole, "50 renewals per lease instead of 3: {short}, {whole}");
+}
+
+#[test]
+fn a_lease_term_reaches_the_node_and_its_journal() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = written(dir.path(), "[election]\nlease_term = '1s'\n");
+    let journal = dir.path().join("recorded");
+    let words = ["--config", &file, "--journal", journal.to_str().expect("a path of text")];
+    let agent = Agent::start_as(dir.path(), "a", &[], &words);
+    assert!(agent.ask_ok(&["config"]).contains("lease_term = \"1s\""));
+
+    let mut term = None;
+    bruit_driver::journal::replay(&journal, |step| term = step.node.extended_config().election.lease_term)
+        .expect("it replays");
+    assert_eq!(term, Some(std::time::Duration::from_secs(1)));
+}

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bruit_core::{Boot, Config, Node, NodeId, Slot, Time, broadcast::PersistSeen};
+use bruit_core::{Boot, Config, ExtendedConfig, Node, NodeId, Slot, Time, broadcast::PersistSeen};
 
 use super::Driver;
 use super::recorder::Recorder;
@@ -80,6 +80,19 @@ impl Settings {
     ///
     /// See [`start`](Self::start).
     pub fn start_in(self, runtime: Option<Arc<dyn Runtime>>) -> Result<Started, StartError> {
+        self.start_extended(ExtendedConfig::default(), runtime)
+    }
+
+    /// Like [`start_in`](Self::start_in), with further settings for the node.
+    ///
+    /// # Errors
+    ///
+    /// See [`start`](Self::start).
+    pub fn start_extended(
+        self,
+        extended: ExtendedConfig,
+        runtime: Option<Arc<dyn Runtime>>,
+    ) -> Result<Started, StartError> {
         let surroundings = Environment(runtime);
         self.config.validate()?;
         // Without a directory no write would ever be confirmed, and deliveries that wait for one would never
@@ -91,7 +104,7 @@ impl Settings {
         let mut boot = Boot::new(self.id, self.name.clone(), self.addr, 0, surroundings.seed()?);
         (boot.zone, boot.meta, boot.tags) = (self.zone, self.meta, self.tags);
         // A node without a past refuses what is out of range before the disk is touched.
-        Node::new(boot.clone(), self.config.clone(), Time::ZERO)?;
+        Node::new_extended(boot.clone(), self.config.clone(), extended.clone(), Time::ZERO)?;
 
         if let Some(dir) = self.state_dir.as_ref().filter(|dir| journal::is_in(dir)) {
             return Err(StateError::HoldsJournal(dir.clone()).into());
@@ -116,7 +129,7 @@ impl Settings {
         }
         let clock = surroundings.start_clock();
         let now = clock.now();
-        let node = Node::new(boot.clone(), self.config, now)?;
+        let node = Node::new_extended(boot.clone(), self.config, extended, now)?;
         if let Some(state) = &mut state {
             let epoch = write_epoch(state, node.incarnation().epoch, may_start)?;
             refused = refused.or(epoch);

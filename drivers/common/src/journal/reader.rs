@@ -280,7 +280,8 @@ impl<'a> Segment<'a> {
         if has_scopes && head.hash == 0 {
             // The first segment of a boot begins with a new node. Made again, it has the scope of its
             // address.
-            let again = Node::new(head.boot.clone(), head.config.clone(), head.started);
+            let extended = node.extended_config().clone();
+            let again = Node::new_extended(head.boot.clone(), head.config.clone(), extended, head.started);
             node = again.map_err(|_| frames.damaged("the boot parameters are invalid"))?;
         }
         let lost_scopes = head.hash != 0;

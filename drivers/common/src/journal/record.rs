@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
 /// The first frame of a segment. The version stays its first field, because other versions read only that
-/// one.
+/// one. The `ExtendedConfig` is part of the node in the next frame, which other versions skip, so a new
+/// setting leaves older journals readable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Head {
     pub(super) crate_version: String,

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use crate::error::StartError;
 use crate::names::look_up;
 use crate::runtime::{Runtime, Socket};
-use crate::udp::setup::{Opened, Setup, addresses};
+use crate::udp::setup::{NodeSetup, Opened, addresses};
 use crate::udp::socket::{NodeSocket, plain};
 
-impl Setup {
+impl NodeSetup {
     /// Creates the node on a custom socket, which must have the address `addr` (`host:port`). Without a
     /// runtime, it may block on DNS and the disk. The driver's loop reads the socket itself, so there are no
     /// [receivers](Opened::take_receivers).

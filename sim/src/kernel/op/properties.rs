@@ -42,7 +42,7 @@ impl Op {
     ];
 
     /// The names of the other operations that plans draw.
-    pub(crate) const MORE_NAMES: [&'static str; 23] = [
+    pub(crate) const MORE_NAMES: [&'static str; 24] = [
         "kv",
         "voters",
         "former",
@@ -59,6 +59,7 @@ impl Op {
         "pause-leader",
         "break-link",
         "set",
+        "set-for",
         "tiny-limits",
         "name-voters",
         "new-cluster",
@@ -125,6 +126,7 @@ impl Op {
             Self::PauseLeader { .. } => "pause-leader",
             Self::BreakLink { .. } => "break-link",
             Self::Set { .. } => "set",
+            Self::SetFor { .. } => "set-for",
             Self::TinyLimits => "tiny-limits",
             Self::Expect { .. } => "expect",
             Self::NameVoters { .. } => "name-voters",
@@ -185,6 +187,7 @@ impl Op {
             Self::TakeOver { node, former } => vec![*node, *former],
             Self::Replace { former } => vec![*former],
             Self::Former { nodes }
+            | Self::SetFor { nodes, .. }
             | Self::Face { nodes, .. }
             | Self::Service { nodes }
             | Self::Learn { nodes } => nodes.clone(),

@@ -1,0 +1,193 @@
+//! The macros that define the setters of both drivers' builders.
+
+/// Defines the methods `voters` and `new_cluster` of a driver's builder, which must have fields of these names.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! voters_method {
+    () => {
+        /// Sets the initial voters, and enables leader election with [leases](crate::ElectionMode::Lease) and
+        /// locks.
+        ///
+        /// Pass the same names in the same order on all members, and do not create the first roster manually.
+        /// The [roster](crate::Roster) is the cluster's replicated list of voters. If no roster exists and a
+        /// majority of the voters is running, the first running voter in `names` creates the roster. If it
+        /// has not done so after `quorum.timeout`, another voter does.
+        ///
+        /// An existing roster takes precedence over `names`. To change the roster, use
+        /// [`change_roster`](crate::Bruit::change_roster).
+        pub fn voters(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+            self.setup.settings.config.election.mode = $crate::core::ElectionMode::Lease;
+            self.voters = Some(names.into_iter().map(Into::into).collect());
+            self
+        }
+
+        /// Declares that no process of this cluster has run before, which skips the start-up waits. **Use it
+        /// only in tests.**
+        ///
+        /// Call it on every member at its first start. The first lock is then granted as soon as all
+        /// [`voters`](Self::voters) run, instead of after five lease durations. A member without seeds accepts
+        /// conditional KV writes immediately.
+        ///
+        /// **Using it at a restart can give a lock two holders.** The start fails with
+        /// [`StartError::NotNew`](crate::StartError::NotNew) if the state directory contains a roster or a
+        /// ballot. Without a state directory, a restart cannot be detected.
+        pub const fn new_cluster(mut self) -> Self {
+            self.new_cluster = Some(true);
+            self
+        }
+    };
+}
+
+/// Defines the method of a driver's builder that disables GSO. The builder has a field `gso`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! gso_method {
+    () => {
+        /// Sets whether the node may send datagrams in batches, with UDP generic segmentation offload (GSO).
+        ///
+        /// GSO is enabled by default on Linux 4.18 and later. When a member misses a retransmission, the node
+        /// sends single datagrams to that member for ten seconds. If you know that a network device or a
+        /// tunnel drops batches, disable GSO to avoid the retransmissions.
+        pub const fn gso(mut self, enabled: bool) -> Self {
+            self.gso = Some(enabled);
+            self
+        }
+    };
+}
+
+/// Defines the method `extended_config` of a driver's builder, whose field `setup` must be a `NodeSetup`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! extended_config_method {
+    () => {
+        /// Sets the settings that are not part of [`Config`](crate::Config), such as `election.lease_term`.
+        /// The node fails to start if one is out of range.
+        #[doc(alias = "lease_term")]
+        pub fn extended_config(mut self, extended: $crate::core::ExtendedConfig) -> Self {
+            self.setup.extended = extended;
+            self
+        }
+    };
+}
+
+/// Defines the constructor and the setters of a driver's builder. The builder must have a field `setup`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! builder_methods {
+    () => {
+        /// Creates a builder for a node with this name and configuration.
+        pub fn new(name: impl Into<String>, config: $crate::core::Config) -> Self {
+            Self { setup: $crate::udp::Setup::new(name, config).into() }
+        }
+
+        $crate::builder_methods!(@settings);
+    };
+    // For a builder with a field `keys`, which it gives to `Opened::with_keys`, and other fields that may be `None`.
+    (keys $(, $other:ident)*) => {
+        /// Creates a builder for a node with this name and configuration.
+        pub fn new(name: impl Into<String>, config: $crate::core::Config) -> Self {
+            Self { setup: $crate::udp::Setup::new(name, config).into(), keys: None $(, $other: None)* }
+        }
+
+        /// Encrypts all traffic with the keys in this file. Create the file with `bruit keygen --add FILE`.
+        ///
+        /// An attacker without a key can neither read nor forge datagrams. The file is reloaded when it
+        /// changes. If it is missing or invalid, the node fails to start; it never falls back to unencrypted
+        /// traffic.
+        #[doc(alias = "encryption")]
+        pub fn keyring(mut self, path: impl Into<std::path::PathBuf>) -> Self {
+            self.keys = Some($crate::Keys::File(path.into()));
+            self
+        }
+
+        /// Encrypts all traffic with these keys. To replace them later, use
+        /// [`Command::SetKeyring`](crate::Command::SetKeyring).
+        pub fn keys(mut self, keyring: $crate::core::Keyring) -> Self {
+            self.keys = Some($crate::Keys::Given(keyring));
+            self
+        }
+
+        $crate::builder_methods!(@settings);
+    };
+    (@settings) => {
+        /// Sets the member id. By default, the id is derived from the name.
+        pub const fn id(mut self, id: $crate::core::NodeId) -> Self {
+            self.setup.settings.id = id;
+            self
+        }
+
+        /// Sets the failure zone: a label of at most 32 bytes for members that can fail together, such as a
+        /// rack.
+        pub fn zone(mut self, zone: impl Into<String>) -> Self {
+            self.setup.settings.zone = zone.into();
+            self
+        }
+
+        /// Sets application metadata: at most 512 bytes, visible to all members.
+        pub fn meta(mut self, meta: impl Into<Vec<u8>>) -> Self {
+            self.setup.settings.meta = meta.into();
+            self
+        }
+
+        /// Adds a tag, such as `role` with the value `db`, that is visible to all members. See
+        /// [`Tags`](crate::Tags) for the limits.
+        pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+            self.setup.settings.tags.insert(key.into(), value.into());
+            self
+        }
+
+        /// Sets the address to advertise, if it differs from the bound address. Port 0 means the bound port.
+        #[doc(alias = "NAT")]
+        pub const fn advertise(mut self, addr: std::net::SocketAddr) -> Self {
+            self.setup.advertise = Some(addr);
+            self
+        }
+
+        /// Listens on this multicast group. Datagrams to the group are sent on `interface`, with a hop limit
+        /// of 1.
+        ///
+        /// By default, the node listens on the group in `broadcast.first`, if any. To discover members
+        /// without knowing their addresses, pass the group to `join` as a seed.
+        ///
+        /// If `interface` is `None`, an IPv4 group uses the interface of the bound address, and an IPv6 group
+        /// uses its scope. If neither identifies an interface, the operating system chooses one.
+        ///
+        /// The group can use a separate port that all members share. If the node is bound to a wildcard
+        /// address, the group can also use the node's own port. The node fails to start if the group or the
+        /// interface is unusable.
+        pub const fn multicast(
+            mut self,
+            group: std::net::SocketAddr,
+            interface: Option<$crate::udp::Interface>,
+        ) -> Self {
+            self.setup.multicast = Some($crate::udp::Multicast { group, interface });
+            self
+        }
+
+        /// Persists state across restarts in this directory, which is created if it is missing.
+        pub fn state_dir(mut self, path: impl Into<std::path::PathBuf>) -> Self {
+            self.setup.settings.state_dir = Some(path.into());
+            self
+        }
+
+        /// Records every event in a journal, for deterministic replay.
+        pub fn journal(mut self, settings: $crate::JournalSettings) -> Self {
+            self.setup.settings.journal = Some(settings);
+            self
+        }
+
+        /// Reads seed addresses from this file, one `host:port` per line. The file is reloaded when it
+        /// changes.
+        pub fn peers_file(mut self, path: impl Into<std::path::PathBuf>) -> Self {
+            self.setup.peers_file = Some(path.into());
+            self
+        }
+
+        /// Sets the capacity of a notice queue (default: 4,096). When the queue is full, the oldest notices
+        /// are dropped. A queue also holds at most 16 MiB of broadcasts.
+        pub const fn notices_max(mut self, max: usize) -> Self {
+            self.setup.settings.notices_max = max;
+            self
+        }
+    };
+}

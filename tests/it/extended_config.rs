@@ -1,0 +1,81 @@
+//! An `ExtendedConfig` reaches the node through both builders and through the simulator.
+
+use core::time::Duration;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use bruit_core::{Config, ExtendedConfig, Node};
+use bruit_sim::faults::trial::Verdict;
+use bruit_sim::scenario::{self, Scenario};
+use bruit_sim::{App, Check, Cluster, Happening, Violation};
+
+const TERM: Duration = Duration::from_secs(1);
+
+fn extended() -> ExtendedConfig {
+    let mut extended = ExtendedConfig::default();
+    extended.election.lease_term = Some(TERM);
+    extended
+}
+
+const fn term(node: &Node) -> Option<Duration> {
+    node.extended_config().election.lease_term
+}
+
+#[test]
+fn the_blocking_builder_passes_the_settings_to_the_node() {
+    let builder = bruit_udp::Builder::new("a", Config::lan("test")).extended_config(extended());
+    let (bruit, _notices) = builder.start("127.0.0.1:0").expect("it starts");
+    assert_eq!(bruit.read(term), Some(TERM));
+}
+
+#[tokio::test]
+async fn the_tokio_builder_passes_the_settings_to_the_node() {
+    let builder = bruit_tokio::Builder::new("a", Config::lan("test")).extended_config(extended());
+    let (bruit, _notices) = builder.start("127.0.0.1:0").await.expect("it starts");
+    assert_eq!(bruit.read(term), Some(TERM));
+}
+
+#[test]
+fn a_test_of_an_application_passes_the_settings_to_its_nodes() {
+    #[derive(Debug)]
+    struct Idle;
+    impl App for Idle {}
+
+    bruit_sim::check(|| Idle)
+        .nodes(1..=1)
+        .seeds(0..1)
+        .extended_config(extended())
+        .finally("the term", |cluster| cluster.nodes().any(|(_, node)| term(node) == Some(TERM)))
+        .run();
+}
+
+/// Records the latest term of each node.
+struct Terms(Rc<RefCell<Vec<Option<Duration>>>>);
+
+impl Check<Cluster<Node>> for Terms {
+    fn observe(&mut self, _: &Happening<'_>, cluster: &Cluster<Node>) -> Result<(), Violation> {
+        *self.0.borrow_mut() = cluster.nodes().map(|(_, node)| term(node)).collect();
+        Ok(())
+    }
+}
+
+#[test]
+fn a_setting_for_some_members_takes_precedence_over_one_for_all() {
+    let text = r#"
+        name = "x"
+        about = "y"
+        nodes = 3
+        for = "5s"
+        step = [
+          { at = "0s", op = "set-for", nodes = "n2", setting = "election.lease_term", value = "2s" },
+          { at = "0s", op = "set", setting = "election.lease_term", value = "1s" },
+          { at = "0s", op = "set-for", nodes = "n3", setting = "election.lease_term", value = "off" },
+        ]
+    "#;
+    let scenario = Scenario::parse(text).expect("it is valid");
+    let terms = Rc::default();
+
+    let outcome = scenario::run(&scenario, 1, vec![Box::new(Terms(Rc::clone(&terms)))]);
+    assert_eq!(outcome.verdict, Verdict::Passed);
+    assert_eq!(terms.take(), [Some(TERM), Some(TERM * 2), None]);
+}
