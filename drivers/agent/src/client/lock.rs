@@ -17,6 +17,8 @@
 mod descendants;
 mod dispatch;
 mod group;
+#[cfg(target_os = "linux")]
+mod hidden;
 mod internal;
 mod job;
 mod scope;
@@ -92,7 +94,7 @@ pub(crate) fn lock(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Res
 
 fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     #[cfg(target_os = "linux")]
-    let inherited = internal::Inherited::list();
+    let inherited = internal::Inherited::list().filter(|_| hidden::can_be_found());
     let init_signals = InitSignals::install().map_err(Failure::refused)?;
     let enclosing = env::var(ENCLOSING_TOKENS).unwrap_or_default();
     let request = LockRequest {

@@ -83,6 +83,33 @@ fn without_proc_a_job_outlives_neither_the_wrapper_nor_the_supervisor() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
+fn a_job_that_proc_hides_outlives_neither_the_wrapper_nor_the_supervisor() {
+    // An unreadable program is not dumpable, so `hidepid` hides it from a user without capabilities.
+    const HIDDEN: &str = "install -m 111 /bin/sh /bin/sleep . && exec unshare -Urmpf --kill-child sh -c '
+        mount -t proc -o hidepid=ptraceable proc /proc && exec setpriv --bounding-set=-all sh -exc \"$TEST\"'";
+    const JOB: &str = "trap 'echo > terminated' TERM; ./sleep 600 & echo $PPID $$ $! > pids; wait; wait";
+    const TEST: &str = r#"
+        mkfifo pids
+        for victim in wrapper supervisor; do
+            $BRUIT lock job -- ./sh -c "$JOB" &
+            wrapper=$!
+            read supervisor first second < pids
+            test ! -e /proc/$first/stat
+            eval kill -KILL \$$victim
+            $BRUIT lock job --wait 20s -- true
+            wait
+            env true # while this shell waits for a command, it also collects the zombies that it has adopted
+            if kill -0 $first || kill -0 $second; then exit 1; fi
+        done
+        test -e terminated"#;
+
+    let (dir, one) = voter();
+    let output = shell(&one, dir.path(), HIDDEN).env("TEST", TEST).env("JOB", JOB).output().expect("it runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
 #[ignore = "needs user namespaces and script(1)"]
 fn without_proc_a_job_in_a_pipeline_can_read_the_terminal() {
     let (dir, one) = voter();
