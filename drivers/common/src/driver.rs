@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
@@ -89,8 +90,10 @@ pub struct Driver {
     asleep_until: Time,
     lock_users: LockUsers,
     shard_users: ShardUsers,
-    /// True while the node runs. A panic in there leaves it half-way, and it must not be stepped again.
-    stepping: bool,
+    /// A panic has interrupted a step, so the node's state may be inconsistent.
+    has_panicked: bool,
+    /// Selects the events at which a test injects a panic.
+    panics_at: Option<fn(&Event<'_>) -> bool>,
 }
 
 impl Driver {
@@ -124,7 +127,8 @@ impl Driver {
             asleep_until: Time::MAX,
             lock_users: LockUsers::default(),
             shard_users: ShardUsers::default(),
-            stepping: false,
+            has_panicked: false,
+            panics_at: None,
         }
     }
 
@@ -174,10 +178,23 @@ impl Driver {
     /// to `out`. If the event is a command, returns the command's result.
     ///
     /// After [`stop`](Self::stop), events are ignored and commands are rejected.
+    ///
+    /// # Panics
+    /// Propagates a panic of the node, which is a bug in bruit. The driver stops first, which ends its
+    /// subscriptions and tokens.
     pub fn step(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
         if self.is_stopped() {
             return matches!(event, Event::Command(_)).then_some(Err(Rejected::Stopped));
         }
+
+        panic::catch_unwind(AssertUnwindSafe(|| self.step_running(event, out))).unwrap_or_else(|cause| {
+            self.has_panicked = true;
+            self.readers.end();
+            panic::resume_unwind(cause)
+        })
+    }
+
+    fn step_running(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
         self.report_lookup(out);
         if matches!(event, Event::Tick) {
             self.end_stopped_locks(out);
@@ -190,9 +207,8 @@ impl Driver {
         if matches!(event, Event::Command(Command::Leave { .. })) && self.node.phase() == Phase::Running {
             self.departed = None;
         }
-        self.stepping = true;
+        assert!(!self.panics_at.is_some_and(|selects| selects(&event)), "a test has injected this panic");
         self.node.handle_into(event, now, out);
-        self.stepping = false;
         let room = SENDS_ANEW_MAX.saturating_sub(self.sends_anew.len());
         let anew = self.node.sends_anew().take(room);
         self.sends_anew.extend(anew.map(|(to, bytes, again)| SendAnew { to, bytes: bytes.to_vec(), again }));
@@ -400,7 +416,19 @@ impl Driver {
     /// panicked.
     #[must_use]
     pub const fn is_stopped(&self) -> bool {
-        self.readers.have_ended() || self.stepping
+        self.readers.have_ended()
+    }
+
+    /// Returns whether the node has stopped because it panicked.
+    #[must_use]
+    pub const fn has_panicked(&self) -> bool {
+        self.has_panicked
+    }
+
+    /// Makes the node panic at the next event that `selects` accepts. Only for tests.
+    #[doc(hidden)]
+    pub fn inject_panic(&mut self, selects: fn(&Event<'_>) -> bool) {
+        self.panics_at = Some(selects);
     }
 
     /// Stops the node and ends all notice subscriptions.

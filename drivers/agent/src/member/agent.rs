@@ -1,6 +1,7 @@
 //! The running member: it prints its notices, answers over its local socket, and leaves when it is asked to end.
 
 use std::net::SocketAddr;
+use std::panic::{self, AssertUnwindSafe};
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -50,9 +51,25 @@ const PRINT_WITHIN: Duration = Duration::from_secs(1);
 const TRACE_LINES_MAX: usize = 1_024;
 /// The usual port. Docker Swarm uses it, too.
 const USUAL_PORT: u16 = 7_946;
+const PANICKED: &str =
+    "internal error: this member panicked and has stopped; restart it, and report the panic message as a bug";
 
 /// Runs a member until a signal, `bruit leave`, or the node's own stop.
 pub(crate) fn run(
+    args: &AgentArgs,
+    given: &ResolvedOptions,
+    control: Option<PathBuf>,
+    json: bool,
+) -> Result<(), Failure> {
+    fail_on_panic(|| run_member(args, given, control, json))
+}
+
+/// Turns a panic of this thread into a failure, so that the exit code is the same for every thread.
+fn fail_on_panic(run: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
+    panic::catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err(Failure::Refused(PANICKED.to_owned())))
+}
+
+fn run_member(
     args: &AgentArgs,
     given: &ResolvedOptions,
     control: Option<PathBuf>,
@@ -103,6 +120,7 @@ pub(crate) fn run(
     let locks =
         Locks::start(bruit.clone(), plan.voters.clone(), printer.clone()).map_err(Failure::refused)?;
     pass_notices(
+        bruit.clone(),
         notices,
         (Arc::clone(&hub), Arc::clone(&strangers), Arc::clone(&locks)),
         ends.clone(),
@@ -371,6 +389,7 @@ fn seen(node: &Node, id: NodeId) -> Seen {
 
 /// Passes the notices on to the hub, and ends the agent at a notice that says so. `taken` is the reason if another process has the name.
 fn pass_notices(
+    bruit: Bruit,
     notices: Notices,
     (hub, strangers, locks): (Arc<Hub>, Arc<UnknownSenders>, Arc<Locks>),
     ends: Sender<End>,
@@ -388,8 +407,11 @@ fn pass_notices(
             }
         }
         hub.end();
-        // After a leave, the thread that asked for it decides how the agent ends.
-        if !departed {
+
+        if bruit.has_panicked() {
+            let _ = ends.send(End::Stopped(PANICKED.to_owned()));
+        } else if !departed {
+            // After a leave, the thread that asked for it decides how the agent ends.
             let _ = ends.send(End::Stopped("this member has stopped".to_owned()));
         }
     };
@@ -459,8 +481,15 @@ fn print_signal(signal: i32, bruit: &Bruit, printer: Printer) -> Receiver<()> {
 fn end(bruit: &Bruit, ended: &Receiver<End>, locks: &Locks, printer: Printer) -> Result<(), Failure> {
     let end = ended.recv();
     service::stopping();
+    fail_on_panic(|| shut_down(end.ok(), bruit, locks, printer))?;
+
+    // Another thread may have panicked during the leave.
+    if bruit.has_panicked() { Err(Failure::Refused(PANICKED.to_owned())) } else { Ok(()) }
+}
+
+fn shut_down(end: Option<End>, bruit: &Bruit, locks: &Locks, printer: Printer) -> Result<(), Failure> {
     match end {
-        Ok(End::Signal(signal)) => {
+        Some(End::Signal(signal)) => {
             let printed = print_signal(signal, bruit, printer);
             locks.stop_jobs();
             // It is refused if the node is leaving already or has stopped, and is not needed then.
@@ -469,22 +498,22 @@ fn end(bruit: &Bruit, ended: &Receiver<End>, locks: &Locks, printer: Printer) ->
             let _ = printed.recv_timeout(PRINT_WITHIN);
             Ok(())
         }
-        Ok(End::Left) => {
+        Some(End::Left) => {
             bruit.stop();
             Ok(())
         }
-        Ok(End::Stopped(reason)) => {
+        Some(End::Stopped(reason)) => {
             locks.stop_jobs_after_failure(&reason);
             bruit.stop();
             Err(Failure::Refused(reason))
         }
-        Err(_) => Err(Failure::Refused("the agent's threads have exited".to_owned())),
+        None => Err(Failure::Refused("the agent's threads have exited".to_owned())),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use bruit_udp::core::ConfigError;
+    use bruit_udp::core::{Command, ConfigError, Event};
     use clap::Parser;
 
     use super::*;
@@ -495,6 +524,40 @@ mod tests {
         let cli = Cli::parse_from([&["bruit", "agent"], args].concat());
         let CliCommand::Agent(args) = cli.does else { panic!("it is the agent") };
         start_failure(error, &args).to_string()
+    }
+
+    /// Runs the shutdown of an agent whose node panics at its next command, which `provoke` causes.
+    fn exit_after_panic(provoke: impl FnOnce(&Bruit, &Sender<End>)) -> (u8, String) {
+        let (bruit, notices) =
+            Builder::new("one", Config::local("test")).start("127.0.0.1:0").expect("bound");
+        let printer = Printer { name: "one".to_owned() };
+        let locks = Locks::start(bruit.clone(), Vec::new(), printer.clone()).expect("a thread");
+        let (ends, ended) = channel();
+        let readers = (Arc::default(), Arc::default(), Arc::clone(&locks));
+        pass_notices(bruit.clone(), notices, readers, ends.clone(), String::new()).expect("a thread");
+
+        bruit.inject_panic(|event| matches!(event, Event::Command(_)));
+        provoke(&bruit, &ends);
+        let failure = end(&bruit, &ended, &locks, printer).expect_err("a panic is a failure");
+        (failure.code(), failure.to_string())
+    }
+
+    #[test]
+    fn a_panic_of_the_core_makes_the_agent_exit_with_1() {
+        let request = |bruit: &Bruit| {
+            thread::scope(|scope| assert!(scope.spawn(|| bruit.command(Command::Stand)).join().is_err()));
+        };
+        let terminate =
+            |ends: &Sender<End>| ends.send(End::Signal(signal_hook::consts::SIGTERM)).expect("sent");
+        let expected = (1, PANICKED.to_owned());
+
+        assert_eq!(exit_after_panic(|bruit, _| request(bruit)), expected);
+        assert_eq!(exit_after_panic(|_, ends| terminate(ends)), expected, "the leave panics");
+        let during_leave = exit_after_panic(|bruit, ends| {
+            terminate(ends);
+            request(bruit);
+        });
+        assert_eq!(during_leave, expected);
     }
 
     #[test]

@@ -151,16 +151,20 @@ impl Driver {
     }
 
     /// Returns the fencing token if this user holds the lock now. Expiry is checked against the current time,
-    /// even if the node has not handled an event recently.
+    /// even if the node has not handled an event recently. A stopped node holds no lock.
     #[must_use]
     pub fn lock_token(&self, name: &str, user: u64) -> Option<u64> {
-        self.is_first_user(name, user).then(|| self.node().locks().token(name, self.clock().now()))?
+        self.owns_request(name, user).then(|| self.node().locks().token(name, self.clock().now()))?
     }
 
     /// Returns the state of this user's request; `None` if another local user is ahead, or the lock is lost.
     #[must_use]
     pub fn lock_state(&self, name: &str, user: u64) -> Option<LockState> {
-        self.is_first_user(name, user).then(|| self.node().locks().state(name))?
+        self.owns_request(name, user).then(|| self.node().locks().state(name))?
+    }
+
+    fn owns_request(&self, name: &str, user: u64) -> bool {
+        !self.is_stopped() && self.is_first_user(name, user)
     }
 
     fn is_first_user(&self, name: &str, user: u64) -> bool {

@@ -329,6 +329,18 @@ macro_rules! handle_methods {
             self.shared.lock().is_stopped()
         }
 
+        /// Returns whether the node has stopped because it panicked, which is a bug in bruit.
+        #[must_use]
+        pub fn has_panicked(&self) -> bool {
+            self.shared.lock().has_panicked()
+        }
+
+        /// Makes the node panic at the next event that `selects` accepts. Only for tests.
+        #[doc(hidden)]
+        pub fn inject_panic(&self, selects: fn(&$crate::core::Event<'_>) -> bool) {
+            self.shared.lock().inject_panic(selects);
+        }
+
         /// Returns the DNS names and peers file entries in use, each with its resolved addresses.
         #[doc(alias = "DNS")]
         #[must_use]

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
+use std::panic::{self, AssertUnwindSafe};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError, Weak};
@@ -83,7 +84,7 @@ pub struct Shared<W> {
     tracing: AtomicBool,
 }
 
-/// Locks a mutex. No holder leaves the value half-changed when it panics, so a poisoned mutex is as good.
+/// Ignores poisoning: a panic can leave only the node inconsistent, and that stops the driver.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -228,7 +229,14 @@ impl<W: WakeUp> Shared<W> {
     pub(super) fn change<R>(&self, change: impl FnOnce(&mut Driver, &mut Outbox) -> R) -> R {
         let mut out = Outbox::new();
         let mut driver = self.lock();
-        let result = change(&mut driver, &mut out);
+        let result = panic::catch_unwind(AssertUnwindSafe(|| change(&mut driver, &mut out)));
+        let result = result.unwrap_or_else(|cause| {
+            // Only this thread unwinds. The loop must end too, which releases the socket and the disk.
+            self.end_loop();
+            self.wake_up.wake_callers(&driver);
+            panic::resume_unwind(cause)
+        });
+
         let must_wake = driver.must_wake_loop();
         self.end_step(driver, &mut out);
         if must_wake {
@@ -619,6 +627,10 @@ impl<W: WakeUp> Shared<W> {
     pub fn ask_to_stop(&self) {
         // The process may exit before the loop runs again.
         self.change(Driver::flush_unlocks);
+        self.end_loop();
+    }
+
+    fn end_loop(&self) {
         self.stop.store(true, Ordering::Release);
         self.wake_up.wake_loop();
     }

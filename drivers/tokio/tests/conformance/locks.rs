@@ -11,13 +11,13 @@ use crate::support::{Kind, Node, Options, SOON, on_either, three_with, until};
 const LEASE: Duration = Duration::from_millis(600);
 
 /// A lock on either driver.
-enum Lock {
+pub(crate) enum Lock {
     Udp(bruit_udp::Lock),
     Tokio(bruit_tokio::Lock, runtime::Handle),
 }
 
 impl Lock {
-    fn new(node: &Node) -> Result<Self, Rejected> {
+    pub(crate) fn new(node: &Node) -> Result<Self, Rejected> {
         match node {
             Node::Udp { bruit, .. } => bruit.lock("job").map(Self::Udp),
             Node::Tokio { bruit, host, .. } => {
@@ -35,14 +35,14 @@ impl Lock {
         }
     }
 
-    fn wait(&self, within: Duration) -> Option<u64> {
+    pub(crate) fn wait(&self, within: Duration) -> Option<u64> {
         match self {
             Self::Udp(lock) => lock.wait(within),
             Self::Tokio(lock, runtime) => runtime.block_on(lock.wait(within)),
         }
     }
 
-    fn lost(&self) {
+    pub(crate) fn lost(&self) {
         match self {
             Self::Udp(lock) => lock.lost(),
             Self::Tokio(lock, runtime) => runtime.block_on(lock.lost()),

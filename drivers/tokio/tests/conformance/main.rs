@@ -8,6 +8,7 @@ mod lifecycle;
 mod locks;
 mod multicast;
 mod network;
+mod panics;
 mod readers;
 mod restart;
 mod shards;
@@ -49,6 +50,9 @@ conformance! {
     lifecycle::a_journal_of_a_real_run_replays,
     lifecycle::a_slow_reader_blocks_nobody_and_is_told_what_it_missed,
     lifecycle::a_reader_that_panics_does_not_stop_the_node,
+    panics::a_panic_on_the_thread_of_a_caller_stops_the_member,
+    panics::a_panic_in_the_event_loop_stops_the_member,
+    panics::a_panic_on_the_thread_of_the_disk_stops_the_member,
     readers::each_reader_of_notices_has_its_own_queue,
     readers::messages_of_one_topic_come_alone_and_tell_how_many_were_missed,
     readers::the_responses_to_a_query_come_from_every_member,

@@ -61,7 +61,11 @@ macro_rules! leader_methods {
         #[doc(alias = "failover", alias = "leader election")]
         #[must_use]
         pub fn leadership(&self) -> $crate::core::election::Leadership {
-            self.read(|node| node.election().leadership())
+            let driver = self.shared.lock();
+            if driver.has_panicked() {
+                return $crate::core::election::Leadership::Vacant;
+            }
+            driver.node().election().leadership()
         }
 
         /// Returns the fencing token if this member is currently the leader. See
@@ -76,7 +80,11 @@ macro_rules! leader_methods {
         #[doc(alias = "fencing token", alias = "split brain", alias = "is_leader")]
         #[must_use]
         pub fn token(&self) -> Option<u64> {
-            self.read(|node| node.election().token(self.clock().now()))
+            let driver = self.shared.lock();
+            if driver.is_stopped() {
+                return None;
+            }
+            driver.node().election().token(self.clock().now())
         }
     };
     (@locks) => {
