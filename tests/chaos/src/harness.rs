@@ -3,14 +3,17 @@
 mod agent;
 mod context;
 mod control;
+mod disks;
 mod job;
 mod load;
 mod network;
 mod payload;
 mod processes;
 mod random;
+mod roster;
 mod runner;
 mod schedule;
+mod settings;
 mod worker;
 
 use std::io;
@@ -52,6 +55,7 @@ fn test(options: &Options) -> io::Result<ExitCode> {
     };
     let (agents, preset, path) = (context.agents, options.preset.name(), dir.path().display());
     context.log(&format!("seed {seed}, {agents} agents {network}, preset {preset}, logs in {path}"));
+    context.log(&context.settings.to_string());
     let outcome = Runner::new(Arc::clone(&context), network, options.duration).and_then(Runner::run);
     drop(cleanup);
 

@@ -11,7 +11,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 ///
 /// The load is broadcasts, queries, KV writes and contended locks, some with
 /// short TTLs. A worker beside each agent serves its share of 256 shards.
-/// The faults are kills, graceful and rolling restarts, pauses and wiped disks.
+/// The faults are kills, graceful and rolling restarts, pauses, roster changes,
+/// and slow or wiped disks. Slow disks need a C compiler, cc.
 /// As root, each agent runs in its own network namespace, which adds
 /// partitions, bridges, broken links and packet loss. That needs ip, nft,
 /// nsenter and unshare.
@@ -21,7 +22,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 #[derive(Debug, Parser)]
 #[command(name = "bruit-chaos", verbatim_doc_comment)]
 pub(crate) struct Options {
-    /// The seed of the fault schedule [default: from the wall clock]
+    /// The seed of the faults and settings [default: from the wall clock]
     #[arg(long)]
     pub(crate) seed: Option<u64>,
     /// How long to inject faults, such as 90s or 30m. A final check follows
@@ -100,6 +101,7 @@ pub(crate) struct JobOptions {
     pub(crate) dir: PathBuf,
     pub(crate) agent: usize,
     pub(crate) hold_ms: u64,
+    pub(crate) ttl_ms: u64,
     #[arg(long)]
     pub(crate) ignore_sigterm: bool,
 }

@@ -14,7 +14,7 @@ mod world;
 use std::time::Duration;
 
 use self::broadcasts::Broadcasts;
-pub(crate) use self::event::{AgentId, Change, Event, Job, Links, Scope, Table, Time, WriteKind};
+pub(crate) use self::event::{AgentId, Change, Event, Job, Launch, Links, Scope, Table, Time, WriteKind};
 use self::ledger::Ledger;
 use self::locks::Locks;
 use self::progress::{Progress, Task};
@@ -57,6 +57,16 @@ impl Limits {
             resume: lease + Duration::from_secs(3),
         }
     }
+
+    pub(crate) fn default_ttl(&self) -> Duration {
+        self.lease * 3
+    }
+
+    /// Returns the slowest disk write with which progress is required. Two round trips and one write must take
+    /// under half a lease, and that write may have to wait for the write of another file.
+    pub(crate) fn tolerated_write(&self) -> Duration {
+        self.lease / 5
+    }
 }
 
 #[derive(Debug)]
@@ -98,12 +108,18 @@ impl Oracle {
                 self.shards.on_start(job.clone());
                 self.locks.on_start(world, report, job);
             }
-            Event::ShardEnded(job) => self.shards.on_end(job),
+            Event::ShardEnded(job) => {
+                self.locks.on_running(world, report, at, &job);
+                self.shards.on_end(at, job);
+            }
+            Event::Launched(job, launch) => self.locks.on_launch(&job, launch),
+            Event::JobRunning(job) => self.locks.on_running(world, report, at, &job),
+            Event::StaleToken { job, recorded } => locks::on_stale_token(report, at, &job, recorded),
             Event::JobStarted(job) => {
                 self.progress.succeeded(at, Task::Lock(job.agent, job.lock.clone()));
                 self.locks.on_start(world, report, job);
             }
-            Event::Overlap { job, holder } => locks::on_overlap(world, report, at, &job, holder.as_ref()),
+            Event::Overlap { job, holder } => self.locks.on_overlap(world, report, at, &job, holder.as_ref()),
             Event::LockLost { agent, lock } => locks::on_lost(world, report, at, agent, &lock),
             Event::WriteStarted { key, write, kind } => self.ledger.on_start(key, write, kind),
             Event::WriteConfirmed { agent, key, write, started } => {
@@ -145,6 +161,8 @@ impl Oracle {
             | Change::Stopped(_)
             | Change::Paused(..)
             | Change::Resumed(_)
+            | Change::SlowDisks(_)
+            | Change::Demoted(_)
             | Change::Network(_) => {}
             Change::Stalled => self.report.count("machine stalls (they restart the time limits)"),
         }
@@ -154,6 +172,10 @@ impl Oracle {
     pub(crate) fn check_deadlines(&mut self, now: Time) {
         self.progress.check(&self.world, &mut self.report, now);
         self.broadcasts.check(&self.world, &mut self.report, now);
+        self.shards.check(&self.world, &mut self.report, now);
+        for job in self.shards.of_present_workers(&self.world) {
+            self.locks.on_running(&self.world, &mut self.report, now, job);
+        }
     }
 
     /// Returns whether every task has succeeded since `since`, and all earlier broadcasts have arrived.

@@ -10,6 +10,7 @@ use std::{fs, io, mem};
 use rustix::process::Signal;
 
 use super::context::{Context, lock, open_log};
+use super::disks;
 use super::network::Network;
 use super::processes::{freeze, signal};
 use super::worker::Worker;
@@ -82,8 +83,9 @@ impl Agent {
         self.state = match self.take_state() {
             State::Down { until } if now >= until => State::Running(self.start(network)?),
             State::Paused { child, pids, until } if now >= until => {
-                signal(pids, Signal::CONT);
+                // Recording first ensures that whatever the host launches from now on has no excuse.
                 self.record(Change::Resumed(self.id));
+                signal(pids, Signal::CONT);
                 lock(&self.context.clients[self.id.0]).binary = Some(self.binary.clone());
                 State::Running(child)
             }
@@ -127,6 +129,8 @@ impl Agent {
         command.args(["--preset", context.preset.name(), "--on-query", "echo=cat"]);
         command.args(["--bind", &seeds[id.0], "--join", &seeds.join(","), "--voters", &voters.join(",")]);
         command.arg("--state").arg(context.path(id, "state")).arg("--control").arg(context.path(id, "sock"));
+        context.settings.configure(context, &self.binary, &mut command);
+        disks::attach(context, id, &mut command);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = context.children.spawn(&mut command)?;
         self.record(Change::Started(id));

@@ -11,6 +11,7 @@ use rustix::time::{ClockId, clock_gettime};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use super::processes::Children;
+use super::settings::Settings;
 use crate::options::{Options, Preset};
 use crate::oracle::{AgentId, Check, Event, Limits, Oracle, Time};
 
@@ -40,6 +41,7 @@ pub(super) struct Context {
     pub(super) seed: u64,
     pub(super) agents: usize,
     pub(super) preset: Preset,
+    pub(super) settings: Settings,
     pub(super) limits: Limits,
     pub(super) dir: PathBuf,
     pub(super) bruit: PathBuf,
@@ -83,6 +85,7 @@ impl Context {
             seed,
             agents,
             preset: options.preset,
+            settings: Settings::new(seed, limits.lease),
             limits,
             dir: dir.to_owned(),
             bruit,

@@ -16,10 +16,13 @@ use rustix::io::Errno;
 use signal_hook::consts::SIGTERM;
 
 use super::context::{Context, lock, monotonic, open_log};
+use super::processes::parent_age;
 use crate::options::JobOptions;
-use crate::oracle::{AgentId, Event, Job, SHARD_PREFIX, Time};
+use crate::oracle::{AgentId, Event, Job, Launch, SHARD_PREFIX, Time};
 
 const LOG: &str = "jobs.log";
+/// How often a job logs that it still runs. It cannot log its end, which may be SIGKILL.
+const HEARTBEAT: Duration = Duration::from_secs(1);
 
 pub(super) fn run(options: &JobOptions) -> io::Result<()> {
     if options.ignore_sigterm {
@@ -28,15 +31,37 @@ pub(super) fn run(options: &JobOptions) -> io::Result<()> {
     let lock = env::var("BRUIT_LOCK").map_err(io::Error::other)?;
     let token = env::var("BRUIT_TOKEN").map_err(io::Error::other)?;
     let end = monotonic() + Duration::from_millis(options.hold_ms);
-    let Start { job, file, has_flock } = start(&options.dir, &lock, AgentId(options.agent), &token)?;
-    if !has_flock {
-        // Take over when the holder exits, so that an overlap with the next job is detected too.
-        while monotonic() < end && !try_acquire(&file, &job)? {
-            thread::sleep(Duration::from_millis(20));
+
+    // The parent is the supervisor, which checks the grant before it starts the job.
+    let at = monotonic().saturating_sub(parent_age().unwrap_or_default());
+    let launch = Launch { at, ttl: Duration::from_millis(options.ttl_ms) };
+    let Start { job, file, mut has_flock } =
+        start(&options.dir, &lock, AgentId(options.agent), &token, launch)?;
+
+    let mut heartbeat = monotonic() + HEARTBEAT;
+    while monotonic() < end {
+        if monotonic() >= heartbeat {
+            append(&options.dir, "running", &job)?;
+            heartbeat = monotonic() + HEARTBEAT;
         }
+
+        // Take over when the holder exits, so that an overlap with the next job is detected too.
+        has_flock = has_flock || try_acquire(&file, &job)?;
+        let pause = if has_flock { HEARTBEAT } else { Duration::from_millis(20) };
+        thread::sleep(pause.min(end.saturating_sub(monotonic())));
     }
-    thread::sleep(end.saturating_sub(monotonic()));
     Ok(())
+}
+
+/// Returns the fields that identify a job that starts now.
+pub(super) fn identity(lock: &str, agent: AgentId, token: &str) -> String {
+    format!("{lock} {} {token} {}", agent.0, monotonic().as_micros())
+}
+
+/// Logs an event with the present time.
+pub(super) fn append(dir: &Path, kind: &str, fields: &str) -> io::Result<()> {
+    let line = format!("{kind} {} {fields}\n", monotonic().as_micros());
+    open_log(&dir.join(LOG))?.write_all(line.as_bytes())
 }
 
 /// A job whose start has been logged.
@@ -48,10 +73,11 @@ struct Start {
 }
 
 /// Logs the start of a job, tries to take its `flock`, and logs a refusal.
-fn start(dir: &Path, lock: &str, agent: AgentId, token: &str) -> io::Result<Start> {
-    let job = format!("{lock} {} {token} {}", agent.0, monotonic().as_micros());
+fn start(dir: &Path, lock: &str, agent: AgentId, token: &str, launch: Launch) -> io::Result<Start> {
+    let job = identity(lock, agent, token);
     let mut log = open_log(&dir.join(LOG))?;
-    log.write_all(format!("start {job}\n").as_bytes())?;
+    let launch = format!("launch {} {} {job}", launch.at.as_micros(), launch.ttl.as_millis());
+    log.write_all(format!("{launch}\nstart {job}\n").as_bytes())?;
 
     let path = dir.join(format!("{lock}.flock"));
     let file = File::options().create(true).write(true).truncate(false).open(&path)?;
@@ -70,13 +96,19 @@ pub(super) struct ShardWitness {
     job: String,
     /// `None` once the work has ended.
     file: Arc<Mutex<Option<File>>>,
-    log: PathBuf,
+    dir: PathBuf,
 }
 
 impl ShardWitness {
-    pub(super) fn start(dir: &Path, agent: AgentId, shard: u16, token: u64) -> io::Result<Self> {
+    pub(super) fn start(
+        dir: &Path,
+        agent: AgentId,
+        shard: u16,
+        token: u64,
+        launch: Launch,
+    ) -> io::Result<Self> {
         let Start { job, file, has_flock } =
-            start(dir, &format!("{SHARD_PREFIX}{shard}"), agent, &token.to_string())?;
+            start(dir, &format!("{SHARD_PREFIX}{shard}"), agent, &token.to_string(), launch)?;
         let file = Arc::new(Mutex::new(Some(file)));
         if !has_flock {
             // Take over when the holder stops, so that an overlap with the next owner is detected too.
@@ -89,15 +121,13 @@ impl ShardWitness {
                 }
             });
         }
-        Ok(Self { job, file, log: dir.join(LOG) })
+        Ok(Self { job, file, dir: dir.to_owned() })
     }
 }
 
 impl Drop for ShardWitness {
     fn drop(&mut self) {
-        let logged =
-            open_log(&self.log).and_then(|mut log| log.write_all(format!("end {}\n", self.job).as_bytes()));
-        logged.expect("the start was logged to the same file");
+        append(&self.dir, "end", &self.job).expect("the start was logged to the same file");
         *lock(&self.file) = None;
     }
 }
@@ -120,18 +150,31 @@ pub(super) struct JobLog {
 
 impl JobLog {
     pub(super) fn create(context: &Context) -> io::Result<Self> {
-        let path = context.dir.join(LOG);
-        File::create(&path)?;
-        Ok(Self { reader: BufReader::new(File::open(path)?), line: String::new() })
+        File::create(context.dir.join(LOG))?;
+        Self::open(&context.dir)
+    }
+
+    pub(super) fn open(dir: &Path) -> io::Result<Self> {
+        Ok(Self { reader: BufReader::new(File::open(dir.join(LOG))?), line: String::new() })
+    }
+
+    /// Returns the next complete line, with its times counted from `origin`.
+    pub(super) fn read(&mut self, origin: Duration) -> io::Result<Option<(Time, Event)>> {
+        self.reader.read_line(&mut self.line)?;
+        if !self.line.ends_with('\n') {
+            return Ok(None);
+        }
+
+        let line = std::mem::take(&mut self.line);
+        parse(&line, origin)
+            .map(Some)
+            .ok_or_else(|| io::Error::other(format!("malformed line in {LOG}: {line:?}")))
     }
 
     /// Passes the complete new lines to the oracle.
     pub(super) fn poll(&mut self, context: &Context) -> io::Result<()> {
-        while self.reader.read_line(&mut self.line)? > 0 && self.line.ends_with('\n') {
-            let malformed = || io::Error::other(format!("malformed line in {LOG}: {:?}", self.line));
-            let (at, event) = parse(&self.line, context.origin).ok_or_else(malformed)?;
+        while let Some((at, event)) = self.read(context.origin)? {
             context.oracle().record(at, event);
-            self.line.clear();
         }
         Ok(())
     }
@@ -146,7 +189,21 @@ fn parse(line: &str, origin: Duration) -> Option<(Time, Event)> {
     };
     match line.split_whitespace().collect::<Vec<_>>().as_slice() {
         ["start", fields @ ..] => job(fields).map(|job| (job.started, Event::JobStarted(job))),
-        ["end", fields @ ..] => job(fields).map(|job| (job.started, Event::ShardEnded(job))),
+        ["launch", at, ttl, fields @ ..] => {
+            // The parent of an orphan is older than the test.
+            let launch =
+                Launch { at: time(at).unwrap_or_default(), ttl: Duration::from_millis(ttl.parse().ok()?) };
+            Some((launch.at, Event::Launched(job(fields)?, launch)))
+        }
+        ["running", at, fields @ ..] => Some((time(at)?, Event::JobRunning(job(fields)?))),
+        ["end", at, fields @ ..] => Some((time(at)?, Event::ShardEnded(job(fields)?))),
+        ["lost", at, fields @ ..] => {
+            let Job { agent, lock, .. } = job(fields)?;
+            Some((time(at)?, Event::LockLost { agent, lock }))
+        }
+        ["stale", at, recorded, fields @ ..] => {
+            Some((time(at)?, Event::StaleToken { job: job(fields)?, recorded: recorded.parse().ok()? }))
+        }
         ["overlap", at, fields @ ..] => {
             let (refused, holder) = fields.split_at_checked(4)?;
             Some((time(at)?, Event::Overlap { job: job(refused)?, holder: job(holder) }))

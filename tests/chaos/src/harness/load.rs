@@ -238,6 +238,7 @@ impl Worker {
         command.args(ttl.map(|ttl| format!("--ttl={}ms", ttl.as_millis())));
         command.arg("--").arg(&context.program).arg("job").arg(&context.dir);
         command.args([agent.0.to_string(), hold.as_millis().to_string()]);
+        command.arg(ttl.unwrap_or(context.limits.default_ttl()).as_millis().to_string());
         command.args(self.random.one_in(2).then_some("--ignore-sigterm"));
         command
             .stdin(Stdio::null())

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, parent_id};
 use std::process::{Child, Command};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io, thread};
 
 use rustix::process::{self, Pid, Signal, WaitOptions};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::context::{Context, lock};
 
@@ -39,6 +40,17 @@ fn process_table() -> Vec<(u32, u32)> {
         Some((pid, stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()?))
     };
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(entry).collect()
+}
+
+/// Returns how long ago the parent of this process started, rounded down.
+pub(super) fn parent_age() -> Option<Duration> {
+    // The unit of times in proc_pid_stat(5).
+    const TICK_MS: u64 = 10;
+
+    let now: Duration = clock_gettime(ClockId::Boottime).try_into().ok()?;
+    let stat = fs::read_to_string(format!("/proc/{}/stat", parent_id())).ok()?;
+    let started: u64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
+    Some(now.saturating_sub(Duration::from_millis((started + 1) * TICK_MS)))
 }
 
 fn children_of(parents: &BTreeSet<u32>) -> Vec<u32> {
@@ -95,6 +107,15 @@ impl Children {
             .map_err(|error| io::Error::other(format!("cannot run {:?}: {error}", command.get_program())))?;
         registry.pids.insert(child.id());
         Ok(child)
+    }
+
+    /// Runs a command to its end, and fails unless it succeeds.
+    pub(super) fn run(&self, command: &mut Command) -> io::Result<()> {
+        let status = self.spawn(command)?.wait()?;
+        if !status.success() {
+            return Err(io::Error::other(format!("{:?} failed: {status}", command.get_program())));
+        }
+        Ok(())
     }
 
     /// Reaps the adopted orphans that have exited.

@@ -12,8 +12,8 @@ use super::context::{Context, lock};
 use super::job::JobLog;
 use super::network::Network;
 use super::schedule::{Fault, Schedule, Step};
-use super::{control, load};
-use crate::oracle::{AgentId, Change, Event, Links, Scope, Time, VOTERS};
+use super::{control, disks, load, roster};
+use crate::oracle::{AgentId, Change, Check, Event, Links, Scope, Time, VOTERS};
 
 const TICK: Duration = Duration::from_millis(200);
 /// A tick that is later than this counts as a stall of the machine.
@@ -32,12 +32,19 @@ pub(super) struct Runner {
     end: Time,
     /// When the network fault ends, if there is one.
     heal_at: Option<Time>,
+    /// When the disk fault ends, if there is one.
+    restore_disks_at: Option<Time>,
+    /// The thread of the latest roster change.
+    roster_change: Option<thread::JoinHandle<()>>,
     next_progress_line: Time,
     printed_findings: usize,
 }
 
 impl Runner {
     pub(super) fn new(context: Arc<Context>, network: Network, duration: Duration) -> io::Result<Self> {
+        disks::compile_library(&context)?;
+        context.settings.write_files(&context)?;
+
         Ok(Self {
             agents: context.agent_ids().map(|id| Agent::new(Arc::clone(&context), id)).collect(),
             jobs: JobLog::create(&context)?,
@@ -45,6 +52,8 @@ impl Runner {
             network,
             end: duration,
             heal_at: None,
+            restore_disks_at: None,
+            roster_change: None,
             next_progress_line: PROGRESS_INTERVAL,
             printed_findings: 0,
         })
@@ -105,6 +114,7 @@ impl Runner {
         })?;
         let shares = self.context.oracle().finish_shards(self.context.now());
         self.context.log(&format!("shards per worker: {shares:?}"));
+        self.context.log(&format!("delayed fsyncs: {}", disks::delayed_fsyncs(&self.context)));
         self.context.oracle().finish(self.context.now());
         Ok(())
     }
@@ -115,7 +125,8 @@ impl Runner {
         }
         if matches!(step.fault, Fault::Wipe | Fault::WipeMajority | Fault::RollingRestart) {
             // Wiped voters that meet no member with the roster would start a new cluster generation, and the
-            // documented procedure for a rolling restart begins with a healthy cluster.
+            // documented procedure for a rolling restart begins with a healthy cluster. A wipe during a roster
+            // change is outside the guarantees.
             self.wait_for_recovery()?;
             self.wait_until_healthy()?;
         }
@@ -162,6 +173,15 @@ impl Runner {
                     self.wait_until_healthy()?;
                 }
             }
+            Fault::RosterChange => {
+                self.wait_for_roster()?;
+                let voter = *order.iter().find(|agent| agent.0 < VOTERS).expect("the order lists all agents");
+                self.roster_change = Some(roster::demote(Arc::clone(&self.context), voter, duration));
+            }
+            Fault::SlowDisks(hosts, write_time) => {
+                disks::set(&self.context, &order[..hosts], write_time)?;
+                self.restore_disks_at = Some(self.context.now() + duration);
+            }
             Fault::Network(fault) => {
                 self.set_links(fault.links(order))?;
                 self.heal_at = Some(self.context.now() + duration);
@@ -204,11 +224,23 @@ impl Runner {
         self.wait_until(self.context.limits.settle, |runner| jobs(runner) >= enough).map(drop)
     }
 
-    /// Heals the network, and waits until the other faults have ended.
+    /// Heals the network and the disks, and waits until the other faults have ended.
     fn wait_for_recovery(&mut self) -> io::Result<()> {
         self.heal_at = self.heal_at.map(|_| Time::ZERO);
+        self.restore_disks_at = self.restore_disks_at.map(|_| Time::ZERO);
+
         let limit = self.context.limits.progress * 2;
-        self.wait_until(limit, |runner| runner.agents.iter().all(Agent::is_running)).map(drop)
+        self.wait_until(limit, |runner| runner.agents.iter().all(Agent::is_running))?;
+        self.wait_for_roster()
+    }
+
+    /// Waits for a limited time until the demoted voter, if there is one, has regained its vote.
+    fn wait_for_roster(&mut self) -> io::Result<()> {
+        let Some(change) = self.roster_change.take() else { return Ok(()) };
+        if !self.wait_until(self.context.limits.progress * 2, |_| change.is_finished())? {
+            self.context.find(Check::RosterProgress, "a demoted voter did not regain its vote".to_owned());
+        }
+        Ok(())
     }
 
     /// Waits for `duration`, or until the end of the schedule.
@@ -241,6 +273,9 @@ impl Runner {
         }
         if self.heal_at.take_if(|&mut at| now >= at).is_some() {
             self.set_links(Links::default())?;
+        }
+        if self.restore_disks_at.take_if(|&mut at| now >= at).is_some() {
+            disks::set(&self.context, &[], Duration::ZERO)?;
         }
         self.agents.iter_mut().try_for_each(|agent| agent.poll(&self.network))?;
         self.jobs.poll(&self.context)?;

@@ -1,8 +1,8 @@
 //! The seeded schedule of faults.
 //!
 //! The schedule alternates between two phases. A *storm* injects an overlapping fault every few seconds, and
-//! tests safety. A *steady phase* keeps at most one network fault for longer than the time limit for
-//! progress. Faults are dealt from shuffled decks, so that a short run has many kinds of them.
+//! tests safety. A *steady phase* keeps at most one network or disk fault for longer than the time limit
+//! for progress. Faults are dealt from shuffled decks, so that a short run has many kinds of them.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ impl NetworkFault {
             Self::OneWayIn => [(order[1], order[0])].into(),
             Self::Loss(loss_percent) => return Links { loss_percent, ..Links::default() },
         };
-        Links { blocked, loss_percent: 0 }
+        Links { blocked, ..Links::default() }
     }
 
     pub(super) fn is_single_link(self) -> bool {
@@ -57,6 +57,10 @@ pub(super) enum Fault {
     Pause(Scope),
     Wipe,
     WipeMajority,
+    /// The first voter loses its vote, and later regains it.
+    RosterChange,
+    /// Each write on this many hosts takes this long.
+    SlowDisks(usize, Duration),
     Network(NetworkFault),
 }
 
@@ -75,7 +79,7 @@ pub(super) struct Step {
     pub(super) gap: Duration,
 }
 
-const PROCESS_FAULTS: [Fault; 15] = [
+const PROCESS_FAULTS: [Fault; 17] = [
     Fault::Kill(Scope::Agent),
     Fault::Kill(Scope::Agent),
     Fault::Kill(Scope::Host),
@@ -91,6 +95,8 @@ const PROCESS_FAULTS: [Fault; 15] = [
     Fault::Pause(Scope::Host),
     Fault::Wipe,
     Fault::WipeMajority,
+    Fault::RosterChange,
+    Fault::RosterChange,
 ];
 
 const NETWORK_FAULTS: [NetworkFault; 7] = [
@@ -103,7 +109,7 @@ const NETWORK_FAULTS: [NetworkFault; 7] = [
     NetworkFault::Loss(20),
 ];
 
-const STORM_STEPS: usize = 12;
+const STORM_STEPS: usize = 13;
 
 #[derive(Debug)]
 pub(super) struct Schedule {
@@ -112,11 +118,11 @@ pub(super) struct Schedule {
     limits: Limits,
     network_faults: Vec<Fault>,
     storm_deck: Vec<Fault>,
-    steady_deck: Vec<Fault>,
+    steady_deck: Vec<Option<Fault>>,
 }
 
 impl Schedule {
-    /// Returns a schedule with process faults only.
+    /// Returns a schedule without network faults.
     pub(super) fn new(seed: u64, agents: usize, limits: Limits) -> Self {
         let random = Random::new(seed, 0);
         Self {
@@ -139,13 +145,15 @@ impl Schedule {
 
     fn storm_step(&mut self) -> Step {
         if self.storm_deck.is_empty() {
-            self.storm_deck = self.random.shuffled([&PROCESS_FAULTS[..], &self.network_faults].concat());
+            let faults = [&PROCESS_FAULTS[..], &self.storm_disk_faults(), &self.network_faults].concat();
+            self.storm_deck = self.random.shuffled(faults);
         }
         let lease = self.limits.lease;
         let fault = self.storm_deck.pop().expect("the deck has been refilled");
-        // A lock expires after about four leases, so pauses and network faults must often last longer.
-        let longest =
-            if matches!(fault, Fault::Pause(_) | Fault::Network(_)) { lease * 8 } else { lease * 3 };
+        // A lock expires after about four leases, so faults that end no process must often last longer.
+        let is_long =
+            matches!(fault, Fault::Pause(_) | Fault::Network(_) | Fault::SlowDisks(..) | Fault::RosterChange);
+        let longest = if is_long { lease * 8 } else { lease * 3 };
         Step {
             fault,
             order: self.order(),
@@ -156,14 +164,24 @@ impl Schedule {
         }
     }
 
-    /// Returns the fault of the next steady phase. On loopback there is none.
+    /// Returns disks that are too slow for progress: on a few hosts, and on all.
+    fn storm_disk_faults(&self) -> [Fault; 2] {
+        [Fault::SlowDisks(2, self.limits.lease * 2), Fault::SlowDisks(self.agents, self.limits.lease / 2)]
+    }
+
+    /// Returns the fault of the next steady phase. On loopback, half of the phases have none.
     pub(super) fn steady(&mut self) -> Option<Step> {
         if self.steady_deck.is_empty() {
-            self.steady_deck = self.random.shuffled(self.network_faults.clone());
+            let mut faults: Vec<_> = self.network_faults.iter().copied().map(Some).collect();
+            if faults.is_empty() {
+                faults.push(None);
+            }
+            faults.push(Some(Fault::SlowDisks(self.agents, self.limits.tolerated_write())));
+            self.steady_deck = self.random.shuffled(faults);
         }
         let duration = self.steady_duration();
         Some(Step {
-            fault: self.steady_deck.pop()?,
+            fault: self.steady_deck.pop().flatten()?,
             order: self.order(),
             targets_leader: true,
             awaits_jobs: true,
@@ -196,6 +214,18 @@ mod tests {
     fn the_seed_determines_the_schedule() {
         assert_eq!(storms(1), storms(1));
         assert_ne!(storms(1), storms(2));
+    }
+
+    #[test]
+    fn only_storms_have_disks_that_are_too_slow_for_progress() {
+        let limits = Limits::new(Duration::from_secs(2));
+        let write_time =
+            |step: Step| if let Fault::SlowDisks(_, time) = step.fault { Some(time) } else { None };
+        let mut schedule = Schedule::new(1, 6, limits);
+
+        let steady = (0..8).filter_map(|_| schedule.steady()).filter_map(write_time).max();
+        assert!(steady.is_some_and(|time| time < limits.lease / 2));
+        assert!(storms(1).into_iter().filter_map(write_time).any(|time| time > limits.lease));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The sharded service of the example `shards`, which runs beside each agent as a member of its own.
 
+mod audit;
 // A symbolic link to the example, which `cargo package` replaces with the file.
 mod service;
 
@@ -8,18 +9,20 @@ use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-use std::{fs, io};
+use std::{fs, io, thread};
 
 use bruit::{Bruit, Config, ShardSet};
 use rustix::process::Signal;
 use signal_hook::consts::SIGTERM;
 
-use super::context::{Context, open_log};
+use super::context::{Context, monotonic, open_log};
+use super::disks;
 use super::job::ShardWitness;
 use super::network::Network;
 use super::processes::signal;
+use super::settings::KEY_FILE;
 use crate::options::{Preset, WorkerOptions};
-use crate::oracle::{AgentId, Check, SHARDS, Time, VOTERS};
+use crate::oracle::{AgentId, Check, Launch, SHARDS, Time, VOTERS};
 
 const STATE: &str = "worker-state";
 
@@ -32,20 +35,37 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
         Preset::Local => Config::local("chaos"),
         Preset::Lan => Config::lan("chaos"),
     };
-    let (bruit, notices) = Bruit::builder(format!("w{}", agent.0), config)
+    let ttl = config.election.lock_ttl();
+
+    let mut builder = Bruit::builder(format!("w{}", agent.0), config)
         .voters((0..VOTERS).map(|voter| AgentId(voter).to_string()))
-        .state_dir(dir.join(format!("{agent}.{STATE}")))
-        .start(options.bind)?;
-    let shards = bruit.shards(ShardSet::new("chaos", SHARDS))?;
+        .state_dir(dir.join(format!("{agent}.{STATE}")));
+    if dir.join(KEY_FILE).exists() {
+        builder = builder.keyring(dir.join(KEY_FILE));
+    }
+    let (bruit, notices) = builder.start(options.bind)?;
+    let shards = bruit.shards(ShardSet::new(audit::SET, SHARDS))?;
     bruit.join(&options.seeds)?;
+
+    let audited = bruit.clone();
+    let log_dir = dir.clone();
+    thread::spawn(move || or_exit(audit::run(&audited, &log_dir, agent)));
+
     let storage = dir.join("shards");
     fs::create_dir_all(&storage)?;
-    // A witness that fails must not go unnoticed.
-    service::run((bruit, notices), &shards, &storage, &stop, |shard, token, _| {
-        ShardWitness::start(dir, agent, shard, token).unwrap_or_else(|error| {
-            eprintln!("cannot witness shard {shard}: {error}");
-            std::process::exit(2)
-        })
+    service::run((bruit.clone(), notices), &shards, &storage, &stop, |shard, token, _| {
+        // A pause may have followed the service's own check of the token, whose time is not known.
+        let launch = Launch { at: monotonic(), ttl };
+        let is_valid = audit::valid_token(&bruit, shard) == Some(token);
+        is_valid.then(|| or_exit(ShardWitness::start(dir, agent, shard, token, launch)))
+    })
+}
+
+/// Ends the process after an error, because a witness that fails must not go unnoticed.
+fn or_exit<T>(result: io::Result<T>) -> T {
+    result.unwrap_or_else(|error| {
+        eprintln!("cannot witness the shards: {error}");
+        std::process::exit(2)
     })
 }
 
@@ -79,6 +99,7 @@ impl Worker {
         command.arg("worker").arg(&context.dir).args([&agent.0.to_string(), context.preset.name()]);
         command.arg(network.worker_addrs[agent.0].to_string());
         command.args(network.addrs.iter().map(ToString::to_string));
+        disks::attach(context, agent, &mut command);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.child = Some(context.children.spawn(&mut command)?);
         Ok(())

@@ -46,7 +46,18 @@ pub(crate) struct Job {
     pub(crate) started: Time,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Launch {
+    /// A time just before the last check of the grant. A pause can separate it from the start of the job.
+    pub(crate) at: Time,
+    pub(crate) ttl: Duration,
+}
+
 impl Job {
+    pub(super) fn grant(&self) -> (String, u64) {
+        (self.lock.clone(), self.token)
+    }
+
     pub(super) fn is_shard(&self) -> bool {
         self.lock.starts_with(super::SHARD_PREFIX)
     }
@@ -78,6 +89,10 @@ pub(crate) enum Change {
     Paused(AgentId, Scope),
     Resumed(AgentId),
     Network(Links),
+    /// How long one write takes on the slowest disk. Zero ends the fault.
+    SlowDisks(Duration),
+    /// The voter whose vote the test is removing and restoring. `None` once all agents list it as a voter again.
+    Demoted(Option<AgentId>),
     /// The machine did not run the test for a while, so it probably did not run the agents either.
     Stalled,
 }
@@ -86,7 +101,16 @@ pub(crate) enum Change {
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     Changed(Change),
+    /// Describes the grant of a job that is about to start.
+    Launched(Job, Launch),
     JobStarted(Job),
+    /// A job still runs.
+    JobRunning(Job),
+    /// A worker read the token `recorded` from the log, and its node then still considered a lower token valid.
+    StaleToken {
+        job: Job,
+        recorded: u64,
+    },
     /// A worker has stopped its work on a shard.
     ShardEnded(Job),
     /// The kernel refused `job` the `flock` of its lock.
@@ -94,7 +118,7 @@ pub(crate) enum Event {
         job: Job,
         holder: Option<Job>,
     },
-    /// `bruit lock` stopped a job because the lock was lost.
+    /// `bruit lock` stopped a job because the lock was lost, or a worker lost a shard.
     LockLost {
         agent: AgentId,
         lock: String,

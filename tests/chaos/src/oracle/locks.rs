@@ -1,52 +1,113 @@
-//! Jobs of one lock never overlap, their tokens increase, and a settled cluster loses no lock.
+//! Jobs of one lock never overlap, their tokens increase, and a healthy holder keeps its lock.
+//!
+//! The one excuse is a job that was paused until its grant had expired. It must end soon after the resume.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::report::Excuse;
-use super::world::World;
-use super::{AgentId, Check, Job, Report, Time};
+use super::world::{Pause, World};
+use super::{AgentId, Check, Job, Launch, Report, Time};
 
 #[derive(Debug, Default)]
 pub(super) struct Locks {
     /// For each lock, the job whose token the next job must exceed.
     latest: BTreeMap<String, Job>,
+    /// By lock and token.
+    launches: BTreeMap<(String, u64), Launch>,
+    /// The grants whose jobs were excused, and must therefore end soon after their pause.
+    excused: BTreeSet<(String, u64)>,
 }
 
 impl Locks {
+    pub(super) fn on_launch(&mut self, job: &Job, launch: Launch) {
+        self.launches.insert(job.grant(), launch);
+    }
+
     pub(super) fn on_start(&mut self, world: &World, report: &mut Report, job: Job) {
         report.count(if job.is_shard() { "shard starts" } else { "jobs" });
+
         if let Some(earlier) = self.latest.get(&job.lock).filter(|earlier| job.token <= earlier.token) {
-            if job.token < earlier.token && world.was_paused(&job, job.started) {
-                return report.excuse(Excuse::PausedJob);
+            if self.has_expired_in_pause(world, &job, earlier, job.started) {
+                return self.excuse(report, &job);
             }
-            // A job starts some time after its grant, so the wipe may precede the earlier job.
-            let granted = earlier.started.saturating_sub(world.limits.lease * 3);
-            if world.was_majority_wiped(&(granted..job.started)) {
-                report.excuse(Excuse::MajorityWiped);
-            } else {
-                report.find(
-                    job.started,
-                    Check::TokenOrder,
-                    format!("{}: {job} followed {earlier}", job.lock),
-                );
-            }
+            report.find(job.started, Check::TokenOrder, format!("{}: {job} followed {earlier}", job.lock));
         }
         self.latest.insert(job.lock.clone(), job);
     }
+
+    pub(super) fn on_overlap(
+        &mut self,
+        world: &World,
+        report: &mut Report,
+        at: Time,
+        job: &Job,
+        holder: Option<&Job>,
+    ) {
+        if let Some(holder) = holder {
+            let (stale, successor) = if holder.token < job.token { (holder, job) } else { (job, holder) };
+            if self.has_expired_in_pause(world, stale, successor, at) {
+                return self.excuse(report, stale);
+            }
+        }
+
+        let holder = holder.map_or_else(|| "an unidentified job".to_owned(), Job::to_string);
+        report.find(
+            at,
+            Check::OverlappingJobs,
+            format!("{}: {job} ran concurrently with {holder}", job.lock),
+        );
+    }
+
+    /// Reports, once, an excused job that runs for too long after its pause.
+    pub(super) fn on_running(&mut self, world: &World, report: &mut Report, at: Time, job: &Job) {
+        if !world.was_paused(job, at) && self.excused.remove(&job.grant()) {
+            let evidence = format!("{}: {job} kept running after its pause, on an expired grant", job.lock);
+            report.find(at, Check::OverlappingJobs, evidence);
+        }
+    }
+
+    fn excuse(&mut self, report: &mut Report, stale: &Job) {
+        self.excused.insert(stale.grant());
+        report.excuse(Excuse::PausedJob);
+    }
+
+    /// Returns whether a pause explains why `stale` runs at `at`, although `successor` has started.
+    fn has_expired_in_pause(&self, world: &World, stale: &Job, successor: &Job, at: Time) -> bool {
+        let default = Launch { at: stale.started, ttl: world.limits.default_ttl() };
+        let launch = self.launches.get(&stale.grant()).unwrap_or(&default);
+
+        // A paused host launches nothing, so a launch before the resume preceded the pause.
+        let explains = |pause: &Pause| {
+            launch.at < pause.period.end && successor.started >= earliest_takeover(pause, launch.ttl)
+        };
+        stale.token < successor.token && world.was_paused(stale, at) && world.pauses_of(stale).any(explains)
+    }
 }
 
-pub(super) fn on_overlap(world: &World, report: &mut Report, at: Time, job: &Job, holder: Option<&Job>) {
-    let is_fenced = |stale: &Job, valid: &Job| stale.token < valid.token && world.was_paused(stale, at);
-    if holder.is_some_and(|holder| is_fenced(holder, job) || is_fenced(job, holder)) {
-        return report.excuse(Excuse::PausedJob);
+/// Returns the earliest time at which the lock of a paused job may be granted again.
+fn earliest_takeover(pause: &Pause, ttl: Duration) -> Time {
+    if pause.was_stable {
+        // The leader reserves a lock for 4/3 of its TTL, and the last renewal was recent.
+        return pause.period.start + ttl;
     }
-    let holder = holder.map_or_else(|| "an unidentified job".to_owned(), Job::to_string);
-    report.find(at, Check::OverlappingJobs, format!("{}: {job} ran concurrently with {holder}", job.lock));
+
+    // The lock may already have been lost. SIGKILL is due a sixth of the TTL, or at most a second, before the
+    // reservation ends. Half of that margin allows for a busy machine.
+    pause.period.start + (ttl / 6).min(Duration::from_secs(1)) / 2
+}
+
+/// No pause excuses this: the higher token was granted before the node was asked for its own.
+pub(super) fn on_stale_token(report: &mut Report, at: Time, job: &Job, recorded: u64) {
+    let Job { lock, agent, token, .. } = job;
+    let evidence =
+        format!("{lock}: token {token} was still valid on {agent} after token {recorded} was used");
+    report.find(at, Check::StaleToken, evidence);
 }
 
 pub(super) fn on_lost(world: &World, report: &mut Report, at: Time, agent: AgentId, lock: &str) {
-    report.count("jobs stopped because their lock was lost");
-    if world.is_settled(at) {
+    report.count("lost locks and shards");
+    if world.is_stable(agent, at) {
         report.find(at, Check::LockLost, format!("{agent} lost {lock}; {}", world.describe()));
     }
 }

@@ -13,6 +13,7 @@ const DESCRIBED_MAX: u64 = 5;
 pub(crate) enum Check {
     OverlappingJobs,
     TokenOrder,
+    StaleToken,
     LockLost,
     LockProgress,
     ShardsUnbalanced,
@@ -25,6 +26,7 @@ pub(crate) enum Check {
     QueryUnanswered,
     AgentUnavailable,
     AgentExit,
+    RosterProgress,
 }
 
 /// A documented limit that explains what would otherwise be a finding.
@@ -32,13 +34,11 @@ pub(crate) enum Check {
 pub(crate) enum Excuse {
     PausedJob,
     UnreplicatedWrite,
-    MajorityWiped,
 }
 
-const EXCUSES: [(Excuse, &str); 3] = [
+const EXCUSES: [(Excuse, &str); 2] = [
     (Excuse::PausedJob, "overlaps and stale tokens of a paused job with the smaller token"),
     (Excuse::UnreplicatedWrite, "lost writes that only killed or wiped members had"),
-    (Excuse::MajorityWiped, "tokens that decreased after a majority of the voters was wiped"),
 ];
 
 #[derive(Debug, Default)]

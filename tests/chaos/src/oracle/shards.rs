@@ -1,6 +1,7 @@
-//! At the end, all shards are owned and the shares are equal. Overlaps and tokens are checked as for locks.
+//! No shard stays without an owner, and at the end the shares are equal.
+//! Overlaps and tokens are checked as for locks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::world::World;
 use super::{Check, Job, Report, SHARDS, Time};
@@ -9,18 +10,37 @@ use super::{Check, Job, Report, SHARDS, Time};
 pub(super) struct Shards {
     /// The work that has started and not logged its end, by shard and token. It includes that of killed workers.
     running: BTreeMap<(String, u64), Job>,
+    /// For each shard that has had an owner: when work on it last ended, or it was reported as overdue.
+    idle_since: BTreeMap<String, Time>,
 }
 
 impl Shards {
     pub(super) fn on_start(&mut self, job: Job) {
-        self.running.insert((job.lock.clone(), job.token), job);
+        self.idle_since.entry(job.lock.clone()).or_default();
+        self.running.insert(job.grant(), job);
     }
 
-    pub(super) fn on_end(&mut self, job: Job) {
-        self.running.remove(&(job.lock, job.token));
+    pub(super) fn on_end(&mut self, at: Time, job: Job) {
+        self.running.remove(&job.grant());
+        self.idle_since.insert(job.lock, at);
     }
 
-    fn of_present_workers<'a>(&'a self, world: &'a World) -> impl Iterator<Item = &'a Job> {
+    /// Reports the shards of a settled cluster that have had no owner for the time limit.
+    pub(super) fn check(&mut self, world: &World, report: &mut Report, now: Time) {
+        if !world.is_settled(now) {
+            return;
+        }
+
+        let owned: BTreeSet<_> = self.of_present_workers(world).map(|job| job.lock.clone()).collect();
+        for (shard, since) in &mut self.idle_since {
+            if !owned.contains(shard) && world.is_overdue(*since, now) {
+                report.find(now, Check::LockProgress, format!("{shard} has no owner; {}", world.describe()));
+                *since = now;
+            }
+        }
+    }
+
+    pub(super) fn of_present_workers<'a>(&'a self, world: &'a World) -> impl Iterator<Item = &'a Job> {
         self.running.values().filter(|job| world.is_same_boot(job.agent, job.started))
     }
 

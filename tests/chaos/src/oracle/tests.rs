@@ -1,5 +1,7 @@
 //! Bad histories that the oracle must reject, and the limits of each excuse. Times are in seconds.
 
+mod exclusion;
+
 use super::report::Excuse;
 use super::*;
 
@@ -57,6 +59,10 @@ impl History {
         self.change(at, Change::Killed(agent))
             .change(at, Change::Wiped(agent))
             .change(at, Change::Started(agent))
+    }
+
+    fn launch(self, at: u64, job: Job, ttl: u64) -> Self {
+        self.event(at, Event::Launched(job, Launch { at: secs(at), ttl: secs(ttl) }))
     }
 
     fn start(self, at: u64, agent: AgentId, token: u64) -> Self {
@@ -160,8 +166,8 @@ fn a_resumed_job_must_stop_soon() {
     let resumed = || cluster().change(2, Change::Paused(A, Scope::Host)).change(12, Change::Resumed(A));
     resumed().overlap(13, 4).excuses(Excuse::PausedJob);
     resumed().overlap(20, 4).fails(Check::OverlappingJobs);
-    resumed().start(11, B, 5).start(12, A, 4).excuses(Excuse::PausedJob);
-    resumed().start(11, B, 5).start(20, A, 4).fails(Check::TokenOrder);
+    resumed().start(11, B, 5).launch(1, job(12, A, 4), 6).start(12, A, 4).excuses(Excuse::PausedJob);
+    resumed().start(11, B, 5).launch(1, job(20, A, 4), 6).start(20, A, 4).fails(Check::TokenOrder);
 }
 
 #[test]
@@ -169,14 +175,6 @@ fn tokens_must_increase() {
     cluster().start(1, A, 4).start(2, B, 5).holds();
     cluster().start(1, A, 5).start(2, B, 5).fails(Check::TokenOrder);
     cluster().start(1, A, 5).start(2, B, 4).fails(Check::TokenOrder);
-}
-
-#[test]
-fn only_a_wiped_majority_excuses_a_smaller_token() {
-    let two_wiped = || cluster().start(1, A, 5).wipe(2, A).wipe(2, B);
-    two_wiped().wipe(2, C).start(20, A, 3).excuses(Excuse::MajorityWiped);
-    two_wiped().wipe(3, B).crash(3, C).start(20, A, 3).fails(Check::TokenOrder);
-    two_wiped().wipe(2, C).start(20, A, 6).start(21, A, 3).fails(Check::TokenOrder);
 }
 
 #[test]
@@ -314,4 +312,29 @@ fn all_shards_are_owned_and_balanced_at_the_end() {
     for bad in [end(A, 0), sharded().crash(9, A), uneven] {
         finish(bad).assert(&[Check::ShardsUnbalanced], &[]);
     }
+}
+
+#[test]
+fn a_shard_must_not_stay_without_an_owner() {
+    let ended = || sharded().event(9, Event::ShardEnded(shard(1, A, 0, 4)));
+    ended().check(48, &[]).holds();
+    ended().check(50, &[]).fails(Check::LockProgress);
+    sharded().crash(9, A).check(50, &[]).fails(Check::LockProgress);
+}
+
+#[test]
+fn only_a_disk_beyond_the_progress_condition_excuses_a_loss() {
+    let slow = |millis| cluster().change(0, Change::SlowDisks(Duration::from_millis(millis)));
+    slow(400).lose_lock(36).fails(Check::LockLost);
+    slow(401).lose_lock(36).holds();
+    slow(400).put(1).crash(21, A).finish(30, None).fails(Check::WriteLost);
+    slow(401).put(1).crash(21, A).finish(30, None).excuses(Excuse::UnreplicatedWrite);
+}
+
+#[test]
+fn a_demoted_voter_does_not_count_towards_a_quorum() {
+    let stuck = [Task::Write(A)];
+    let two_down = || cluster().change(1, Change::Killed(B)).change(1, Change::Killed(C));
+    two_down().change(1, Change::Demoted(Some(B))).check(50, &stuck).fails(Check::AgentUnavailable);
+    two_down().change(1, Change::Demoted(Some(A))).check(50, &stuck).holds();
 }

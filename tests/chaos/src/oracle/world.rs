@@ -1,8 +1,18 @@
 //! The faults that are in force, and what the checks may therefore demand.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use super::{AgentId, Change, Job, Limits, Links, Scope, Time, VOTERS};
+
+#[derive(Debug)]
+pub(super) struct Pause {
+    scope: Scope,
+    /// A pause that is in force ends at `Time::MAX`.
+    pub(super) period: Range<Time>,
+    /// Whether the host was [stable](World::is_stable) when the pause began.
+    pub(super) was_stable: bool,
+}
 
 #[derive(Debug, Default)]
 struct Host {
@@ -14,9 +24,9 @@ struct Host {
     lost_state: Time,
     /// The agent's disk contains everything that the agent had at this time.
     durable_until: Time,
-    /// A pause that is in force ends at `Time::MAX`.
-    pauses: Vec<(Scope, Range<Time>)>,
-    wipes: Vec<Time>,
+    /// Since when no fault has affected the agent, the voters or the paths between them.
+    undisturbed_since: Option<Time>,
+    pauses: Vec<Pause>,
 }
 
 #[derive(Debug)]
@@ -24,6 +34,12 @@ pub(super) struct World {
     pub(super) limits: Limits,
     hosts: Vec<Host>,
     links: Links,
+    /// How long one write takes on the slowest disk.
+    write_time: Duration,
+    /// Since when the disks have kept up with the load. `Time::MAX` while they do not.
+    disks_keep_up_since: Time,
+    /// The voter that may have no vote at present.
+    demoted: Option<AgentId>,
     last_change: Time,
     /// Since when all agents have run, without loss and with at most one broken link.
     intact_since: Option<Time>,
@@ -32,19 +48,33 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(agents: usize, limits: Limits) -> Self {
         let hosts = (0..agents).map(|_| Host::default()).collect();
-        Self { limits, hosts, links: Links::default(), last_change: Time::ZERO, intact_since: None }
+        Self {
+            limits,
+            hosts,
+            links: Links::default(),
+            write_time: Duration::ZERO,
+            disks_keep_up_since: Time::ZERO,
+            demoted: None,
+            last_change: Time::ZERO,
+            intact_since: None,
+        }
     }
 
     pub(super) fn apply(&mut self, at: Time, change: &Change) {
         let persisted = at.saturating_sub(self.limits.persist);
         for host in &mut self.hosts {
-            if host.running_since.is_some_and(|since| since <= persisted) {
+            if host.running_since.is_some_and(|since| since.max(self.disks_keep_up_since) <= persisted) {
                 host.durable_until = persisted;
             }
         }
+
         self.update(at, change);
         self.last_change = at;
         self.intact_since = self.is_intact().then(|| self.intact_since.unwrap_or(at));
+        for agent in self.agents() {
+            let since = self.hosts[agent.0].undisturbed_since.unwrap_or(at);
+            self.hosts[agent.0].undisturbed_since = self.is_undisturbed(agent).then_some(since);
+        }
     }
 
     fn update(&mut self, at: Time, change: &Change) {
@@ -59,25 +89,30 @@ impl World {
                 self.stop(agent);
                 self.hosts[agent.0].lost_state = at;
             }
-            Change::Wiped(agent) => {
-                self.hosts[agent.0].wipes.push(at);
-                self.hosts[agent.0].lost_state = at;
-            }
+            Change::Wiped(agent) => self.hosts[agent.0].lost_state = at,
             Change::Paused(agent, scope) => {
                 self.hosts[agent.0].running_since = None;
-                self.hosts[agent.0].pauses.push((scope, at..Time::MAX));
+                let pause = Pause { scope, period: at..Time::MAX, was_stable: self.is_stable(agent, at) };
+                self.hosts[agent.0].pauses.push(pause);
             }
             Change::Resumed(agent) => {
                 self.hosts[agent.0].running_since = Some(at);
-                if let Some((_, pause)) = self.hosts[agent.0].pauses.last_mut() {
-                    pause.end = pause.end.min(at);
+                if let Some(pause) = self.hosts[agent.0].pauses.last_mut() {
+                    pause.period.end = pause.period.end.min(at);
                 }
             }
             Change::Network(ref links) => self.links = links.clone(),
+            Change::SlowDisks(write_time) => {
+                self.write_time = write_time;
+                self.disks_keep_up_since =
+                    if self.do_disks_keep_up() { self.disks_keep_up_since.min(at) } else { Time::MAX };
+            }
+            Change::Demoted(voter) => self.demoted = voter,
             Change::Stalled => {
                 self.intact_since = None;
                 for host in &mut self.hosts {
                     host.running_since = host.running_since.map(|_| at);
+                    host.undisturbed_since = None;
                 }
             }
         }
@@ -90,7 +125,28 @@ impl World {
 
     fn is_intact(&self) -> bool {
         let broken = self.pairs().filter(|&(a, b)| a < b && !self.are_linked(a, b)).count();
-        self.agents().all(|agent| self.is_running(agent)) && self.links.loss_percent == 0 && broken <= 1
+        self.agents().all(|agent| self.is_running(agent)) && !self.has_general_fault() && broken <= 1
+    }
+
+    fn do_disks_keep_up(&self) -> bool {
+        self.write_time <= self.limits.tolerated_write()
+    }
+
+    /// Returns whether a fault is in force that may cost any member its locks.
+    fn has_general_fault(&self) -> bool {
+        self.links.loss_percent > 0 || !self.do_disks_keep_up() || self.demoted.is_some()
+    }
+
+    /// Faults of other non-voters do not disturb an agent, unless it may need them to bypass a broken link.
+    fn is_undisturbed(&self, agent: AgentId) -> bool {
+        let needed = || (0..VOTERS).map(AgentId).chain([agent]);
+        let are_all_linked = needed().all(|a| needed().all(|b| self.are_linked(a, b)));
+        self.is_intact() || (are_all_linked && !self.has_general_fault())
+    }
+
+    /// Returns whether the agent has been undisturbed for so long that it must keep its locks.
+    pub(super) fn is_stable(&self, agent: AgentId, at: Time) -> bool {
+        self.hosts[agent.0].undisturbed_since.is_some_and(|since| at >= since + self.limits.settle)
     }
 
     pub(super) fn agents(&self) -> impl Iterator<Item = AgentId> + use<> {
@@ -116,7 +172,9 @@ impl World {
     }
 
     pub(super) fn has_quorum(&self, agent: AgentId) -> bool {
-        (0..VOTERS).filter(|&voter| self.are_connected(agent, AgentId(voter))).count() > VOTERS / 2
+        // Four voters need the same majority as five.
+        let voters = (0..VOTERS).map(AgentId).filter(|&voter| Some(voter) != self.demoted);
+        voters.filter(|&voter| self.are_connected(agent, voter)).count() > VOTERS / 2
     }
 
     /// Returns whether work that has been due since `since` has exceeded the time limit for progress.
@@ -142,23 +200,25 @@ impl World {
         self.hosts[agent.0].durable_until
     }
 
-    /// Returns whether a job was paused at `at`, or had only just been resumed. Every pause includes the worker.
+    /// Returns the pauses that affect jobs like this one. Every pause includes the worker.
+    pub(super) fn pauses_of(&self, job: &Job) -> impl Iterator<Item = &Pause> {
+        self.hosts[job.agent.0].pauses.iter().filter(|pause| pause.scope == Scope::Host || job.is_shard())
+    }
+
+    /// Returns whether a job was paused at `at`, or had only just been resumed.
     pub(super) fn was_paused(&self, job: &Job, at: Time) -> bool {
-        let covers =
-            |pause: &Range<Time>| pause.start <= at && at <= pause.end.saturating_add(self.limits.resume);
-        let mut pauses = self.hosts[job.agent.0].pauses.iter();
-        pauses.any(|(scope, pause)| (*scope == Scope::Host || job.is_shard()) && covers(pause))
+        self.pauses_of(job).any(|Pause { period, .. }| {
+            period.start <= at && at <= period.end.saturating_add(self.limits.resume)
+        })
     }
 
-    pub(super) fn was_majority_wiped(&self, period: &Range<Time>) -> bool {
-        let wiped = |host: &&Host| host.wipes.iter().any(|at| period.contains(at));
-        self.hosts[..VOTERS].iter().filter(wiped).count() > VOTERS / 2
-    }
-
-    /// Describes the network faults for a finding.
+    /// Describes the network and disk faults for a finding.
     pub(super) fn describe(&self) -> String {
         let blocked: Vec<_> = self.links.blocked.iter().map(|(from, to)| format!("{from}>{to}")).collect();
         let (blocked, loss) = (blocked.join(" "), self.links.loss_percent);
-        format!("last fault change at {:.2?}, blocked links [{blocked}], {loss}% loss", self.last_change)
+        format!(
+            "last fault change at {:.2?}, blocked links [{blocked}], {loss}% loss, disk delay {:?}",
+            self.last_change, self.write_time
+        )
     }
 }

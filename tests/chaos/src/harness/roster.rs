@@ -1,0 +1,60 @@
+//! Roster changes: one voter loses its vote and later regains it, while other faults continue.
+
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::context::Context;
+use super::control;
+use crate::oracle::{AgentId, Change, Event, Time};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longer than an agent waits for the previous change, so that no abandoned request takes effect later.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+const FIRST_RETRY: Duration = Duration::from_millis(250);
+
+/// Removes the vote for about `duration`. The returned thread ends when all agents list the vote again.
+pub(super) fn demote(context: Arc<Context>, voter: AgentId, duration: Duration) -> JoinHandle<()> {
+    context.record(Event::Changed(Change::Demoted(Some(voter))));
+    thread::spawn(move || {
+        let end = context.now() + duration;
+        converge(&context, voter, &json!(false), end);
+        thread::sleep(end.saturating_sub(context.now()));
+
+        converge(&context, voter, &json!(true), Time::MAX);
+        context.record(Event::Changed(Change::Demoted(None)));
+    })
+}
+
+/// Requests the change until all agents have it, or until `deadline`. A change is lost if its leader fails.
+fn converge(context: &Context, voter: AgentId, vote: &Value, deadline: Time) {
+    let mut retry = FIRST_RETRY;
+    while context.now() < deadline {
+        let agreeing = context.agent_ids().filter(|&agent| ensure_vote(context, agent, voter, vote)).count();
+        if agreeing == context.agents {
+            return;
+        }
+        thread::sleep(retry);
+        retry = (retry * 2).min(context.limits.lease);
+    }
+}
+
+/// Returns whether the agent's roster already has this vote. If not, requests it, which only the leader accepts.
+fn ensure_vote(context: &Context, agent: AgentId, voter: AgentId, vote: &Value) -> bool {
+    let mut response =
+        control::call(context, agent, &json!({"do": "roster"}), READ_TIMEOUT).unwrap_or_default();
+    let Some(listed) = response.pointer_mut(&format!("/roster/nodes/{voter}/voter")) else { return false };
+    if listed == vote {
+        return true;
+    }
+
+    listed.clone_from(vote);
+    let request = json!({"do": "set_roster", "roster": response["roster"], "force": false});
+    if control::call(context, agent, &request, CHANGE_TIMEOUT).is_ok() {
+        context.log(&format!("{agent} changed the roster: {voter} has voter = {vote}"));
+        context.oracle().report.count("roster changes");
+    }
+    false
+}
