@@ -22,6 +22,7 @@ use crate::node::Node;
 use crate::wire::{Kind, describe};
 
 /// Nodes `1..=n`, node i at `10.0.0.i:7`, one millisecond apart.
+#[derive(Clone)]
 pub(crate) struct Lan {
     pub(crate) nodes: BTreeMap<u64, Node>,
     pub(crate) now: Time,

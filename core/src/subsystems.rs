@@ -358,7 +358,7 @@ impl Subsystems {
             Command::NewCluster => siblings.declare_new_cluster(membership.peers(), cx),
             Command::ListLocks { from, skip } => {
                 quorum.rosters.must_grant_leases()?;
-                Ok(siblings.locks_mut(cx).list(from, skip, membership.peers(), cx))
+                siblings.locks_mut(cx).list(from, skip, membership.peers(), cx)
             }
             Command::Unlock(name) => {
                 siblings.shards.must_not_own_lock(&name)?;

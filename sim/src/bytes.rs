@@ -3,9 +3,11 @@
 //! Each body takes any bytes, and panics if and only if a promise is broken. A fuzz target is therefore three lines long, and
 //! each input that has failed can be replayed by an ordinary test.
 
+mod arguments;
 mod broadcast;
 mod choices;
 mod cluster;
+mod commands;
 mod election;
 mod group;
 mod kv;
@@ -20,6 +22,7 @@ mod wire;
 
 pub use broadcast::broadcast;
 pub use cluster::cluster;
+pub use commands::commands;
 pub use election::election;
 pub use kv::kv;
 pub use locks::locks;
@@ -108,6 +111,12 @@ mod tests {
     #[ignore = "long"]
     fn cluster_holds_on_random_bytes() {
         inputs(60, 600).for_each(|bytes| cluster(&bytes));
+    }
+
+    #[test]
+    #[ignore = "long"]
+    fn commands_hold_on_random_bytes() {
+        inputs(300, 400).for_each(|bytes| commands(&bytes));
     }
 
     #[test]

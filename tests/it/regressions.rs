@@ -80,6 +80,11 @@ fn fuzz_inputs_of_a_hostile_peer() {
 }
 
 #[test]
+fn fuzz_inputs_of_commands() {
+    replay("commands", bytes::commands);
+}
+
+#[test]
 fn fuzz_inputs_of_restored_slots() {
     replay("slots", bytes::slots);
 }
@@ -107,6 +112,7 @@ fn the_inputs_of_every_target_are_replayed() {
         [
             "broadcast",
             "cluster",
+            "commands",
             "election",
             "files",
             "kv",

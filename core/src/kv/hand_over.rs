@@ -38,7 +38,7 @@ impl Kv {
             return false;
         }
         self.hand_over = Some(HandOver { until: cx.now + within, has_ended: false });
-        self.deadlines.arm(Timer::HandOver, cx.now + within * PART.0 / PART.1, cx.now);
+        self.deadlines.arm(Timer::HandOver, cx.now + within.saturating_mul(PART.0) / PART.1, cx.now);
         self.start_asking(peers, cx);
         true
     }

@@ -161,6 +161,9 @@ impl Voters {
     }
 
     fn sample(&mut self, route: Route, bytes: &[u8]) {
+        let decrypted = self.nodes[route.from].keyring().and_then(|keys| keys.open(bytes).ok());
+        let bytes = decrypted.as_deref().unwrap_or(bytes);
+
         let datagram = wire::open(bytes, cluster_tag(CLUSTER)).expect("a node sends readable datagrams");
         self.headers.insert(route, datagram.header);
         for message in datagram.messages {

@@ -1,0 +1,135 @@
+//! An application that submits every command, with extreme arguments, to a running cluster.
+
+use core::time::Duration;
+
+use bruit_core::quorum::{self, NodeStatus};
+use bruit_core::{Admission, Command, MessageId, Node};
+
+use super::arguments::Arguments;
+use super::choices::Choices;
+use super::keyring;
+use super::voters::{VOTERS, Voters};
+
+const STEPS_MAX: usize = 24;
+/// The number of codes for commands. Some are spare, so that stored inputs keep their meaning when a command
+/// is added.
+const CODES: u8 = 48;
+
+/// Runs the fuzz target `commands`. In a cluster with a leader, KV keys and held locks, the members receive
+/// commands of every kind, with empty, ordinary, maximal and oversized arguments.
+///
+/// # Panics
+/// A node panics, violates an invariant, or sends a datagram that is unreadable or exceeds the MTU.
+pub fn commands(bytes: &[u8]) {
+    let mut arguments = Arguments(Choices::new(bytes));
+    let mut voters = Voters::small();
+
+    for _ in 0..STEPS_MAX {
+        if arguments.0.is_empty() {
+            break;
+        }
+        let at = arguments.0.position(VOTERS.into());
+        if let Some(command) = command(&mut arguments, &voters.nodes[at]) {
+            voters.command(at, command);
+        }
+        voters.run(Duration::from_millis(arguments.one_of(&[0, 2, 20, 1_000])));
+    }
+    voters.run(Duration::from_millis(500));
+}
+
+/// Returns a command for `node`, or `None` for a spare code.
+fn command(any: &mut Arguments<'_>, node: &Node) -> Option<Command> {
+    const STATUSES: [NodeStatus; 4] =
+        [NodeStatus::Up, NodeStatus::Down, NodeStatus::SuspectDown, NodeStatus::NeverSeen];
+
+    Some(match any.0.byte() % CODES {
+        0 => Command::Join { seeds: any.addrs() },
+        1 => Command::Leave { within: any.duration() },
+        2 => Command::SetMeta(any.text().into_bytes()),
+        3 => Command::SetTags(any.tags()),
+        4 => Command::SetAddr(any.addr()),
+        5 => Command::Ping { id: any.id(), addr: any.addr() },
+        6 => Command::AddPeer(any.addr()),
+        7 => Command::SetPeers(any.addrs()),
+        8 => Command::RemovePeer(any.id()),
+        9 => Command::Broadcast(any.broadcast()),
+        10 => Command::Write(any.writes()),
+        11 => Command::ChangeRoster(any.roster_change()),
+        12 => Command::GiveUpVote,
+        13 => Command::SetStatus { id: any.id(), status: any.one_of(&STATUSES) },
+        14 => Command::SetPriority(any.number(u32::MAX)),
+        15 => Command::Resign,
+        16 => Command::Stand,
+        17 => Command::Admit { id: any.id(), admission: any.one_of(&[Admission::Accept, Admission::Veto]) },
+        18 => Command::SetKeyring(keyring(any.flag())),
+        19 => Command::Kv(any.writes()),
+        20 => Command::Query(any.query()),
+        21 => respond(any, node),
+        22 => Command::ExpectMembers { within: any.duration() },
+        23 => Command::Lock(any.text()),
+        24 => Command::Unlock(any.text()),
+        25 => Command::ListLocks { from: any.text(), skip: any.number(u32::MAX) },
+        26 => name_voters(any),
+        27 => Command::Discovery(any.discovery()),
+        28 => Command::LockFor { name: any.text(), ttl: any.duration() },
+        29 => Command::NewCluster,
+        30 => Command::WriteIfChanged(any.writes()),
+        31 => Command::KvIfChanged(any.writes()),
+        32 => Command::QueryTo { members: any.ids(), query: any.query() },
+        33 => Command::OpenShards(any.shard_set()),
+        34 => release_shard(any, node),
+        35 => Command::CloseShards(any.text()),
+        _ => return None,
+    })
+}
+
+/// All voters start in the same epoch, so a small sequence number can name a real query.
+fn respond(any: &mut Arguments<'_>, node: &Node) -> Command {
+    let seq = if any.flag() { u64::MAX } else { u64::from(any.0.byte() % 16) };
+    let query = MessageId { origin: any.id(), epoch: node.incarnation().epoch, seq };
+    Command::Respond { query, response: any.reply() }
+}
+
+fn name_voters(any: &mut Arguments<'_>) -> Command {
+    let name = any.text();
+    Command::NameVoters(quorum::Voters::with_ids(any.ids().into_iter().map(|id| (id, name.clone()))))
+}
+
+/// Uses the real token of an owned shard, which a fuzzer would not guess.
+fn release_shard(any: &mut Arguments<'_>, node: &Node) -> Command {
+    let set = any.text();
+    let shard = any.number(u16::MAX);
+    let token = node.shards(&set).and_then(|shards| shards.final_token(shard, node.now()));
+    Command::ReleaseShard { set, shard, token: token.unwrap_or(u64::MAX) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn decode(bytes: &[u8], node: &Node) -> Option<Command> {
+        command(&mut Arguments(Choices::new(bytes)), node)
+    }
+
+    #[test]
+    fn every_command_is_generated() {
+        let voters = Voters::small();
+        let name = |command| format!("{command:?}").chars().take_while(char::is_ascii_alphanumeric).collect();
+        let generated: Vec<String> =
+            (0..CODES).filter_map(|code| decode(&[code], &voters.nodes[0])).map(name).collect();
+
+        // This crate cannot match `Command` exhaustively, but serde's error lists all variants.
+        let error =
+            serde_json::from_str::<Command>("\"?\"").expect_err("no command has this name").to_string();
+        let variants: Vec<&str> = error.split('`').skip(3).step_by(2).collect();
+        assert_eq!(generated, variants);
+    }
+
+    /// These are the commands in `fuzz/regressions/commands`.
+    #[test]
+    fn stored_inputs_keep_their_meaning() {
+        let node = &Voters::small().nodes[0];
+        assert_eq!(decode(&[1, 4], node), Some(Command::Leave { within: Duration::MAX }));
+        assert_eq!(decode(&[25, 6, 8], node), Some(Command::ListLocks { from: "x".repeat(256), skip: 1 }));
+    }
+}
