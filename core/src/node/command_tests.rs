@@ -159,7 +159,7 @@ const fn has_limits(command: &Command) -> bool {
     }
 }
 
-/// Returns a leader and a follower with keys, a contended lock and shards, and a query that both may respond to.
+/// Returns a leader and a follower with keys, a contended lock and shards, and the id of an open query.
 fn cluster() -> (Lan, MessageId) {
     let mut config = Config::local("test");
     config.election.mode = ElectionMode::Lease;

@@ -1,4 +1,4 @@
-//! Arguments for commands. About half of the values are ordinary, so that an extreme value in one field is not
+//! Arguments for commands. About half of them are ordinary, so that an extreme value in one field is not
 //! always masked by the rejection of another field.
 
 use core::net::{Ipv6Addr, SocketAddr};

@@ -62,7 +62,7 @@ impl Limits {
         self.lease * 3
     }
 
-    /// Returns the slowest disk write with which progress is required. Two round trips and one write must take
+    /// Returns the slowest write with which progress is required. Two round trips and one write must take
     /// under half a lease, and that write may have to wait for the write of another file.
     pub(crate) fn tolerated_write(&self) -> Duration {
         self.lease / 5

@@ -125,8 +125,8 @@ impl Runner {
         }
         if matches!(step.fault, Fault::Wipe | Fault::WipeMajority | Fault::RollingRestart) {
             // Wiped voters that meet no member with the roster would start a new cluster generation, and the
-            // documented procedure for a rolling restart begins with a healthy cluster. A wipe during a roster
-            // change is outside the guarantees.
+            // documented procedure for a rolling restart begins with a healthy cluster. A wipe during a
+            // roster change is outside the guarantees.
             self.wait_for_recovery()?;
             self.wait_until_healthy()?;
         }

@@ -91,7 +91,7 @@ pub(crate) enum Change {
     Network(Links),
     /// How long one write takes on the slowest disk. Zero ends the fault.
     SlowDisks(Duration),
-    /// The voter whose vote the test is removing and restoring. `None` once all agents list it as a voter again.
+    /// The voter whose vote the test is removing and restoring. `None` once all agents list the vote again.
     Demoted(Option<AgentId>),
     /// The machine did not run the test for a while, so it probably did not run the agents either.
     Stalled,
@@ -106,7 +106,7 @@ pub(crate) enum Event {
     JobStarted(Job),
     /// A job still runs.
     JobRunning(Job),
-    /// A worker read the token `recorded` from the log, and its node then still considered a lower token valid.
+    /// A worker read the token `recorded` from the log, and its node then considered a lower token valid.
     StaleToken {
         job: Job,
         recorded: u64,

@@ -1,6 +1,6 @@
 //! Finds the descendants that `/proc` hides.
 //!
-//! With the mount option `hidepid`, even a process of the same user is hidden if it has a file capability or is
+//! With the mount option `hidepid`, a process of the same user is hidden if it has a file capability or is
 //! not dumpable. It can still be signalled, and its parent's `children` file still lists it. That file is
 //! unreadable if the parent is hidden too. Such a process is found once this subreaper has adopted it.
 
