@@ -12,7 +12,7 @@ use core::time::Duration;
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::acceptor::{Acceptor, Ask, GrantTimes, Owner, Vote};
-use super::proposer::{Progress, Proposer, Stage};
+use super::proposer::{Progress, Proposer, Request, Stage};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::Step;
@@ -33,6 +33,8 @@ struct World {
     restarts: u8,
     /// Whether the first node leads from the start, and may renew for a term of one tick (rule E26).
     has_terms: bool,
+    /// Whether promises lapse and slow Prepares are repeated (rules E5 and E29). Both multiply the states.
+    has_lapses: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -124,6 +126,8 @@ impl State {
 
         for (_, node, vote) in votes.iter_mut() {
             vote.ticket = renumbered(*node, vote.ticket);
+            // `Action::Stand` chooses which rounds a node has seen.
+            vote.promised = 0;
         }
         votes.sort_unstable();
         votes.dedup();
@@ -133,6 +137,10 @@ impl State {
         }
         asks.sort_unstable();
         asks.dedup();
+
+        // A closed request has the same effect as an open one with its content, whose vote is lost.
+        let open: Vec<(usize, Ask)> = asks.iter().copied().filter(|(_, ask)| ask.ticket != 0).collect();
+        asks.retain(|closed| !open.iter().any(|&(node, ask)| *closed == (node, Ask { ticket: 0, ..ask })));
 
         for node in nodes {
             for (request, ticket) in node.open.iter_mut().zip(1..) {
@@ -233,6 +241,17 @@ impl World {
 
     /// Forgets what changes nothing any more, so that states with the same future are the same.
     fn forget(self, state: &mut State) {
+        for node in &mut state.nodes {
+            // A Prepare that has expired cannot lead to a proposal.
+            let is_expired = match node.stage {
+                Stage::Prepare(since) => since + TICK * self.lease <= NOW && !node.may_prepare_again,
+                Stage::Idle | Stage::PreVote | Stage::Propose(_) | Stage::Lead(_) => false,
+            };
+            if is_expired {
+                node.open.clear();
+            }
+        }
+
         let State { nodes, votes, broken, .. } = state;
         votes.retain(|(voter, node, vote)| {
             let node = &nodes[*node];
@@ -244,13 +263,22 @@ impl World {
                     broken.insert(Broken::Vote);
                 }
             }
-            vote.granted && !is_late
+            let is_counted = |request: &Request| request.granted.contains(&NodeId(*voter as u64));
+            vote.granted && !is_late && !node.request(vote.ticket).is_some_and(is_counted)
         });
         state.renumber_tickets();
 
         for voter in &mut state.voters {
             voter.lapses_at = voter.lapses_at.max(NOW);
+            if !self.has_lapses {
+                voter.lapses_at = Time::MAX;
+                voter.ended_below = voter.promised;
+            }
         }
+        for node in &mut state.nodes {
+            node.may_prepare_again &= self.has_lapses;
+        }
+
         if state.restarts == self.restarts {
             let mut asks = core::mem::take(&mut state.asks);
             asks.retain(|(node, ask)| state.matters(*node, *ask));
@@ -289,17 +317,20 @@ impl Model for World {
                 continue;
             }
             if node.stage == Stage::Idle {
-                // The worlds without terms cover a second attempt of the first node.
+                // The worlds without terms cover releases, and a second attempt of the first node.
                 if self.has_terms && place == 0 {
                     continue;
                 }
                 let heard = BTreeSet::from([node.heard, state.nodes[1 - place].heard.max(node.heard)]);
                 actions.extend(heard.into_iter().map(|heard| Action::Stand(place, heard)));
             } else {
-                actions.push(Action::AskAgain(place, None));
-                actions.extend(self.has_terms.then_some(Action::AskAgain(place, Some(TICK))));
+                // Every request can arrive again anyway, so only a leader's retries add anything.
+                actions.extend(node.leads(NOW).map(|_| Action::AskAgain(place, None)));
+                if self.has_terms {
+                    actions.extend(node.leads(NOW).map(|_| Action::AskAgain(place, Some(TICK))));
+                }
             }
-            if matches!(node.stage, Stage::Propose(_) | Stage::Lead(_)) {
+            if matches!(node.stage, Stage::Propose(_) | Stage::Lead(_)) && !self.has_terms {
                 actions.push(Action::Release(place));
             }
         }
@@ -326,7 +357,7 @@ impl Model for World {
             }
             Action::AskAgain(node, term) => {
                 state.turns[node] += 1;
-                let ask = state.nodes[node].ask_again(term, lease, NOW).or_else(|| state.nodes[node].stop());
+                let ask = state.nodes[node].ask_again(term, lease, NOW);
                 Self::send(&mut state, node, ask);
             }
             Action::Release(node) => {
@@ -392,11 +423,15 @@ fn explore(world: World) -> (usize, Vec<&'static str>) {
     (checker.unique_state_count(), found)
 }
 
-/// The worlds of the tests: one in which a voter restarts, and one in which a lease lasts so long that its parts matter. `BRUIT_MODEL` names
-/// another one.
+/// The worlds of the tests: one in which a voter restarts, one in which a lease is long enough to be renewed,
+/// and one in which promises lapse. `BRUIT_MODEL` names another one.
 fn worlds() -> Vec<World> {
+    let with_lapses = World { has_lapses: true, ..sound("1,1,0,2") };
     let named = std::env::var("BRUIT_MODEL");
-    named.map_or_else(|_| std::vec![sound("1,1,1,1"), sound("2,1,0,2")], |size| std::vec![sound(&size)])
+    named.map_or_else(
+        |_| std::vec![sound("1,1,1,1"), sound("2,1,0,2"), with_lapses],
+        |size| std::vec![sound(&size)],
+    )
 }
 
 /// A world of this size: the turns of the one node and of the other, the restarts, and the ticks of a lease.
@@ -404,7 +439,7 @@ fn sound(size: &str) -> World {
     let mut size = size.split(',').map(|number| number.parse::<u8>().expect("a number"));
     let mut next = || size.next().expect("four numbers");
     let (turns, restarts, lease) = ([next(), next()], next(), next().into());
-    World { lease, grant: lease, silence: lease, turns, restarts, has_terms: false }
+    World { lease, grant: lease, silence: lease, turns, restarts, has_terms: false, has_lapses: false }
 }
 
 // Rules E1, E4 and E5.

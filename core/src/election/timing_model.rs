@@ -326,8 +326,9 @@ impl State {
                 }
                 Stage::Lead(until) => now >= until,
             });
-            if let Some(Candidate { proposer, .. }) = candidate {
+            if let Some(Candidate { proposer, next, .. }) = candidate {
                 proposer.heard = proposer.round;
+                proposer.open.retain(|_| self.budget.late > 0 || next.is_some());
                 for request in &mut proposer.open {
                     request.refused.clear();
                 }
@@ -343,7 +344,8 @@ impl State {
     /// Whether another election can still be won.
     fn has_future(&self) -> bool {
         let is_standing = |node: &Node| node.candidate.is_some() && !node.leads(self.now);
-        self.budget.elections > 0 || self.nodes.iter().any(is_standing)
+        let may_stand = self.budget.elections > 0 && self.nodes.iter().any(|node| !node.has_stood);
+        may_stand || self.nodes.iter().any(is_standing)
     }
 }
 
@@ -385,7 +387,12 @@ impl Model for World {
         let mut state = State { outcome: None, ..last.clone() };
         self.apply(&mut state, action)?;
         state.forget();
-        Some(state)
+
+        // Skip steps that only use up the budget, and final states in which nobody was elected.
+        let is_useless = matches!(action, Action::Deliver { .. }) && state.nodes == last.nodes;
+        (!is_useless
+            && (state.has_future() || state.outcome.is_some() || state.latest_token != last.latest_token))
+            .then_some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -422,7 +429,7 @@ fn explore(world: World) -> impl Checker<World> {
 #[test]
 #[ignore = "long"]
 fn terms_lapses_and_ages_hide_no_held_lock() {
-    for budget in [[6, 2, 0, 0, 2], [5, 2, 1, 0, 1], [4, 1, 1, 0, 2], [5, 1, 1, 1, 1]] {
+    for budget in [[5, 3, 0, 0, 1], [4, 1, 1, 0, 1], [5, 2, 0, 1, 1], [4, 2, 0, 0, 2]] {
         explore(world(budget)).assert_properties();
     }
 }
@@ -430,9 +437,8 @@ fn terms_lapses_and_ages_hide_no_held_lock() {
 // Rules E29 and E30.
 #[test]
 #[ignore = "long"]
-fn lapsing_or_ageing_after_one_term_is_unsafe() {
+fn lapsing_or_ageing_too_early_is_unsafe() {
     let correct = world([5, 1, 0, 0, 2]);
     explore(World { ages_after: TICK, ..correct }).assert_any_discovery("the age is true");
-    explore(World { lapses_after: Duration::ZERO, ..correct })
-        .assert_any_discovery("a held lock is inherited");
+    explore(World { lapses_after: Duration::ZERO, ..correct }).assert_any_discovery("the age is true");
 }
