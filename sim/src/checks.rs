@@ -44,7 +44,8 @@ use bruit_core::{Config, Time};
 use crate::kernel::{Check, Happening, Violation};
 use broadcast::{Delivery, Gaps, Integrity, Latency, Limits, Once, Queries, Quiet, Reports};
 use election::{
-    Exclusion, Handover, Holders, Leaders, LockLiveness, LockProgress, LockTokens, TimeToStop, Tokens,
+    Availability, Exclusion, Handover, Holders, Leaders, LockLiveness, LockProgress, LockTokens, TimeToStop,
+    Tokens,
 };
 use kv::{Durability, KvWatched, LastWrite, Shared, WriteProgress};
 use membership::{
@@ -72,7 +73,7 @@ type BoxedCheck = Box<dyn for<'a> Check<CheckContext<'a>>>;
 
 /// All checks in the order in which they run. Those of the simulator come first, because an error of the simulator
 /// explains every other violation.
-const TABLE: [Row; 65] = [
+const TABLE: [Row; 66] = [
     ("CS2", "every datagram is accounted for", new::<Conservation>),
     ("CS3", "no datagram arrives too early", new::<Causality>),
     ("CS5", "a stopped process does nothing", new::<Silence>),
@@ -128,6 +129,7 @@ const TABLE: [Row; 65] = [
     ("CE7", "a lock holder has time to stop", new::<TimeToStop>),
     ("CE8", "leases and locks work under load", new::<LockProgress>),
     ("CE9", "a hand-over delays no unused lock", new::<Handover>),
+    ("CE10", "a connected majority has a leader", new::<Availability>),
     ("CH1", "a shard has one owner at a time", new::<OneOwner>),
     ("CH2", "shard fencing tokens increase", new::<ShardTokens>),
     ("CH3", "a shard's owner has time to stop", new::<TimeToFinish>),
@@ -178,7 +180,7 @@ impl Checks {
             round_trip,
             declared_loss_ppm,
             bounds: Bounds::new(config, 1, round_trip, declared_loss_ppm),
-            world: World::new(declared_loss_ppm),
+            world: World::new(round_trip, declared_loss_ppm),
             messages: Messages::default(),
             checks: TABLE.iter().map(|(_, _, new)| new()).enumerate().collect(),
             audit: Audit::new(TABLE.iter().map(|(id, ..)| *id)),

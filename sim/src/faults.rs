@@ -194,6 +194,9 @@ impl Act {
             {
                 Err("`at` must be 0s, because it applies to the whole run")
             }
+            Op::AwaitLeader { then, .. } if then.leader_fault_duration().is_none() => {
+                Err("`then` must be `leader`, `pause-leader`, `hand-over`, or `crash-loop` without `node`")
+            }
             Op::Every { period, .. } if *period < Op::PERIOD_MIN => Err("`period` must be at least 1ms"),
             Op::Every { ops, .. } if ops.is_empty() => Err("`do` must contain an operation"),
             Op::Every { ops, .. } if !ops.iter().all(is_repeatable) => {
@@ -239,7 +242,7 @@ impl<P: Process> Sim<P> {
     }
 }
 
-/// The delay of all links in every plan: 1 to 10 ms.
+/// The delay of all links in a plan, unless a fault changes it: 1 to 10 ms.
 pub const DELAY: Delay = Delay::Uniform { min: Duration::from_millis(1), max: Duration::from_millis(10) };
 
 impl Plan {

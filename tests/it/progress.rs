@@ -1,5 +1,6 @@
 //! Progress under load and across broken links, written as scenarios.
 
+use bruit_sim::checks;
 use bruit_sim::faults::trial::Verdict;
 use bruit_sim::scenario::{self, Scenario};
 
@@ -114,4 +115,47 @@ fn small_writes_do_not_wait_behind_a_flood_with_a_slow_member() {
     };
     let writes: String = (0..9).map(write).collect();
     assert_eq!(verdict("nodes = 4\nfor = '25s'", &[flood, &writes]), Verdict::Passed);
+}
+
+/// Runs four members under one check, so that no other check can catch a mutant first.
+fn verdict_of_check(id: &str, lasts: &str, steps: &str) -> Verdict {
+    let others: Vec<&str> = checks::promises().map(|(other, _)| other).filter(|other| *other != id).collect();
+    verdict(&format!("nodes = 4\npreset = 'local'\nfor = '{lasts}'\nwithout = {others:?}"), &[LEASES, steps])
+}
+
+#[test]
+fn an_isolated_holder_stops_before_the_next_one_starts() {
+    let steps = r#"
+        { at = "15s", op = "toggle-lock", node = "n4", name = "job" },
+        { at = "16s", op = "expect", that = { holds = { node = "n4", name = "job" } } },
+        { at = "18s", op = "cut", cut = { isolate = { nodes = "n4" } } },
+        { at = "18s", op = "toggle-lock", node = "n1", name = "job" },
+        { at = "29s", op = "expect", that = { holds = { node = "n1", name = "job" } } },
+    "#;
+    assert_eq!(verdict_of_check("CE4", "30s", steps), Verdict::Passed);
+}
+
+#[test]
+fn a_full_lock_table_still_serves_its_entries() {
+    let steps = r#"
+        { at = "0s", op = "tiny-limits" },
+        { at = "15s", op = "toggle-lock", node = "n4", name = "job" },
+        { at = "16s", op = "toggle-lock", node = "n1", name = "job" },
+        { at = "17s", op = "toggle-lock", node = "n1", name = "a" },
+        { at = "17s", op = "toggle-lock", node = "n2", name = "a" },
+        { at = "17s", op = "toggle-lock", node = "n1", name = "b" },
+        { at = "17s", op = "toggle-lock", node = "n2", name = "b" },
+        { at = "18s", op = "crash", node = "n4" },
+    "#;
+    assert_eq!(verdict_of_check("CE6", "300s", steps), Verdict::Passed);
+}
+
+#[test]
+fn a_crash_loop_waits_for_the_first_leader_and_stays_with_that_member() {
+    let steps = r#"
+        { at = "0s", op = "await-leader", within = "9s", then = { op = "crash-loop", count = 3, down = "3s", up = "1s" } },
+        { at = "9s", op = "expect", that = { leads = "n2" } },
+        { at = "19s", op = "expect", that = { leads = "n2" } },
+    "#;
+    assert_eq!(verdict("nodes = 3\npreset = 'local'\nfor = '20s'", &[LEASES, steps]), Verdict::Passed);
 }

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use bruit_core::{Command, MemberChange, Node, Notice, Time};
+use bruit_core::{Command, MemberChange, Notice, Time};
 
 use super::nodes::Nodes;
 use crate::base::Index;
@@ -28,6 +28,7 @@ impl Changes {
             Happening::Notice { notice: Notice::Member { change, .. }, .. }
                 if *change != MemberChange::Updated => {}
             Happening::Forged { .. }
+            | Happening::DiskDelayed { .. }
             | Happening::Command {
                 command:
                     Command::SetKeyring(_)
@@ -54,5 +55,5 @@ impl Changes {
 
 /// Returns whether a timer of a process is overdue.
 pub(super) fn is_late(index: Index, nodes: &dyn Nodes) -> bool {
-    nodes.node(index).and_then(Node::next_wake).is_some_and(|wake| wake + LATE < nodes.local_now(index))
+    nodes.next_wake(index).is_some_and(|wake| wake + LATE < nodes.local_now(index))
 }

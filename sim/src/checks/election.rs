@@ -1,17 +1,20 @@
-//! The checks of the election and of named locks: CE1 to CE9.
+//! The checks of the election and of named locks: CE1 to CE10.
 
+mod availability;
 mod exclusion;
 mod handover;
+mod health;
 mod leaders;
 mod locks;
 mod progress;
 mod stop;
 mod tokens;
 
+pub(super) use availability::Availability;
 pub(super) use exclusion::Exclusion;
 pub(super) use handover::Handover;
 pub(super) use leaders::Leaders;
-pub(super) use locks::{Holders, LockLiveness, LockTokens, are_judged};
+pub(super) use locks::{Holders, LockLiveness, LockTokens, are_judged, has_tiny_limits, is_copy};
 pub(super) use progress::LockProgress;
 pub(super) use stop::TimeToStop;
 pub(super) use tokens::Tokens;

@@ -42,6 +42,7 @@ struct Stage {
     /// The processes that are not at the address in their record.
     slipped: BTreeSet<usize>,
     loss_ppm: u32,
+    ignores_timers: bool,
 }
 
 impl Nodes for Stage {
@@ -85,6 +86,10 @@ impl Nodes for Stage {
 
     fn delay_min(&self, _: Index, _: Index) -> Duration {
         self.delay_min
+    }
+
+    fn next_wake(&self, index: Index) -> Option<Time> {
+        self.node(index)?.next_wake().filter(|_| !self.ignores_timers)
     }
 
     fn traffic(&self) -> Option<Traffic> {
@@ -367,6 +372,12 @@ impl Fixture {
     pub(super) fn stops(&mut self, node: usize) -> &mut Self {
         self.stage.stopped.insert(node);
         self.sees(&Happening::Handled { node: Index::new(node) })
+    }
+
+    /// From now on, no process counts as late, although its node is not ticked.
+    pub(super) const fn without_timers(&mut self) -> &mut Self {
+        self.stage.ignores_timers = true;
+        self
     }
 
     pub(super) fn ticks(&mut self, node: usize) -> &mut Self {

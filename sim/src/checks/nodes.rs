@@ -42,10 +42,18 @@ pub trait Nodes {
         let _ = (from, to);
         Duration::ZERO
     }
+    /// Returns the shortest and the longest round trip that any link currently has.
+    fn round_trips(&self) -> (Duration, Duration) {
+        (Duration::ZERO, Duration::ZERO)
+    }
     /// Returns the time on the local clock of a process.
     fn local_now(&self, index: Index) -> Time {
         let _ = index;
         self.now()
+    }
+    /// Returns the local time at which the node of a process needs its next tick.
+    fn next_wake(&self, index: Index) -> Option<Time> {
+        self.node(index)?.next_wake()
     }
     /// Returns the process that currently has this address, or `None` if there is none or addresses are not
     /// simulated.
@@ -196,6 +204,16 @@ impl<P: Process> Nodes for Cluster<P> {
 
     fn delay_min(&self, from: Index, to: Index) -> Duration {
         self.delay_min(from, to)
+    }
+
+    fn round_trips(&self) -> (Duration, Duration) {
+        let network = self.network();
+        let zones = network.zones.iter().map(|zone| &zone.link);
+        let links = zones.chain(network.links.iter().map(|pair| &pair.link));
+
+        let shortest = links.clone().map(Link::delay_min).fold(network.link.delay_min(), Duration::min);
+        let longest = links.map(Link::delay_max).fold(network.link.delay_max(), Duration::max);
+        (shortest.saturating_mul(2), longest.saturating_mul(2))
     }
 
     fn local_now(&self, index: Index) -> Time {

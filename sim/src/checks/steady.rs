@@ -25,6 +25,7 @@ impl CheckContext<'_> {
         let since = world.calm()?.max(world.changes.latest);
         if since > before
             || !world.changes.failing_disks.is_empty()
+            || !world.delays.worst_since(before).write.is_zero()
             || nodes.is_translated()
             || nodes.len() > PROCESSES_MAX
         {

@@ -2,16 +2,23 @@
 //! has gone wrong.
 
 mod admissions;
+mod delays;
+mod voters;
 
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::{Admission, Command, Node, NodeId, Notice, Phase, Time};
 
 use super::changes::Changes;
 use super::nodes::Nodes;
-use crate::base::Index;
+use crate::base::{Index, MILLION};
 use crate::kernel::{Happening, Memory};
 use admissions::Admissions;
+use delays::DelayHistory;
+use voters::VoterHistory;
+
+pub(super) use delays::Delays;
 
 /// The history of one process.
 #[derive(Clone, Debug)]
@@ -95,10 +102,16 @@ pub(crate) struct World {
     /// For each process that has moved, those whose datagrams have reached it since either has moved.
     reached: BTreeMap<Index, BTreeSet<Index>>,
     pub(super) changes: Changes,
+    pub(super) delays: DelayHistory,
+    pub(super) voters: VoterHistory,
+    /// Any loss at all, whatever the delays.
+    lossy: Noise,
+    /// The round trip that the bounds assume.
+    round_trip: Duration,
 }
 
 impl World {
-    pub(crate) fn new(declared_loss_ppm: u32) -> Self {
+    pub(crate) fn new(round_trip: Duration, declared_loss_ppm: u32) -> Self {
         let noise = |limit_ppm| Noise { limit_ppm, until: None };
         Self {
             histories: Vec::new(),
@@ -115,12 +128,18 @@ impl World {
             removals: BTreeMap::new(),
             reached: BTreeMap::new(),
             changes: Changes::default(),
+            delays: DelayHistory::default(),
+            voters: VoterHistory::default(),
+            lossy: noise(0),
+            round_trip,
         }
     }
 
     /// Records a happening.
     pub(crate) fn observe(&mut self, at: Time, happening: &Happening<'_>, nodes: &dyn Nodes) {
         self.changes.observe(at, happening, nodes);
+        self.delays.observe(at, happening, nodes);
+        self.voters.observe(happening, nodes);
         match *happening {
             Happening::Started { node } => {
                 self.learn(at, node, nodes);
@@ -303,7 +322,11 @@ impl World {
     /// Evaluates the cuts and the loss after a change of the network.
     fn measure(&mut self, at: Time, nodes: &dyn Nodes) {
         self.changed = at;
-        let loss_ppm = nodes.loss_ppm();
+        self.lossy.measure(at, nodes.loss_ppm());
+
+        // If every response takes longer than the bounds assume, they hold as little as with total loss.
+        let is_slow = nodes.round_trips().0 > self.round_trip;
+        let loss_ppm = if is_slow { MILLION } else { nodes.loss_ppm() };
         self.noisy.measure(at, loss_ppm);
         self.unbearable.measure(at, loss_ppm);
         self.parted = nodes.is_parted();
@@ -428,6 +451,11 @@ impl World {
         Some(self.free(a, b, self.unbearable)?.max(self.alone(a)?).max(self.alone(b)?))
     }
 
+    /// As [`undisturbed`](Self::undisturbed), but without any loss, and however long the round trip is.
+    pub(crate) fn lossless(&self, a: Index, b: Index) -> Option<Time> {
+        Some(self.free(a, b, self.lossy)?.max(self.alone(a)?).max(self.alone(b)?))
+    }
+
     fn free(&self, a: Index, b: Index, noise: Noise) -> Option<Time> {
         let mut since = self.apart(a, b).max(noise.until());
         for node in [a, b] {
@@ -479,9 +507,10 @@ impl World {
         self.processes(id).len() > 1 || self.copied.contains(&id)
     }
 
-    /// Whether two processes ever had one id, or one went on from a snapshot.
-    pub(crate) fn has_twins(&self) -> bool {
-        self.by_id.len() < self.histories.len() || !self.copied.is_empty()
+    /// Whether two processes ever had the id of a voter, or a voter went on from a snapshot.
+    pub(crate) fn has_duplicate_voter(&self) -> bool {
+        let has_duplicates = self.by_id.len() < self.histories.len() || !self.copied.is_empty();
+        has_duplicates && self.voters.ids.iter().any(|id| self.has_twin(*id))
     }
 
     /// Whether a process went on from a snapshot under this id. It may know of things that the id did after the snapshot.

@@ -72,6 +72,9 @@ impl Coverage {
         }
         let ops = plan.acts.iter().fold(BTreeMap::<_, u64>::new(), |mut ops, act| {
             *ops.entry(act.op.name()).or_default() += 1;
+            if let Op::AwaitLeader { then, .. } = &act.op {
+                *ops.entry(then.name()).or_default() += 1;
+            }
             ops
         });
         for (name, times) in ops {

@@ -3,7 +3,9 @@
 //! A mixed plan starts as a wide plan with a random set of features. Its safety phase is then extended for
 //! long pauses, and its load and broken links continue after healing, where the progress checks apply.
 
+mod delays;
 mod failovers;
+mod restarts;
 
 use core::time::Duration;
 
@@ -16,7 +18,8 @@ use crate::base::{Index, Purpose, Random};
 use crate::kernel::{Op, Release, lock_command};
 use crate::network::{Link, NetworkConfig};
 
-/// The faults that give two processes one id. Locks guarantee nothing then, so few plans have them.
+/// The faults that give two processes one id. Locks guarantee nothing if it is a voter's, so few plans have
+/// them.
 const DUPLICATES: [Kind; 5] =
     [Kind::Twins, Kind::SeveralTwins, Kind::Newcomers, Kind::Copies, Kind::Snapshots];
 
@@ -41,7 +44,7 @@ pub(super) fn plan(seed: u64) -> Plan {
     }
     let never = match has_faults {
         false => Kind::all().collect(),
-        true if always.contains(&Kind::Locks) && random.chance(900_000) => DUPLICATES.to_vec(),
+        true if always.contains(&Kind::Locks) && random.chance(800_000) => DUPLICATES.to_vec(),
         true => Vec::new(),
     };
     let mut plan = wide::plan_without(seed, &always, &never);
@@ -116,6 +119,13 @@ impl Builder {
         if self.has_leases() && self.plan.kinds.contains(&Kind::Locks) {
             self.lock_stress(has_faults);
         }
+        if self.has_leases() && self.random.chance(350_000) {
+            self.lease_terms();
+        }
+        if has_faults {
+            self.await_leaders();
+            self.final_phases();
+        }
         // A new leader grants locks after four leases, and the progress checks wait for eight.
         let end =
             self.plan.safety + if self.has_leases() { self.lease() * 13 } else { Duration::from_secs(25) };
@@ -123,6 +133,19 @@ impl Builder {
             self.broken_link(end);
         }
         self.loads(end, if has_faults { 500_000 } else { 800_000 });
+    }
+
+    /// Appends the phases that run after the other faults have ended, where check CE10 applies.
+    fn final_phases(&mut self) {
+        if self.plan.kinds.contains(&Kind::Locks) && self.random.chance(350_000) {
+            self.rejoins();
+        }
+        if self.random.chance(if self.has_leases() { 250_000 } else { 100_000 }) {
+            self.crash_loop();
+        }
+        if self.random.chance(if self.has_leases() { 550_000 } else { 150_000 }) {
+            self.slow_phase();
+        }
     }
 
     /// In half of the plans with leases, named voters create the first roster instead of an operator.

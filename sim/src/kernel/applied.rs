@@ -85,6 +85,8 @@ counters! {
     limit_lock_tokens
     limit_queries
     slow_writes
+    loop_crashes
+    round_trip_rises
 }
 
 impl Applied {

@@ -15,6 +15,9 @@ use crate::base::Index;
 use crate::network::{InFlight, Partition};
 use crate::process::{Join, Process, Spawn};
 
+/// How often [`Op::AwaitLeader`] looks for a leader.
+const LEADER_POLL: Duration = Duration::from_millis(100);
+
 impl<P: Process> Sim<P> {
     /// Applies an operation immediately.
     ///
@@ -119,6 +122,8 @@ impl<P: Process> Sim<P> {
             Op::Rotate { node, now } => self.rotate_keys(node, now),
             Op::Replay { count } => self.replay(count),
             Op::Leader { fault, lasts } => self.hit_leader(fault, lasts),
+            Op::AwaitLeader { within, then } => self.await_leader(within, then),
+            Op::CrashLoop { node, count, down, up } => self.crash_loop(node, count, down, up),
             Op::AddPeer { node, peer } => self.add_peer(node, peer),
             Op::Face { nodes, network, family, only } => self.add_faces(&nodes, network, family, only),
             Op::Slip { node } => self.slip(node),
@@ -200,6 +205,38 @@ impl<P: Process> Sim<P> {
         let leader = self.cluster.leaders().next();
         self.applied.leaders_hit += u64::from(leader.is_some());
         leader.unwrap_or(Index(0))
+    }
+
+    fn await_leader(&mut self, within: Duration, then: Box<Op>) -> Result<(), Violation> {
+        if within.is_zero() || self.cluster.leaders().next().is_some() {
+            return self.apply(*then);
+        }
+
+        let wait = within.min(LEADER_POLL);
+        self.schedule(self.cluster.now + wait, Op::AwaitLeader { within: within - wait, then });
+        Ok(())
+    }
+
+    fn crash_loop(
+        &mut self,
+        node: Option<Index>,
+        count: u32,
+        down: Duration,
+        up: Duration,
+    ) -> Result<(), Violation> {
+        let Some(count) = count.checked_sub(1) else { return Ok(()) };
+        let node = node.unwrap_or_else(|| self.target_leader());
+        // Another fault has stopped the process, and decides whether it returns.
+        if self.cluster.node(node).is_none() {
+            return Ok(());
+        }
+
+        let restart = self.cluster.now + down;
+        self.schedule(restart, Op::Restart { node, memory: Memory::Disk });
+        self.schedule(restart + up.max(Op::PERIOD_MIN), Op::CrashLoop { node: Some(node), count, down, up });
+
+        self.applied.loop_crashes += 1;
+        self.crash(node)
     }
 
     fn pause_leader(

@@ -373,6 +373,9 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn set_network(&mut self, config: NetworkConfig) -> Result<(), Violation> {
+        let rises = config.link.delay_min() > self.cluster.network().link.delay_max();
+        self.applied.round_trip_rises += u64::from(rises);
+
         self.cluster.network.configure(config);
         self.mark(7, Index(0));
         self.observe(&Happening::NetworkChanged)

@@ -595,6 +595,28 @@ pub enum Op {
         /// The value. A duration is a string such as `2s`, or `off` if it is optional.
         value: Value,
     },
+    /// Applies an operation as soon as there is a leader, so that a fault that targets the leader hits one.
+    AwaitLeader {
+        /// The longest wait. After it, the operation is applied without a leader.
+        #[serde(with = "crate::base::span")]
+        within: Duration,
+        /// The operation: `leader`, `pause-leader`, `hand-over` or `crash-loop`.
+        then: Box<Self>,
+    },
+    /// Crashes one process repeatedly, and restarts it with its disk each time.
+    CrashLoop {
+        /// The process. The default is the leader at the first crash, or the first process if there is none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        node: Option<Index>,
+        /// The number of crashes.
+        count: u32,
+        /// The time from a crash to the restart.
+        #[serde(with = "crate::base::span")]
+        down: Duration,
+        /// The time from a restart to the next crash.
+        #[serde(with = "crate::base::span")]
+        up: Duration,
+    },
 }
 
 const fn first_network() -> u8 {

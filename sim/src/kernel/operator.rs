@@ -51,8 +51,8 @@ impl<P: Process> Sim<P> {
     /// Makes each write to the disk of one process take `delay`, also after a restart. Zero restores the
     /// [default](Self::set_disk_delay). A write that has already started keeps its completion time.
     ///
-    /// As in the drivers, a slow disk writes one slot at a time. A newer write replaces a waiting write of the
-    /// same slot, and ballots and rosters go first. Application files take `delay` too, but do not queue.
+    /// As in the drivers, a slow disk writes one slot at a time. A newer write replaces a waiting write of
+    /// the same slot, and ballots and rosters go first. Application files take `delay` too, but do not queue.
     ///
     /// # Errors
     /// Returns the violation if a check fails.

@@ -54,6 +54,22 @@ impl Link {
         Self { delay, ..Self::default() }
     }
 
+    /// Returns the shortest delay of a datagram.
+    pub(crate) const fn delay_min(&self) -> Duration {
+        let (Delay::Constant(min) | Delay::Uniform { min, .. } | Delay::Exponential { floor: min, .. }) =
+            self.delay;
+        min
+    }
+
+    /// Returns the delay that at most one datagram in a million exceeds.
+    pub(crate) const fn delay_max(&self) -> Duration {
+        let drawn = match self.delay {
+            Delay::Constant(max) | Delay::Uniform { max, .. } => max,
+            Delay::Exponential { floor, mean } => floor.saturating_add(mean.saturating_mul(14)),
+        };
+        drawn.saturating_add(self.pair_offset).saturating_add(self.reorder.by)
+    }
+
     /// Sets independent loss.
     #[must_use]
     pub fn with_loss(self, ppm: u32) -> Self {

@@ -106,6 +106,7 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::Expect { that: Assertion::Holds { node, .. } | Assertion::Leads(node), .. }
         | Op::Replace { former: node }
         | Op::Spawn { through: Some(node), .. }
+        | Op::CrashLoop { node: Some(node), .. }
         | Op::KeyFile { node: Some(node), .. } => one(node),
         Op::AddPeer { node, peer: other }
         | Op::RemovePeer { node, peer: other }
@@ -139,6 +140,8 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::TinyLimits
         | Op::NewCluster
         | Op::HandOver { .. }
+        | Op::AwaitLeader { .. }
+        | Op::CrashLoop { node: None, .. }
         | Op::Downgrades
         | Op::OpenShards { .. }
         | Op::NameVoters { .. }

@@ -108,6 +108,10 @@ pub(super) fn op(op: &Op) -> Vec<Op> {
         Op::Every { period, until, ops } if *period < Duration::from_secs(10) => {
             all.push(Op::Every { period: *period * 4, until: *until, ops: ops.clone() });
         }
+        Op::AwaitLeader { then, .. } => all.push(Op::clone(then)),
+        Op::CrashLoop { node, count, down, up } => {
+            all.push(Op::CrashLoop { node: *node, count: count.div_ceil(2), down: *down, up: *up });
+        }
         Op::Restart { node, memory } if *memory != Memory::Disk => {
             all.push(Op::Restart { node: *node, memory: Memory::Disk });
         }
@@ -198,6 +202,10 @@ pub(super) fn faster(op: &Op) -> Op {
         | Op::HandOver { lasts, .. }
         | Op::PauseLeader { lasts, .. }
         | Op::Thief { lasts, .. } => *lasts /= 2,
+        Op::AwaitLeader { within, then } => {
+            *within /= 2;
+            **then = faster(then);
+        }
         _ => {}
     }
     op

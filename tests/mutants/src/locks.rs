@@ -209,6 +209,22 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::LocksSweep,
     },
     Mutant {
+        name: "a-renewal-adds-to-the-remaining-time",
+        checks: &["CE4"],
+        patches: &[(CLIENT, "self.until.max(until)", "self.until + self.ttl")],
+        by: By::Scenario("progress::an_isolated_holder_stops_before_the_next_one_starts"),
+    },
+    Mutant {
+        name: "a-full-lock-table-is-not-served",
+        checks: &["CE6"],
+        patches: &[(
+            TABLE,
+            "self.lines.get_mut(name)?",
+            "self.lines.get_mut(name).filter(|_| self.len < self.limits.entries)?",
+        )],
+        by: By::Scenario("progress::a_full_lock_table_still_serves_its_entries"),
+    },
+    Mutant {
         name: "a-successor-ignores-the-summary",
         checks: &["CE9"],
         patches: &[(TABLE, "Counters::inherit(inherited, ", "Counters::inherit(None, ")],

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bruit_core::quorum::RosterChange;
-use bruit_core::{Command, ElectionMode};
+use bruit_core::{Command, ElectionMode, Time};
 
 use super::token;
 use crate::base::Index;
@@ -15,8 +15,31 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct Exclusion {
     /// The processes that led when they last handled something.
     leaders: BTreeSet<Index>,
-    /// Whether an operator has forced a roster.
-    has_forced: bool,
+    /// Whether the current command forces a roster.
+    is_forcing: bool,
+    /// Once a roster was forced, the latest time at which the members had different rosters.
+    diverged: Option<Time>,
+}
+
+impl Exclusion {
+    fn track_forced_rosters(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) {
+        match happening {
+            Happening::Command { command, .. } => {
+                self.is_forcing = matches!(command, Command::ChangeRoster(RosterChange::Force(_)));
+            }
+            Happening::Answered { answer: Ok(_), .. } if self.is_forcing => self.diverged = Some(scene.at),
+            Happening::Handled { .. } if self.diverged.is_some() && !rosters_agree(scene) => {
+                self.diverged = Some(scene.at);
+            }
+            _ => {}
+        }
+    }
+}
+
+fn rosters_agree(scene: &CheckContext<'_>) -> bool {
+    let members = scene.world.indices().filter(|index| scene.nodes.is_member(*index));
+    let mut versions = members.filter_map(|index| Some(scene.node(index)?.quorum().version()));
+    versions.next().is_none_or(|first| versions.all(|version| version == first))
 }
 
 /// Returns whether two processes follow rosters of different generations, which each have a leader until one
@@ -34,13 +57,11 @@ fn are_apart(one: Index, other: Index, has_forced: bool, scene: &CheckContext<'_
 impl Check<CheckContext<'_>> for Exclusion {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         // Two processes of one voter can vote for two leaders (rule E8).
-        if scene.config.election.mode != ElectionMode::Lease || scene.world.has_twins() {
+        if scene.config.election.mode != ElectionMode::Lease || scene.world.has_duplicate_voter() {
             return Ok(());
         }
-        self.has_forced |= matches!(
-            happening,
-            Happening::Command { command: Command::ChangeRoster(RosterChange::Force(_)), .. }
-        );
+        self.track_forced_rosters(happening, scene);
+
         let Happening::Handled { node } = *happening else { return Ok(()) };
         let Some(own) = token(node, scene) else {
             self.leaders.remove(&node);
@@ -48,10 +69,12 @@ impl Check<CheckContext<'_>> for Exclusion {
         };
         scene.judges();
         self.leaders.insert(node);
+
+        let has_forced = self.diverged.is_some_and(|at| scene.at < at + scene.config.election.grant());
         let mut others = self
             .leaders
             .iter()
-            .filter(|other| **other != node && !are_apart(node, **other, self.has_forced, scene));
+            .filter(|other| **other != node && !are_apart(node, **other, has_forced, scene));
         match others.find_map(|other| Some((other, token(*other, scene)?))) {
             Some((other, token)) => {
                 let text = format!(
@@ -68,7 +91,11 @@ impl Check<CheckContext<'_>> for Exclusion {
 mod tests {
     use core::time::Duration;
 
+    use bruit_core::quorum::Roster;
+    use bruit_core::{Answer, Rejected};
+
     use super::super::fixture::{leader, leased};
+    use super::*;
     use crate::checks::fixture::Fixture;
 
     #[test]
@@ -84,5 +111,20 @@ mod tests {
         let ((one, at), (other, _)) = (leader(1, Duration::ZERO), leader(2, Duration::ZERO));
         let mut history = Fixture::configured(2, "CE1", leased());
         history.after(at).becomes(0, one).after(Duration::from_secs(6)).becomes(1, other).is_silent();
+    }
+
+    #[test]
+    fn two_leaders_without_generations_are_found_unless_a_roster_was_really_forced() {
+        let overlap = |answer| {
+            let (one, at) = leader(1, Duration::ZERO);
+            let (other, _) = leader(2, Duration::ZERO);
+            let mut history = Fixture::configured(2, "CE1", leased());
+            history.commanded(0, &Command::ChangeRoster(RosterChange::Force(Roster::default())));
+            history.sees(&Happening::Answered { node: Index(0), answer: &answer });
+            history.after(at).becomes(0, one.without_lives()).becomes(1, other.without_lives());
+            history
+        };
+        overlap(Ok(Answer::Done)).is_silent();
+        overlap(Err(Rejected::Stopped)).fires("two leaders");
     }
 }

@@ -4,17 +4,34 @@
 use std::collections::BTreeMap;
 
 use bruit_core::locks::LockState;
-use bruit_core::{Command, ElectionMode, Life, Notice, Time};
+use bruit_core::{Command, ElectionMode, Life, NodeId, Notice, Time};
 
 use super::life;
 use crate::base::Index;
 use crate::checks::scene::CheckContext;
-use crate::kernel::{Check, Happening, Memory, Violation};
+use crate::kernel::{Check, Happening, Violation};
 use crate::process::Status;
 
-/// Locks are given out by leases. Two processes of one voter can grant two, and two processes of one member have one lock.
+/// Locks are given out by leases. Two processes of one voter can grant two.
 pub(in crate::checks) fn are_judged(scene: &CheckContext<'_>) -> bool {
-    scene.config.election.mode == ElectionMode::Lease && !scene.world.has_twins()
+    scene.config.election.mode == ElectionMode::Lease && !scene.world.has_duplicate_voter()
+}
+
+/// Returns whether the member of a process has resumed from a snapshot. The copy shares the boot and the
+/// locks of its original, so no leader can tell them apart.
+pub(in crate::checks) fn is_copy(index: Index, scene: &CheckContext<'_>) -> bool {
+    scene.world.is_copied(scene.world.id(index))
+}
+
+/// With tiny limits, a leader resigns and rejects requests under load by design.
+pub(in crate::checks) fn has_tiny_limits(index: Index, scene: &CheckContext<'_>) -> bool {
+    scene.node(index).is_some_and(|node| node.locks().has_tiny_limits())
+}
+
+/// Returns the entries of the leader's lock table, if it has no room for another request.
+fn full_table(scene: &CheckContext<'_>) -> Option<Vec<(String, NodeId)>> {
+    let mut tables = running(scene).filter_map(|index| Some(scene.node(index)?.locks()));
+    Some(tables.find(|locks| locks.is_table_full())?.table_entries())
 }
 
 fn running<'a>(scene: &'a CheckContext<'_>) -> impl Iterator<Item = Index> + 'a {
@@ -29,8 +46,9 @@ pub(super) fn token(index: Index, name: &str, scene: &CheckContext<'_>) -> Optio
 /// CE4: judged whenever a process that holds a lock has handled something. A paused process has its locks until its clock says otherwise.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Holders {
-    /// The processes that held each name when they last handled something, and in which life of the cluster they have won it.
-    by_name: BTreeMap<String, BTreeMap<Index, Life>>,
+    /// The processes that held each name when they last handled something, with the token and
+    /// the generation of that grant.
+    by_name: BTreeMap<String, BTreeMap<Index, (u64, Life)>>,
 }
 
 impl Check<CheckContext<'_>> for Holders {
@@ -40,14 +58,18 @@ impl Check<CheckContext<'_>> for Holders {
         }
         let Happening::Handled { node } = *happening else { return Ok(()) };
         let Some(inside) = scene.node(node) else { return Ok(()) };
-        for (name, _) in inside.locks().own() {
+        for (name, _) in inside.locks().own().filter(|_| !is_copy(node, scene)) {
             let Some(own) = token(node, name, scene) else { continue };
             scene.judges();
             let holders = self.by_name.entry(name.to_owned()).or_default();
-            let won_in = *holders.entry(node).or_insert_with(|| life(node, scene));
+            holders.retain(|holder, (held, _)| {
+                token(*holder, name, scene) == Some(*held) && !is_copy(*holder, scene)
+            });
+            let (_, won_in) = *holders.entry(node).or_insert_with(|| (own, life(node, scene)));
+
             // Two clusters of one name have a leader each until they have met.
-            holders.retain(|holder, _| *holder == node || token(*holder, name, scene).is_some());
-            if let Some((other, _)) = holders.iter().find(|(other, of)| **other != node && **of == won_in) {
+            if let Some((other, _)) = holders.iter().find(|(other, (_, of))| **other != node && *of == won_in)
+            {
                 let text = format!(
                     "two holders: this member holds {name} with token {own}, and {other} holds it too"
                 );
@@ -62,8 +84,6 @@ impl Check<CheckContext<'_>> for Holders {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LockTokens {
     highest: BTreeMap<(Life, String), u64>,
-    /// Whether a voter may have forgotten what it has promised.
-    has_forgotten: bool,
 }
 
 impl Check<CheckContext<'_>> for LockTokens {
@@ -72,11 +92,8 @@ impl Check<CheckContext<'_>> for LockTokens {
             return Ok(());
         }
         match happening {
-            Happening::Restarted { memory, .. } => {
-                self.has_forgotten |= !scene.config.election.durable || *memory != Memory::Disk;
-            }
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Held { token } } }
-                if !self.has_forgotten =>
+                if !scene.world.voters.may_have_forgotten(scene.config) && !is_copy(*node, scene) =>
             {
                 scene.judges();
                 let highest = self.highest.entry((life(*node, scene), name.to_string())).or_default();
@@ -134,7 +151,7 @@ impl Check<CheckContext<'_>> for LockLiveness {
                 ..
             } => self.changed = scene.at,
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } }
-                if self.is_settled(scene) =>
+                if self.is_settled(scene) && !is_copy(*node, scene) =>
             {
                 scene.judges();
                 return Err(scene.violation(*node, format!("lost lock {name} long after the last change")));
@@ -151,15 +168,24 @@ impl Check<CheckContext<'_>> for LockLiveness {
         {
             return Ok(());
         }
+
+        // A full table excuses only the requests that it rejects, and only if all its entries are in use.
+        let entries = full_table(scene).unwrap_or_default();
+        let is_wanted = |(name, id): &(String, NodeId)| {
+            scene
+                .world
+                .active(*id)
+                .any(|index| scene.node(index).is_some_and(|it| it.locks().ttl(name).is_some()))
+        };
         // A rejected request is repeated within a lease.
-        if self.full + scene.config.election.lease > scene.at {
-            return Ok(());
-        }
+        let may_reject = self.full + scene.config.election.lease > scene.at && entries.iter().all(is_wanted);
+
         let wait = scene.config.election.grant() * 8;
         for ((node, name), since) in &self.since {
             let state = scene.node(*node).and_then(|node| node.locks().state(name));
             let Some(LockState::Waiting { .. }) = state else { continue };
-            if *since + wait > scene.at {
+            let is_rejected = may_reject && !entries.contains(&(name.clone(), scene.world.id(*node)));
+            if *since + wait > scene.at || is_rejected {
                 continue;
             }
             scene.judges();
@@ -179,7 +205,7 @@ mod tests {
     use bruit_core::{Command, Event, Node, Notice, Time};
 
     use super::super::fixture::{leader, leased};
-    use crate::checks::fixture::Fixture;
+    use crate::checks::fixture::{Fixture, node};
 
     /// A node that leads itself, and holds a lock after this time.
     fn holder(id: u64, seconds: u64) -> (Node, Duration) {
@@ -217,5 +243,25 @@ mod tests {
                 history.is_silent()
             };
         }
+    }
+
+    #[test]
+    fn two_holders_are_found_despite_a_duplicate_unless_it_is_a_voter() {
+        let overlap = |duplicate| {
+            let (one, at) = holder(1, 30);
+            let mut history = Fixture::configured(3, "CE4", leased());
+            history.cloned(duplicate).after(at).becomes(0, one).becomes(1, holder(2, 30).0);
+            history
+        };
+        overlap(2).fires("two holders");
+        overlap(0).is_silent();
+    }
+
+    #[test]
+    fn a_token_that_falls_after_a_non_voter_has_lost_its_disk_is_found() {
+        let held = |token| Notice::Lock { name: "x".into(), state: LockState::Held { token } };
+        let mut history = Fixture::configured(2, "CE5", leased());
+        history.notices(0, &held(7)).crashes(1).restarts(1, node(2, 2, leased()));
+        history.notices(0, &held(6)).fires("an earlier one was 7");
     }
 }

@@ -8,7 +8,7 @@ use bruit_core::locks::LockState;
 use bruit_core::{Command, Notice, Time};
 
 use super::leaders::Leaders;
-use super::locks::{are_judged, token};
+use super::locks::{are_judged, has_tiny_limits, token};
 use crate::base::Index;
 use crate::checks::scene::CheckContext;
 use crate::checks::steady::Steady;
@@ -23,21 +23,35 @@ const SETTLE: u32 = 8;
 pub(crate) struct LockProgress {
     next_poll: Time,
     leader: Option<Index>,
+    elected: Time,
     /// When each process last requested each lock.
     requested: BTreeMap<(String, Index), Time>,
     /// When each lock was last known to be in use.
     used: BTreeMap<String, Time>,
 }
 
-/// Returns the steady period if it is long enough. With tiny limits, a leader rejects requests and resigns
-/// under load by design.
+/// Returns the steady period if it is long enough.
 fn steady(scene: &CheckContext<'_>) -> Option<Steady> {
     let before = scene.at.since(Time::ZERO).checked_sub(scene.config.election.grant() * SETTLE)?;
-    let is_tiny = |index: &Index| scene.node(*index).is_some_and(|node| node.locks().has_tiny_limits());
-    scene.steady_since(Time::ZERO + before).filter(|steady| !steady.members.iter().any(is_tiny))
+    scene.steady_since(Time::ZERO + before)
 }
 
 impl LockProgress {
+    /// With tiny limits, a request must be served only while it is in the table of an established leader. The
+    /// wait of every other request starts again.
+    fn excuse_rejected_requests(&mut self, scene: &CheckContext<'_>) {
+        let established =
+            self.leader.filter(|_| self.elected + scene.config.election.grant() * SETTLE <= scene.at);
+        let leader = established.and_then(|leader| scene.node(leader));
+        let entries = leader.map(|leader| leader.locks().table_entries()).unwrap_or_default();
+
+        for ((name, node), requested) in &mut self.requested {
+            if !entries.iter().any(|(queued, id)| queued == name && *id == scene.world.id(*node)) {
+                *requested = scene.at;
+            }
+        }
+    }
+
     fn poll(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let lease = scene.config.election.lease;
         self.next_poll = scene.at + lease / 2;
@@ -46,8 +60,14 @@ impl LockProgress {
                 *used = scene.at;
             }
         }
+
+        let is_tiny = scene.world.indices().any(|index| has_tiny_limits(index, scene));
+        if is_tiny {
+            self.excuse_rejected_requests(scene);
+        }
+
         let Some(Steady { members, .. }) = steady(scene) else { return Ok(()) };
-        if !members.iter().any(|index| super::token(*index, scene).is_some()) {
+        if !is_tiny && !members.iter().any(|index| super::token(*index, scene).is_some()) {
             let text = "no leader without a fault, although this voter has a quorum";
             return Leaders::any_candidate(&members, scene)
                 .map_or(Ok(()), |node| Err(scene.violation(node, text)));
@@ -75,7 +95,7 @@ impl Check<CheckContext<'_>> for LockProgress {
         }
         let unless_disturbed = |node: Index, text: String| {
             let is_steady = steady(scene).is_some_and(|steady| steady.members.contains(&node));
-            if is_steady { Err(scene.violation(node, text)) } else { Ok(()) }
+            if is_steady && !has_tiny_limits(node, scene) { Err(scene.violation(node, text)) } else { Ok(()) }
         };
         match *happening {
             Happening::Command { node, command: Command::Lock(name) | Command::LockFor { name, .. } } => {
@@ -88,7 +108,8 @@ impl Check<CheckContext<'_>> for LockProgress {
                 return unless_disturbed(node, format!("lock {name} lost without a fault"));
             }
             Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { .. }) } => {
-                self.leader = Some(node)
+                self.leader = Some(node);
+                self.elected = scene.at;
             }
             Happening::Notice { node, notice: Notice::Leadership(_) } if self.leader == Some(node) => {
                 self.leader = None;

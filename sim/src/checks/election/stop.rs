@@ -8,7 +8,7 @@ use bruit_core::locks::LockState;
 use bruit_core::{Command, Life, Notice, Time};
 
 use super::life;
-use super::locks::are_judged;
+use super::locks::{are_judged, is_copy};
 use crate::base::{Index, MILLION};
 use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
@@ -57,6 +57,7 @@ impl TimeToStop {
         let holder =
             Holder { node, token, ttl, has_crashed: false, stops_by: stops_by(Duration::ZERO, ttl, scene) };
         match self.holders.insert((life(node, scene), name.to_owned()), holder) {
+            Some(former) if is_copy(former.node, scene) || is_copy(node, scene) => Ok(()),
             Some(former) if scene.at < former.stops_by && (former.node != node || former.has_crashed) => {
                 let (early, former) = (former.stops_by.since(scene.at), former.node);
                 Err(scene.violation(

@@ -6,28 +6,23 @@ use bruit_core::election::Leadership;
 use bruit_core::{ElectionMode, Life, Notice};
 
 use crate::checks::scene::CheckContext;
-use crate::kernel::{Check, Happening, Memory, Violation};
+use crate::kernel::{Check, Happening, Violation};
 
 /// CE2: judged when a process is told that it leads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tokens {
     highest: BTreeMap<Life, u64>,
-    /// Whether a voter may have forgotten what it has promised.
-    has_forgotten: bool,
 }
 
 impl Check<CheckContext<'_>> for Tokens {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let settings = &scene.config.election;
-        if settings.mode != ElectionMode::Lease || scene.world.has_twins() {
+        if settings.mode != ElectionMode::Lease || scene.world.has_duplicate_voter() {
             return Ok(());
         }
         match *happening {
-            Happening::Restarted { memory, .. } => {
-                self.has_forgotten |= !settings.durable || memory != Memory::Disk;
-            }
             Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { token }) }
-                if !self.has_forgotten =>
+                if !scene.world.voters.may_have_forgotten(scene.config) =>
             {
                 scene.judges();
                 let highest = self.highest.entry(super::life(node, scene)).or_default();
@@ -48,7 +43,7 @@ impl Check<CheckContext<'_>> for Tokens {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::leased;
+    use super::super::fixture::{leader, leased};
     use crate::checks::fixture::{Fixture, config, node};
     use bruit_core::Notice;
     use bruit_core::election::Leadership;
@@ -67,6 +62,7 @@ mod tests {
     #[test]
     fn a_voter_that_has_forgotten_its_promise_may_let_it_fall() {
         let mut history = Fixture::configured(2, "CE2", leased());
+        history.becomes(1, leader(2, core::time::Duration::ZERO).0);
         history.notices(0, &leads(7)).crashes(1).restarts(1, node(2, 2, config()));
         history.notices(1, &leads(6)).is_silent();
     }

@@ -9,6 +9,7 @@ use bruit_core::wire::{Alive, Described, Kind, Message, Record, Swim, Verdict, c
 use bruit_core::{Incarnation, MemberChange, MemberState, NodeId, Notice, Time, broadcast::Repair};
 
 use crate::base::Index;
+use crate::checks::election::has_tiny_limits;
 use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
@@ -161,7 +162,8 @@ impl Budget {
         let voters = scene.node(from).and_then(|node| node.quorum().roster());
         let voters =
             voters.map_or(0, |roster| roster.nodes.values().filter(|seat| seat.voter).count() as u64);
-        let per_second = scene.bounds.settled_bytes_per_second + scene.bounds.lease_bytes_per_second * voters;
+        let per_second =
+            scene.bounds.settled_bytes_per_second + lease_bytes_per_second(voters, scene) * voters;
         let cap = per_second * (length.as_secs() + 1);
         let worst = window
             .bytes
@@ -177,6 +179,37 @@ impl Budget {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns the budget for the renewals to one voter. A leader renews three times per lease, or ten times per
+/// term if it has one and there are at least three voters.
+fn lease_bytes_per_second(voters: u64, scene: &CheckContext<'_>) -> u64 {
+    let usual = scene.bounds.lease_bytes_per_second;
+    let terms =
+        scene.world.indices().filter_map(|index| scene.node(index)?.extended_config().election.lease_term);
+    let Some(term) = terms.min().filter(|_| voters >= 3) else { return usual };
+
+    let bytes =
+        (u128::from(usual) * scene.config.election.lease.as_nanos() * 10).div_ceil(term.as_nanos() * 3);
+    u64::try_from(bytes).unwrap_or(u64::MAX)
+}
+
+/// Rejects a request to forward a message, if every direct link has long worked without loss (rule B24).
+fn check_forwarding(from: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
+    // A full lock table does not respond, which looks like a broken link.
+    if scene.nodes.loss_ppm() > 0 || !scene.world.is_whole() || has_tiny_limits(from, scene) {
+        return Ok(());
+    }
+
+    // A member uses a forwarder until its next probe of the receiver succeeds.
+    let Some(before) = scene.at.since(Time::ZERO).checked_sub(scene.bounds.agreement) else { return Ok(()) };
+    if scene.steady_since(Time::ZERO + before).is_none_or(|steady| steady.has_broken_link) {
+        return Ok(());
+    }
+    Err(scene.violation(
+        from,
+        "sent a message through a forwarder in a steady cluster without loss or broken links",
+    ))
 }
 
 /// Whether a datagram begins with a Join, or with the sender's own record: so are silent seeds and Down members contacted.
@@ -244,6 +277,9 @@ impl Check<CheckContext<'_>> for Budget {
             matches!(kind, Kind::Lock | Kind::Forward | Kind::Forwarded) || pulls && kind == Kind::States
         };
         let is_counted = !describe(bytes).is_ok_and(|it| it.kinds().any(is_extra));
+        if !is_counted && describe(bytes).is_ok_and(|it| it.kinds().any(|kind| kind == Kind::Forward)) {
+            check_forwarding(from, scene)?;
+        }
         if is_counted { self.settled(from, bytes, scene) } else { Ok(()) }
     }
 }
@@ -252,7 +288,7 @@ impl Check<CheckContext<'_>> for Budget {
 mod tests {
     use crate::checks::fixture::{Fixture, incarnation};
     use crate::network::forge;
-    use bruit_core::wire::{Alive, Record, Verdict};
+    use bruit_core::wire::{Alive, Forward, Record, Verdict};
     use bruit_core::{MemberState, NodeId};
     use core::time::Duration;
 
@@ -350,5 +386,17 @@ mod tests {
         for _ in 0..100 {
             history.after(Duration::from_secs(1)).sends(0, &suspicion(3)).is_silent();
         }
+    }
+
+    #[test]
+    fn forwarding_without_a_broken_link_is_found() {
+        let envelope = Forward { to: NodeId(3), message: &[0; 8] };
+        let datagram = forge::datagram(&forge::header("fixture", NodeId(1), NodeId(2)), &[envelope.into()]);
+        let mut history = Fixture::new(3, "CM9");
+        let bound = history.bounds().agreement;
+
+        history.without_timers().acquainted().cut(0, 2).after(bound).sends(0, &datagram).is_silent();
+        history.heals().sends(0, &datagram).is_silent();
+        history.after(bound).sends(0, &datagram).fires("through a forwarder");
     }
 }

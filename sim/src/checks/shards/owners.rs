@@ -9,9 +9,9 @@ use bruit_core::{Command, Life, Notice, Time};
 
 use crate::base::{Index, MILLION};
 use crate::checks::changes::is_late;
-use crate::checks::election::{are_judged, life};
+use crate::checks::election::{are_judged, is_copy, life};
 use crate::checks::scene::CheckContext;
-use crate::kernel::{Check, Happening, Memory, Violation};
+use crate::kernel::{Check, Happening, Violation};
 
 /// A shard of a set. Two clusters with the same name have their own shards until they meet.
 type Key = (Life, String, u16);
@@ -21,7 +21,8 @@ fn change(happening: &Happening<'_>, scene: &CheckContext<'_>) -> Option<(Index,
     let Happening::Notice { node, notice: Notice::Shard { set, shard, change } } = *happening else {
         return None;
     };
-    are_judged(scene).then(|| (node, (life(node, scene), set.to_string(), *shard), *change))
+    (are_judged(scene) && !is_copy(node, scene))
+        .then(|| (node, (life(node, scene), set.to_string(), *shard), *change))
 }
 
 /// CH1: checked whenever a process gains a shard. A paused process owns its shards until its clock says otherwise.
@@ -38,6 +39,7 @@ impl Check<CheckContext<'_>> for OneOwner {
         let owns = |(index, token): &(Index, u64)| {
             let view = scene.node(*index).and_then(|inside| inside.shards(set));
             *index != node
+                && !is_copy(*index, scene)
                 && view.and_then(|view| view.final_token(*shard, scene.nodes.local_now(*index)))
                     == Some(*token)
         };
@@ -53,16 +55,12 @@ impl Check<CheckContext<'_>> for OneOwner {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardTokens {
     highest: BTreeMap<Key, u64>,
-    /// Whether a voter may have forgotten its promises.
-    has_forgotten: bool,
 }
 
 impl Check<CheckContext<'_>> for ShardTokens {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Restarted { memory, .. } = happening {
-            self.has_forgotten |= !scene.config.election.durable || *memory != Memory::Disk;
-        }
-        let gained = change(happening, scene).filter(|_| !self.has_forgotten);
+        let gained =
+            change(happening, scene).filter(|_| !scene.world.voters.may_have_forgotten(scene.config));
         let Some((node, key, ShardChange::Gained { token })) = gained else { return Ok(()) };
         scene.judges();
         let shard = key.2;
@@ -126,8 +124,10 @@ impl Check<CheckContext<'_>> for TimeToFinish {
                 scene.judges();
                 self.owners.retain(|of, (owner, _)| *owner != node || (&of.1, of.2) != (&key.1, key.2));
                 self.owners.insert(key.clone(), (node, token));
-                if let Some((former, _, until)) =
-                    self.stopping.remove(&key).filter(|(.., until)| scene.at < *until)
+                if let Some((former, _, until)) = self
+                    .stopping
+                    .remove(&key)
+                    .filter(|(former, _, until)| scene.at < *until && !is_copy(*former, scene))
                 {
                     let (shard, early) = (key.2, until.since(scene.at));
                     let text =

@@ -2,8 +2,11 @@
 
 use core::time::Duration;
 
+use serde_json::json;
+
 use super::Builder;
 use crate::base::Index;
+use crate::faults::Kind;
 use crate::kernel::{LeaderFault, Memory, Op};
 use crate::network::{Gray, InFlight, Partition};
 
@@ -34,6 +37,50 @@ impl Builder {
         }
         if self.random.chance(600_000) {
             self.failovers();
+        }
+    }
+
+    /// Sets one lease term for all members, or different terms for most of the possible voters.
+    pub(super) fn lease_terms(&mut self) {
+        const SETTING: &str = "election.lease_term";
+        if self.random.chance(500_000) {
+            let value = self.lease_term();
+            return self.set(SETTING, value);
+        }
+
+        for node in (0..self.plan.nodes.min(7)).map(Index) {
+            if self.random.chance(750_000) {
+                let value = self.lease_term();
+                self.act(
+                    Duration::ZERO,
+                    Op::SetFor { nodes: vec![node], setting: SETTING.to_owned(), value },
+                );
+            }
+        }
+    }
+
+    fn lease_term(&mut self) -> serde_json::Value {
+        // The renewals of still shorter terms would dominate the CPU time of a run.
+        let shortest = self.config.election.patience.max(Duration::from_millis(500));
+        let longest = if self.random.chance(700_000) { self.lease() / 2 } else { self.lease() };
+        json!(format!("{}ms", self.duration(shortest, longest).as_millis()))
+    }
+
+    /// Lets each fault that targets the leader wait for one, as long as the fault still ends before the
+    /// phases that are appended later.
+    pub(super) fn await_leaders(&mut self) {
+        let has_rejoins = self.plan.kinds.contains(&Kind::Rejoins);
+        let end = self.plan.safety - Duration::from_millis(10);
+
+        for act in &mut self.plan.acts {
+            // A restart between a leave and its join would turn the rejoin into an ordinary start.
+            if has_rejoins && let Op::Leader { fault: fault @ LeaderFault::RestartOthers, .. } = &mut act.op {
+                *fault = LeaderFault::Isolate;
+            }
+            if let Some(lasts) = act.op.leader_fault_duration() {
+                let within = end.saturating_sub(act.at + lasts);
+                act.op = Op::AwaitLeader { within, then: Box::new(act.op.clone()) };
+            }
         }
     }
 

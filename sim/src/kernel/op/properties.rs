@@ -1,5 +1,7 @@
 //! What plans and the shrinker need to know about each operation: its name, its processes and its timing.
 
+use core::time::Duration;
+
 use super::Op;
 use crate::base::Index;
 use crate::network::Lost;
@@ -42,7 +44,7 @@ impl Op {
     ];
 
     /// The names of the other operations that plans draw.
-    pub(crate) const MORE_NAMES: [&'static str; 24] = [
+    pub(crate) const MORE_NAMES: [&'static str; 27] = [
         "kv",
         "voters",
         "former",
@@ -67,6 +69,9 @@ impl Op {
         "downgrades",
         "open-shards",
         "shard-weight",
+        "disk-delay",
+        "await-leader",
+        "crash-loop",
     ];
 
     /// Returns the name of the operation in scenarios and plans.
@@ -136,6 +141,8 @@ impl Op {
             Self::OpenShards { .. } => "open-shards",
             Self::ShardWeight { .. } => "shard-weight",
             Self::DiskDelay { .. } => "disk-delay",
+            Self::AwaitLeader { .. } => "await-leader",
+            Self::CrashLoop { .. } => "crash-loop",
         }
     }
 
@@ -176,6 +183,7 @@ impl Op {
             | Self::ShardWeight { node, .. }
             | Self::Thief { node, .. } => vec![*node],
             Self::BreakLink { from, to, .. } => vec![*from, *to],
+            Self::AwaitLeader { then, .. } => then.subjects(),
             Self::Every { ops, .. } => ops.iter().flat_map(Self::subjects).collect(),
             Self::Expect { that, .. } => that.subject().into_iter().collect(),
             Self::AddPeer { node, peer }
@@ -191,7 +199,9 @@ impl Op {
             | Self::Face { nodes, .. }
             | Self::Service { nodes }
             | Self::Learn { nodes } => nodes.clone(),
-            Self::Spawn { through: node, .. } | Self::KeyFile { node, .. } => node.iter().copied().collect(),
+            Self::Spawn { through: node, .. } | Self::KeyFile { node, .. } | Self::CrashLoop { node, .. } => {
+                node.iter().copied().collect()
+            }
             Self::Cut { cut, .. } => cut.subjects(),
             Self::Lose { datagrams } => datagrams.iter().flat_map(|lost| [lost.from, lost.to]).collect(),
             Self::Network { network } => network.links.iter().flat_map(|pair| [pair.from, pair.to]).collect(),
@@ -207,6 +217,19 @@ impl Op {
             | Self::Downgrades
             | Self::OpenShards { .. }
             | Self::TinyLimits => Vec::new(),
+        }
+    }
+
+    /// Returns how long the operation lasts, if it is a fault that targets the leader.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few operations target the leader")]
+    pub(crate) fn leader_fault_duration(&self) -> Option<Duration> {
+        match *self {
+            Self::Leader { lasts, .. } | Self::HandOver { lasts, .. } => Some(lasts),
+            Self::PauseLeader { lasts, isolated, .. } => Some(lasts.max(isolated.unwrap_or_default())),
+            Self::CrashLoop { node: None, count, down, up } => {
+                Some(down.saturating_add(up).saturating_mul(count))
+            }
+            _ => None,
         }
     }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 /// The main checks of each feature, by the counter that shows that a run used the feature.
 const MAIN_CHECKS: [(&str, &[&str]); 2] =
-    [("locks", &["CE4", "CE7", "CE8"]), ("kv_writes", &["CK4", "CK5", "CK7", "CK8"])];
+    [("locks", &["CE4", "CE7", "CE8", "CE10"]), ("kv_writes", &["CK4", "CK5", "CK7", "CK8"])];
 
 /// The prefix of the counters of limits.
 const LIMIT: &str = "limit_";

@@ -1,0 +1,59 @@
+//! The round trips and disk delays of a run over time.
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use bruit_core::Time;
+
+use crate::base::Index;
+use crate::checks::nodes::Nodes;
+use crate::kernel::Happening;
+
+/// The longest round trip of any link, and the longest write of any slow disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Delays {
+    pub(crate) round_trip: Duration,
+    pub(crate) write: Duration,
+}
+
+impl Delays {
+    /// Returns the time of two round trips and one write, which is the minimum for acquiring a lease.
+    pub(crate) const fn exchange(self) -> Duration {
+        self.round_trip.saturating_mul(2).saturating_add(self.write)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DelayHistory {
+    disks: BTreeMap<Index, Duration>,
+    current: Delays,
+    /// Earlier delays, each with the time at which the last datagram or write that it affected was complete.
+    past: Vec<(Delays, Time)>,
+}
+
+impl DelayHistory {
+    pub(super) fn observe(&mut self, at: Time, happening: &Happening<'_>, nodes: &dyn Nodes) {
+        match *happening {
+            Happening::DiskDelayed { node, delay } => _ = self.disks.insert(node, delay),
+            Happening::NetworkChanged | Happening::Started { .. } => {}
+            _ => return,
+        }
+
+        let write = self.disks.values().copied().max().unwrap_or_default();
+        let before =
+            core::mem::replace(&mut self.current, Delays { round_trip: nodes.round_trips().1, write });
+        if before != self.current {
+            self.past.push((before, at + before.round_trip.max(before.write)));
+        }
+    }
+
+    /// Returns the longest delays that have had an effect since this time.
+    pub(crate) fn worst_since(&self, since: Time) -> Delays {
+        let mut worst = self.current;
+        for (delays, _) in self.past.iter().filter(|(_, until)| *until > since) {
+            worst.round_trip = worst.round_trip.max(delays.round_trip);
+            worst.write = worst.write.max(delays.write);
+        }
+        worst
+    }
+}
