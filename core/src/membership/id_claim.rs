@@ -21,6 +21,7 @@ use super::{Members, Membership, Source, Timer};
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer as Answered;
+use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Rank, is_group};
 use crate::base::limits::{NAME_RELAYS_MAX, RIVALS_TOLD_MAX};
 use crate::base::rng::{Rng, Stream};
@@ -249,9 +250,10 @@ impl Membership {
             self.name.duplicates.note(held_by, cx.now);
         }
 
-        // A leave ends the lease and the locks of its boot, and may still be spreading (rule E28).
+        // A leave ends the lease and the locks of its boot, and may still be spreading (rule E28). Without a
+        // roster there are neither, and a new boot would needlessly look like a restart.
         let was_replaced = ![0, self.members.own.boot()].contains(&held_by);
-        if rejoins {
+        if rejoins && (was_replaced || self.members.own.held != RosterRef::NONE) {
             self.members.own.identity.renew(number);
             cx.link.set_boot(number);
         }

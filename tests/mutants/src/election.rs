@@ -49,6 +49,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: MODEL,
     },
     Mutant {
+        name: "a-retry-discards-the-votes-in-flight",
+        checks: &["CE10"],
+        patches: &[(
+            PROPOSER,
+            "self.open.retain(|request| now < request.sent + lease);",
+            "self.open.clear();",
+        )],
+        by: By::MixedSweep,
+    },
+    Mutant {
         name: "a-retransmission-recomputes-its-term",
         checks: &["CE1", "E26"],
         patches: &[(

@@ -101,7 +101,8 @@ mod tests {
     fn a_rare_main_check_and_an_unreached_limit_are_gaps() {
         let mut reach = Reach::default();
         for (locks, ce8) in [(3, 9), (1, 0), (2, 0), (0, 4)] {
-            let judged = json!({ "CE4": 1, "CE7": 1, "CE8": ce8, "CK4": 1, "CK5": 1, "CK7": 1, "CK8": 1 });
+            let judged =
+                json!({ "CE4": 1, "CE7": 1, "CE8": ce8, "CE10": 1, "CK4": 1, "CK5": 1, "CK7": 1, "CK8": 1 });
             let applied = json!({ "locks": locks, "kv_writes": 5, "limit_quota": 0, "limit_queries": ce8 });
             reach.add(&Reach::of_run(&json!({ "judged": judged, "applied": applied })));
         }
