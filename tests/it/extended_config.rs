@@ -1,7 +1,7 @@
 //! An `ExtendedConfig` reaches the node through both builders and through the simulator.
 
+use core::cell::RefCell;
 use core::time::Duration;
-use std::cell::RefCell;
 use std::rc::Rc;
 
 use bruit_core::{Config, ExtendedConfig, Node};

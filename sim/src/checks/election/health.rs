@@ -53,9 +53,14 @@ impl Health {
             | Happening::Notice { node, notice: Notice::Roster { .. } | Notice::Standing { .. } } => {
                 self.members.insert(node, scene.at);
             }
-            Happening::Notice { node, notice: Notice::Member { change, member } }
-                if matches!(change, MemberChange::Up | MemberChange::Down | MemberChange::Restarted) =>
-            {
+            Happening::Notice {
+                node,
+                notice:
+                    Notice::Member {
+                        change: MemberChange::Up | MemberChange::Down | MemberChange::Restarted,
+                        member,
+                    },
+            } => {
                 self.views.insert((node, member.id), scene.at);
             }
             Happening::Forged { .. }
