@@ -27,6 +27,7 @@
 
 mod by_member;
 mod collect;
+mod congestion;
 mod delivery;
 mod log;
 mod push;
@@ -121,6 +122,8 @@ pub(crate) struct Broadcast {
     unattributed: Unattributed,
     /// The parcels that have arrived in this call, and who sent them.
     arrived: VecDeque<(NodeId, Handle)>,
+    /// Until this time, further fragments of a store repair are expected.
+    repair_expected_until: Time,
     questions: DeliveredQueries,
     deadlines: Deadlines<Timer>,
     rng: Rng,
@@ -205,7 +208,7 @@ impl Broadcast {
         repair.claim(boot.id, &log);
         Ok(Self {
             log,
-            queue: Queue::new(boot.id, &config.broadcast),
+            queue: Queue::new(boot.id, &boot.seed, &config.broadcast),
             links: Links::default(),
             relay: Relay::default(),
             pushes: Pushes::default(),
@@ -214,6 +217,7 @@ impl Broadcast {
             reports: Reports::default(),
             unattributed: Unattributed::default(),
             arrived: VecDeque::new(),
+            repair_expected_until: Time::ZERO,
             questions: DeliveredQueries::default(),
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Broadcast),
@@ -333,8 +337,13 @@ impl Broadcast {
         let (machines, tools) = &mut self.parts(peers, cx);
         for (tag, progress) in ack.iter(member_hash(from)) {
             let pushed = matches!(progress, Progress::Done(_)) && machines.pushes.on_new(from, tag, tools);
-            if !pushed {
-                machines.relay.on_progress(from, tag, progress, tools);
+            if pushed || machines.relay.on_progress(from, tag, progress, tools) {
+                continue;
+            }
+
+            match tools.queue.on_echo(from, tag, tools.cx.now) {
+                Some(round_trip) => tools.links.on_answer(from, Some(round_trip)),
+                None => tools.cx.stats.ignored_stale += 1,
             }
         }
     }
@@ -454,7 +463,7 @@ impl Broadcast {
         let (machines, tools) = &mut self.parts(peers, cx);
         machines.relay.start_waiting(true, tools);
         machines.collector.flush(machines.relay, tools);
-        self.queue.hasten();
+        self.queue.hasten(cx.now);
         self.flush(peers, cx);
     }
 
@@ -480,9 +489,14 @@ impl Broadcast {
         self.queue.lateness(now)
     }
 
+    /// Returns the members whose data waits for the congestion window, and for how long that has been so.
+    pub(crate) fn blocked_peers(&self, now: Time) -> impl Iterator<Item = (NodeId, Duration)> {
+        self.queue.blocked(now)
+    }
+
     /// Counts the bytes that were packed into a datagram of this call.
-    pub(crate) fn on_packed(&mut self, bytes: usize) {
-        self.queue.charge(bytes);
+    pub(crate) fn on_packed(&mut self, receiver: NodeId, bytes: usize) {
+        self.queue.charge(receiver, bytes);
     }
 
     /// Offers what is queued for `receiver` to a datagram; `push` returns whether a message fitted.

@@ -27,6 +27,7 @@ mod disk;
 mod entry;
 mod hand_over;
 mod initial_sync;
+mod postpone;
 mod read;
 mod send;
 mod table;
@@ -136,6 +137,9 @@ pub(crate) struct Kv {
     series: Option<Partner>,
     /// Until this time the table is not compared, because it had no room for what has come.
     full_until: Time,
+    /// Anti-entropy waits while a repair is arriving, and while local writes are queued.
+    for_repair: postpone::Postponement,
+    for_backlog: postpone::Postponement,
     /// Whether there are members of earlier versions, as far as it matters: they remember less (rule D10).
     has_elders: bool,
     /// The time at which the application was told that deletes are forgotten early.
@@ -170,6 +174,8 @@ impl Kv {
             is_news: false,
             series: None,
             full_until: Time::ZERO,
+            for_repair: postpone::Postponement::default(),
+            for_backlog: postpone::Postponement::default(),
             has_elders: false,
             forgetful: None,
             returns: (Time::ZERO, 0),
@@ -320,14 +326,29 @@ impl Kv {
         self.comparison.sync.forget(id);
     }
 
+    /// Updates the reasons to postpone anti-entropy. Call it before each event that can start an exchange.
+    pub(crate) fn follow_transfers(&mut self, is_being_repaired: bool, now: Time) {
+        self.for_repair.update(is_being_repaired, now);
+        self.for_backlog.update(self.is_backlogged(), now);
+    }
+
+    fn is_postponed(&self, now: Time) -> bool {
+        self.for_repair.is_active(now) || self.for_backlog.is_active(now)
+    }
+
     pub(crate) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let is_postponed = self.is_postponed(cx.now);
         let is_asking = self.is_asking();
-        let is_compared = |id| peers.keeps_kv(id) && !(is_asking && peers.compares_recent(id));
+        let is_compared =
+            |id| !is_postponed && peers.keeps_kv(id) && !(is_asking && peers.compares_recent(id));
         self.comparison.on_tick(|| peers.partner(&mut self.rng, is_compared), cx);
         while let Some(timer) = self.deadlines.pop_due(cx.now) {
             match timer {
                 // `flush` sends them at the end of each event.
                 Timer::Spread => {}
+                Timer::Series if is_postponed => {
+                    self.deadlines.arm(timer, cx.now + cx.config.membership.reconcile_interval, cx.now);
+                }
                 Timer::Series => {
                     if let Some(with) = self.series.take().filter(|with| peers.keeps_kv(with.id)) {
                         self.comparison.compare_now(with, cx);
@@ -369,7 +390,8 @@ impl Kv {
         // Who may lack keys asks for them itself.
         if is_complete || root == self.comparison.root() || !self.completeness.is_complete() {
             let config = cx.config;
-            self.comparison.on_root(from.id, root, || Some(from), || peers.spread_time(config), cx);
+            let partner = (!self.is_postponed(cx.now)).then_some(from);
+            self.comparison.on_root(from.id, root, || partner, || peers.spread_time(config), cx);
         }
     }
 

@@ -5,7 +5,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::api::boot::Phase;
-use crate::base::id::{MemberState, Slot};
+use crate::base::id::{MemberState, NodeId, Slot};
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::node::Node;
@@ -13,6 +13,9 @@ use crate::status::{QuorumState, Reason};
 
 /// The silence of all others, in probe intervals, that counts as isolation if the settings name none.
 const SILENT_PERIODS: u8 = 4;
+
+/// Data must wait for a congestion window for this long before the member counts as congested.
+const CONGESTED_AFTER: Duration = Duration::from_secs(5);
 
 /// The result of a readiness check, for readiness probes and rolling restarts.
 ///
@@ -59,6 +62,17 @@ impl Node {
     pub fn replication_stall(&self, now: Time) -> Option<Duration> {
         let stall = self.machines.siblings.get().broadcast.replication_stall(now)?;
         self.live_members().any(|member| member.id != self.id()).then_some(stall)
+    }
+
+    /// Returns the members to which this member has had more data than the path can carry, for at least five
+    /// seconds. Each comes with the duration of its congestion.
+    ///
+    /// Broadcasts and writes reach such a member late. Congestion does not affect
+    /// [`readiness`](Self::readiness).
+    #[doc(alias("backpressure", "overload"))]
+    pub fn congested_peers(&self, now: Time) -> impl Iterator<Item = (NodeId, Duration)> {
+        let blocked = self.machines.siblings.get().broadcast.blocked_peers(now);
+        blocked.filter(|(_, duration)| *duration >= CONGESTED_AFTER)
     }
 
     /// Returns whether this member is ready at `now`. Use it to serve a readiness probe.

@@ -681,7 +681,7 @@ impl Subsystems {
                         Class::Broadcast => {
                             let broadcast = &mut siblings.change().broadcast;
                             broadcast.pack(receiver, now, |message| datagram.push(message, &mut left));
-                            broadcast.on_packed(allowance - left);
+                            broadcast.on_packed(receiver, allowance - left);
                             broadcast.has_queued_for(receiver)
                         }
                     };

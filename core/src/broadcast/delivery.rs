@@ -45,11 +45,27 @@ impl Broadcast {
             cx.stats.broadcasts_duplicate += counts;
             return self.run_errand(from, id, errand, None, peers, cx);
         }
+
+        if let Payload::Broadcast(id) = id
+            && content != Content::Offer
+        {
+            let (machines, tools) = &mut self.parts(peers, cx);
+            machines.repair.on_arriving(id, from.id, errand, tools);
+        }
+
         match content {
             Content::Offer => self.on_offer(from, id, errand, peers, cx),
             Content::Whole(item) => self.on_received(&Received { from, id, hops, errand, item }, peers, cx),
             Content::Piece(piece) => {
                 let whole = self.log.reassembly.add(id, &piece, cx.now);
+
+                // A store payload for this member alone is a response to its request.
+                let is_addressed = matches!(errand, ForwardTask::Relay { arc, .. } if arc.first == arc.last);
+                if is_addressed && !id.is_broadcast() {
+                    let timeout = cx.config.broadcast.request_timeout * 2;
+                    self.repair_expected_until = if whole.is_some() { cx.now } else { cx.now + timeout };
+                }
+
                 match whole.as_deref().map(Item::read) {
                     Some(Ok(item)) => self.on_received(&Received { from, id, hops, errand, item }, peers, cx),
                     Some(Err(error)) => cx.stats.count_undecodable(error),

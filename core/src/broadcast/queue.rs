@@ -1,10 +1,14 @@
-//! The queue: what waits to be sent to each member, and the limit of the rate at which it is sent (rule G6).
+//! The send queues: what waits for each member, and when it is sent (rules C16 and G6).
 //!
-//! A message waits until it is due: at once, or after `batch`. A datagram that is sent to the member earlier carries it as well.
-//! What follows closely on something of its kind waits a moment for company, so that a flood shares datagrams. A token bucket limits the bytes per second, so that a flood of
-//! broadcasts leaves bandwidth to the other machines; when tokens are short, the members take turns.
+//! A message is due immediately, or after `batch`. A datagram that is sent to the member earlier carries it
+//! too. A message that closely follows another one waits a moment, so that a flood shares datagrams.
+//!
+//! Each member's congestion window limits its payloads. A token bucket limits their sum to `rate_bytes_max`,
+//! and the members take turns when it is empty.
 
-use alloc::collections::{BTreeSet, VecDeque};
+mod peer;
+
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -13,37 +17,16 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::by_member::ByMember;
-use super::log::cache::{Cache, Cached, Handle};
+use super::log::cache::Cache;
 use crate::base::id::{NodeId, hash64};
-use crate::base::limits::{FRAGMENT_BYTES, QUEUE_MAX};
+use crate::base::limits::QUEUE_MAX;
 use crate::base::time::{Time, nanos};
 use crate::config::BroadcastConfig;
 use crate::context::Ctx;
-use crate::wire::{Content, ForwardTask, Message, Progress, Publish, PublishAck, fragments, put_progress};
+use crate::wire::{ForwardTask, Message, Progress, PublishAck, put_progress};
+use peer::{BLOCKED_GAP, MarkerTags, PeerQueue};
 
-/// A message that waits to be sent to one member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Transmission {
-    /// The payload, which may have been dropped since.
-    pub(super) handle: Handle,
-    pub(super) errand: ForwardTask,
-    /// The fragments that are still to be sent, one bit for each. Without any the message is offered.
-    pub(super) pieces: u128,
-}
-
-/// What waits for one member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct PeerQueue {
-    /// The time at which it is sent; `None` if nothing waits.
-    due: Option<Time>,
-    /// The times at which answers and messages were sent last.
-    answered: Time,
-    published: Time,
-    /// Until this time its datagrams are not batched.
-    unbatched_until: Time,
-    answers: Vec<(u32, Progress)>,
-    transmissions: VecDeque<Transmission>,
-}
+pub(super) use peer::{Fate, Transmission};
 
 /// The queues of all members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -56,11 +39,10 @@ pub(super) struct Queue {
     transmissions: usize,
     /// The bytes that may be sent at once, as computed at `reckoned`; below zero if the last datagram was longer.
     tokens: i64,
-    /// As many as there would be if nothing that arrives gave tokens back; never below zero.
-    steady_tokens: i64,
     reckoned: Time,
-    /// What arrives gives no tokens back before this time.
-    steady_until: Time,
+    /// Whether `rate_bytes_max` is set. Otherwise only multicast, which has no window, needs tokens.
+    has_rate_limit: bool,
+    tags: MarkerTags,
     /// The member that is served first when not all can be served.
     turn: NodeId,
     /// The addresses to which the last flush sent datagrams that a driver may batch, and its time.
@@ -97,16 +79,16 @@ pub(super) fn member_hash(id: NodeId) -> u64 {
 }
 
 impl Queue {
-    pub(super) fn new(me: NodeId, settings: &BroadcastConfig) -> Self {
+    pub(super) fn new(me: NodeId, seed: &[u8], settings: &BroadcastConfig) -> Self {
         Self {
             own: member_hash(me),
             peers: ByMember::default(),
             due: BTreeSet::new(),
             transmissions: 0,
             tokens: i64::from(settings.steady_rate()) / BURST,
-            steady_tokens: i64::from(settings.steady_rate()) / BURST,
             reckoned: Time::ZERO,
-            steady_until: Time::ZERO,
+            has_rate_limit: !settings.follows_receivers(),
+            tags: MarkerTags(hash64(seed)),
             turn: NodeId::NOBODY,
             batchable: (Vec::new(), Time::ZERO),
             bytes: Vec::new(),
@@ -173,7 +155,7 @@ impl Queue {
                     || matches!((other.errand, errand), (ForwardTask::Keep { .. }, ForwardTask::Keep { .. })))
         };
         let waiting = self.peers.get_mut(to).map(|peer| &mut peer.transmissions);
-        match waiting.and_then(|all| all.iter_mut().rev().take(SEARCHED_MAX).find(is_same)) {
+        match waiting.and_then(|all| all.iter_mut().rev().take(SEARCHED_MAX).flatten().find(is_same)) {
             Some(queued) => {
                 queued.pieces |= pieces;
                 self.peer(to, due, |peer| (peer.published, COMPANY)).due
@@ -195,16 +177,93 @@ impl Queue {
         }
         let peer = self.peer(to, due, |peer| (peer.published, COMPANY));
         let at = peer.due;
-        peer.transmissions.push_back(transmission);
+        peer.transmissions.push_back(Some(transmission));
         self.transmissions += 1;
-        cache.hold(transmission.handle);
+        transmission.pin(cache);
         at
     }
 
-    /// Whether this message waits for this member.
-    pub(super) fn is_waiting(&self, to: NodeId, handle: Handle) -> bool {
-        let mut waiting = self.peers.get(to).into_iter().flat_map(|peer| &peer.transmissions);
-        waiting.any(|waiting| waiting.handle == handle)
+    /// Makes the queue of a member due at this time, at the latest.
+    fn wake(&mut self, to: NodeId, at: Time) -> &mut PeerQueue {
+        self.peer(to, at, |_| (Time::ZERO, Duration::ZERO))
+    }
+
+    /// Returns the number of the last transmission that was queued for a member.
+    pub(super) fn last(&mut self, to: NodeId) -> u64 {
+        self.peers.get_mut(to).map_or(0, |peer| peer.last())
+    }
+
+    /// Returns what has become of a transmission whose acknowledgement is overdue. If it may be in a queue of
+    /// the network, the member is polled until that is known.
+    pub(super) fn inquire(&mut self, to: NodeId, number: u64, now: Time) -> Fate {
+        let Some(peer) = self.peers.get_mut(to).filter(|peer| (1..=peer.last()).contains(&number)) else {
+            return Fate::Lost;
+        };
+        if number <= peer.abandoned {
+            return Fate::Abandoned;
+        }
+
+        // On a quiet path, a retransmission is as cheap as a poll, and saves a round trip.
+        let is_queued = number > peer.path.transmissions();
+        let may_be_delayed = is_queued || number <= peer.awaited || peer.path.is_busy();
+        if peer.path.has_passed(number) || !may_be_delayed {
+            return Fate::Lost;
+        }
+
+        peer.awaited = peer.awaited.max(number);
+        let silence = peer.path.silence(now);
+        if let Some(at) = peer.next_wake().filter(|_| peer.due.is_none()) {
+            self.wake(to, at.max(now));
+        }
+        Fate::Delayed { silence }
+    }
+
+    /// Reports that a transmission is lost.
+    pub(super) fn on_lost(&mut self, to: NodeId, number: u64) {
+        if let Some(peer) = self.peers.get_mut(to) {
+            peer.path.on_lost(number);
+        }
+    }
+
+    /// Cancels the relay's transmission with this number and tag, unless it has begun. Returns whether it did.
+    pub(super) fn cancel(&mut self, to: NodeId, number: u64, tag: u32) -> bool {
+        let Some(peer) = self.peers.get_mut(to) else { return false };
+        let index = usize::try_from(number.saturating_sub(peer.path.transmissions() + 1)).unwrap_or(0);
+        let has_tag =
+            |it: &mut Transmission| matches!(it.errand, ForwardTask::Relay { tag: own, .. } if own == tag);
+        index > 0 && peer.transmissions.get_mut(index).and_then(|slot| slot.take_if(has_tag)).is_some()
+    }
+
+    /// Returns the round trip if this acknowledgement is the echo of a marker.
+    pub(super) fn on_echo(&mut self, from: NodeId, tag: u32, now: Time) -> Option<Duration> {
+        let peer = self.peers.get_mut(from)?;
+        let round_trip = peer.path.on_echo(tag, self.due.len(), now)?;
+        if !peer.transmissions.is_empty() {
+            let at = peer.path.next_wake(true);
+            self.wake(from, at.max(now));
+        }
+        Some(round_trip)
+    }
+
+    /// Notes that the last transmission for a member responds to its request.
+    pub(super) fn on_repair(&mut self, to: NodeId) {
+        let peer = self.peers.of(to);
+        peer.last_repair = peer.last();
+    }
+
+    /// Whether an earlier response to a member waits for the window. A request would ask for the same data.
+    pub(super) fn is_repairing(&self, to: NodeId, now: Time) -> bool {
+        self.peers
+            .get(to)
+            .is_some_and(|peer| !peer.path.is_open(now) && peer.last_repair > peer.path.transmissions())
+    }
+
+    /// Returns the members whose data waits for the window, and for how long that has been so.
+    pub(super) fn blocked(&self, now: Time) -> impl Iterator<Item = (NodeId, Duration)> {
+        self.peers.iter().filter_map(move |(id, peer)| {
+            let (first, latest) = peer.blocked?;
+            (now.since(latest) < BLOCKED_GAP).then(|| (id, latest.since(first)))
+        })
     }
 
     /// Queues an answer to a publish of a member.
@@ -215,12 +274,12 @@ impl Queue {
 
     /// Drops everything that waits for a member.
     pub(super) fn forget(&mut self, id: NodeId, cache: &mut Cache) {
-        let Some(peer) = self.peers.remove(id) else { return };
+        let Some(mut peer) = self.peers.remove(id) else { return };
         if let Some(due) = peer.due {
             self.due.remove(&(due, id));
         }
         self.transmissions -= peer.transmissions.len();
-        peer.transmissions.iter().for_each(|waiting| cache.release(waiting.handle));
+        peer.abandon(cache);
     }
 
     /// Drops everything that waits.
@@ -241,10 +300,12 @@ impl Queue {
         first.map_or(Duration::ZERO, |(due, _)| now.since(*due))
     }
 
-    /// Makes everything that waits due now.
-    pub(super) fn hasten(&mut self) {
+    /// Makes everything that waits due now, regardless of the windows.
+    pub(super) fn hasten(&mut self, now: Time) {
         let waiting: Vec<NodeId> = self.due.iter().map(|(_, to)| *to).collect();
-        waiting.into_iter().for_each(|to| _ = self.peer(to, Time::ZERO, |_| (Time::ZERO, Duration::ZERO)));
+        for to in waiting {
+            self.wake(to, Time::ZERO).path.open_for_leave(now);
+        }
     }
 
     fn refill(&mut self, cx: &Ctx<'_>) {
@@ -253,38 +314,15 @@ impl Queue {
         let gained = i64::try_from(u128::from(rate) * passed / 1_000_000_000).unwrap_or(i64::MAX);
         if gained > 0 || self.tokens <= 0 {
             self.reckoned = cx.now;
-            for tokens in [&mut self.tokens, &mut self.steady_tokens] {
-                *tokens = tokens.saturating_add(gained).min(i64::from(rate) / BURST);
-            }
+            self.tokens = self.tokens.saturating_add(gained).min(i64::from(rate) / BURST);
         }
     }
 
-    /// Takes the tokens for `bytes` bytes that are sent.
-    pub(super) fn charge(&mut self, bytes: usize) {
-        self.tokens = self.tokens.saturating_sub(bytes as i64);
-        self.steady_tokens = self.steady_tokens.saturating_sub(bytes as i64).max(0);
-    }
-
-    /// Takes the tokens for a repetition that is left out, so that the member gains time, and not the sender. What is owed for these holds
-    /// the others up for some 30 ms at most (rule C13).
-    pub(super) fn charge_spared(&mut self, bytes: usize, settings: &BroadcastConfig) {
-        if self.tokens > -i64::from(settings.steady_rate()) / BURST / 4 {
-            self.charge(bytes);
+    /// Takes the tokens for bytes that were sent to a member, or to the multicast group.
+    pub(super) fn charge(&mut self, to: NodeId, bytes: usize) {
+        if self.has_rate_limit || to == NodeId::NOBODY {
+            self.tokens = self.tokens.saturating_sub(bytes as i64);
         }
-    }
-
-    /// Takes back the tokens of what has arrived at once, so that the rate follows the receivers (rule C13).
-    pub(super) fn on_arrived(&mut self, bytes: usize, settings: &BroadcastConfig, now: Time) {
-        if settings.follows_receivers() && now >= self.steady_until {
-            let most = i64::from(settings.steady_rate()) / BURST;
-            self.tokens = self.tokens.saturating_add(bytes as i64).min(most);
-        }
-    }
-
-    /// Falls back to the steady rate, because a member lags. At the pace of the others, what it lacks would leave the cache too soon.
-    pub(super) fn slow_down(&mut self, until: Time) {
-        self.tokens = self.tokens.min(self.steady_tokens);
-        self.steady_until = self.steady_until.max(until);
     }
 
     /// Stops batching datagrams to a member for a while. Some network paths lose every batch without an error.
@@ -324,7 +362,7 @@ impl Queue {
             if self.peers.get(to).is_some_and(|peer| peer.unbatched_until <= cx.now) {
                 self.batchable.0.push(addr);
             }
-            while self.may_send(to) {
+            while self.may_send(to, cx.now) {
                 let now = cx.now;
                 let mut datagram = cx.datagram(addr, to);
                 self.pack(to, cache, now, |message| datagram.push(message));
@@ -333,13 +371,14 @@ impl Queue {
                 }
                 let len = datagram.len();
                 datagram.send();
-                self.charge(len);
+                self.charge(to, len);
             }
-            if self.has_for(to) {
+
+            let Some(peer) = self.peers.get(to) else { continue };
+            let is_idle = peer.due.is_none() && peer.unbatched_until <= cx.now && peer.path.is_unused();
+            if peer.due.is_some_and(|due| due <= cx.now) {
                 turn = turn.or(Some(to));
-            } else if cx.config.broadcast.is_compact()
-                && self.peers.get(to).is_some_and(|idle| idle.unbatched_until <= cx.now)
-            {
+            } else if is_idle && cx.config.broadcast.is_compact() {
                 self.forget(to, cache);
             }
         }
@@ -347,10 +386,10 @@ impl Queue {
     }
 
     /// Whether anything that waits for a member may be sent now. Answers always may: who lacks them sends its messages again.
-    fn may_send(&self, to: NodeId) -> bool {
-        self.peers
-            .get(to)
-            .is_some_and(|peer| peer.due.is_some() && (self.tokens > 0 || !peer.answers.is_empty()))
+    fn may_send(&self, to: NodeId, now: Time) -> bool {
+        self.peers.get(to).is_some_and(|peer| {
+            peer.due.is_some_and(|due| due <= now) && (self.tokens > 0 || !peer.answers.is_empty())
+        })
     }
 
     /// Offers what waits for `to` to a datagram; `push` returns whether a message fitted.
@@ -374,51 +413,28 @@ impl Queue {
             }
             count /= 2;
         }
-        while let Some(waiting) = peer.transmissions.front_mut().filter(|_| self.tokens > 0) {
-            if cache.get(waiting.handle).is_some_and(|cached| !waiting.pack(cached, now, &mut push)) {
-                break;
-            }
-            cache.release(waiting.handle);
-            peer.transmissions.pop_front();
-            self.transmissions -= 1;
-            peer.published = now;
-        }
-        if peer.answers.is_empty()
-            && peer.transmissions.is_empty()
-            && let Some(due) = peer.due.take()
-        {
-            self.due.remove(&(due, to));
-        }
-    }
-}
 
-impl Transmission {
-    /// Puts a message, or its next fragments, into a datagram. Returns whether all of the transmission has been sent.
-    fn pack(&mut self, cached: &Cached, now: Time, push: &mut impl FnMut(&Message<'_>) -> bool) -> bool {
-        let id = cached.id.into();
-        let errand = match self.errand {
-            ForwardTask::Keep { .. } => {
-                ForwardTask::Keep { age: u32::try_from(cached.age(now).as_millis()).unwrap_or(u32::MAX) }
+        let queued = peer.transmissions.len();
+        if peer.is_unreachable(now) {
+            peer.abandon(cache);
+            peer.path.on_unreachable(now);
+        }
+
+        // A marker that did not fit into the previous datagram goes first.
+        peer.pack_marker(to, &mut self.tags, now, &mut push);
+        if self.tokens > 0 {
+            peer.pack_payloads(to, cache, now, &mut push);
+        }
+        peer.pack_marker(to, &mut self.tags, now, &mut push);
+        self.transmissions -= queued - peer.transmissions.len();
+
+        // The queue stays due while it can send more. Otherwise it waits for an echo, or for the next poll.
+        let next = peer.next_wake();
+        if peer.answers.is_empty() && next.is_none_or(|next| next > now) && next != peer.due {
+            if let Some(due) = core::mem::replace(&mut peer.due, next) {
+                self.due.remove(&(due, to));
             }
-            errand @ (ForwardTask::Relay { .. } | ForwardTask::Push { .. } | ForwardTask::Collect) => errand,
-        };
-        let publish = |content| Publish { id, hops: cached.hops.saturating_add(1), errand, content }.into();
-        let item = cached.item();
-        if self.pieces == 0 {
-            return push(&publish(Content::Offer));
+            self.due.extend(next.map(|due| (due, to)));
         }
-        if item.bytes().len() <= FRAGMENT_BYTES {
-            return push(&publish(Content::Whole(item)));
-        }
-        for piece in fragments(item.bytes()).into_iter().flatten() {
-            let bit = 1 << piece.index;
-            if self.pieces & bit != 0 {
-                if !push(&publish(Content::Piece(piece))) {
-                    return false;
-                }
-                self.pieces &= !bit;
-            }
-        }
-        true
     }
 }

@@ -14,11 +14,13 @@
 //! something (rules C9 to C13).
 //!
 //! Files: [`ring`] (positions and splits), [`task`] (one forward task), [`children`] (its delegated parts), [`delegates`]
-//! (who gets them), [`links`] (round trips and losses), [`window`] (bytes in flight), [`stall`] (whether the store replicates).
+//! (who gets them), [`retry`] (overdue acknowledgements),
+//! [`links`] (round trips and losses), [`window`] (admission), [`stall`] (whether the store replicates).
 
 mod children;
 mod delegates;
 pub(super) mod links;
+mod retry;
 pub(super) mod ring;
 mod stall;
 mod task;
@@ -40,28 +42,20 @@ use crate::base::id::NodeId;
 use crate::base::limits::ERRANDS_MAX;
 use crate::base::time::Time;
 use crate::config::{FirstPhase, PersistSeen};
-use crate::context::Signal;
-use crate::wire::{AckCount, PUBLISH_BYTES, Payload, Progress, RingArc};
+use crate::wire::{AckCount, Payload, Progress, RingArc};
 use children::{Child, Children};
-use delegates::{add_child, await_answer, bridge_to, delegate, is_behind, send};
+use delegates::{add_child, delegate, is_behind, send};
 use ring::{Ring, Split, position};
 use stall::{STALL_AFTER, Stall};
 use task::Task;
-use window::{AWAITED_FOR, Window};
+use window::Window;
 
 /// The number of parts of an arc, if the settings name none.
 const FAN_OUT: u8 = 12;
-/// The number of unacknowledged sends after which a part is split again.
-const SPLIT_AFTER: u8 = 3;
-/// The number of status requests after which an unfinished part is split again, if its delegate has the
-/// message.
-const SPLIT_HELD_AFTER: u8 = 6;
-/// The number of parts into which it is split then.
+/// The number of parts into which the part of an unresponsive delegate is split.
 const SPLIT_PARTS: usize = 3;
 /// The number of sends, or of questions, after which a member counts as silent.
 const TRIES: u8 = 12;
-/// For how long a member lags that needs something a third time. Twice is what any short stall of a process causes.
-const LAGS_FOR: Duration = Duration::from_millis(100);
 /// The number of forward tasks that a node accepts for one message, apart from those as a bridge.
 const TASKS_OF_ONE: u8 = 3;
 /// Own messages wait while so many forward tasks and children are remembered. Those that a late member lacks have left the window.
@@ -219,6 +213,7 @@ impl Relay {
         tools: &mut BroadcastCtx<'_, '_>,
     ) {
         let offset = counted.map_or(0, |_| self.window.offset());
+        let counted = counted.map(|len| (len, tools.cx.now));
         let task = self.tasks.insert(Task { holds: true, counted, offset, ..Task::new(None, id, handle) });
         if !id.is_broadcast() {
             self.parcels.insert(task, tools.cx.now);
@@ -239,12 +234,12 @@ impl Relay {
         tools.log.cache.hold(handle);
         let place =
             self.tasks.insert(Task { holds: true, is_addressed: true, ..Task::new(None, id, handle) });
-        let Self { tasks, children, window, .. } = self;
+        let Self { tasks, children, .. } = self;
         let Some(task) = tasks.get_mut(place) else { return };
         for to in members {
             let arc = RingArc::at(position(*to, tools.peers.zone(*to)));
             let child = Child { alone: true, offers, ..Child::new(place, *to, arc, tools.cx.now) };
-            add_child(child, task, children, window, tools);
+            add_child(child, task, children, tools);
         }
         self.end_if_done(place, tools);
     }
@@ -307,7 +302,7 @@ impl Relay {
         offers: bool,
         tools: &mut BroadcastCtx<'_, '_>,
     ) {
-        let Self { ring, tasks, children, window, .. } = self;
+        let Self { ring, tasks, children, .. } = self;
         let Some(task) = tasks.get_mut(place) else { return };
         ring.follow(tools.peers, tools.log.me());
         ring.split(arc, Split { around, parts, by_zone: tools.settings().prefer_zone });
@@ -318,17 +313,17 @@ impl Relay {
             let child = Child { offers, ..Child::new(place, to, part.arc, tools.cx.now) };
             match tools.peers.bridge_to(to).filter(|_| may_go_round) {
                 Some(bridge) => behind.push(Child { to: bridge, offers: true, ..child }),
-                None => add_child(Child { may_go_round, ..child }, task, children, window, tools),
+                None => add_child(Child { may_go_round, ..child }, task, children, tools),
             }
         }
-        behind.into_iter().for_each(|child| add_child(child, task, children, window, tools));
+        behind.into_iter().for_each(|child| add_child(child, task, children, tools));
     }
 
     /// Sends a child its message again, these fragments of it, or an offer.
     fn send_again(&mut self, tag: u32, pieces: Option<u128>, tools: &mut BroadcastCtx<'_, '_>) {
         self.children.update(tag, |child| {
             if let Some(task) = self.tasks.get(child.task) {
-                send(tag, child, task, pieces, &mut self.window, tools);
+                send(tag, child, task, pieces, tools);
             }
         });
     }
@@ -338,29 +333,25 @@ impl Relay {
         tools.arm_by(Timer::Relay, due);
     }
 
-    /// Handles the answer of a delegate.
+    /// Handles the acknowledgement of a delegate. Returns `false` if it has no child with this tag.
     pub(super) fn on_progress(
         &mut self,
         from: NodeId,
         tag: u32,
         progress: Progress,
         tools: &mut BroadcastCtx<'_, '_>,
-    ) {
+    ) -> bool {
         let is_theirs = |child: &Child| child.to == from;
         let child = if matches!(progress, Progress::Done(_)) {
             self.children.remove_if(tag, is_theirs)
         } else {
             self.children.get(tag).copied().filter(is_theirs)
         };
-        let Some(child) = child else {
-            tools.cx.stats.ignored_stale += 1;
-            return;
-        };
-        let took = (child.sends == 1 && !child.held).then(|| tools.cx.now.since(child.sent));
-        tools.links.on_answer(from, took);
-        if took.is_some() {
-            self.on_arrived(&child, tools);
-        }
+        let Some(child) = child else { return false };
+
+        let is_sample = child.sends == 1 && !child.held && !child.was_delayed;
+        tools.links.on_answer(from, is_sample.then(|| tools.cx.now.since(child.sent)));
+
         let alone = child.alone;
         match progress {
             Progress::Want { pieces } => self.on_wanted(tag, pieces, tools),
@@ -380,13 +371,7 @@ impl Relay {
                 self.close(tag, AckCount::missing(from), tools);
             }
         }
-    }
-
-    /// Makes room for as much as has arrived without a repetition.
-    fn on_arrived(&self, child: &Child, tools: &mut BroadcastCtx<'_, '_>) {
-        let payload = self.tasks.get(child.task).and_then(|task| tools.log.cache.get(task.handle));
-        let bytes = payload.map_or(0, |payload| payload.item().bytes().len());
-        tools.queue.on_arrived(bytes, tools.settings(), tools.cx.now);
+        true
     }
 
     /// Asks a delegate that has the message for the end of its task, ever more rarely, and at last gives its part to others.
@@ -460,11 +445,15 @@ impl Relay {
         let (sent, counted) = (self.parcels.remove(&place), task.counted.take());
         self.took = sent.map_or(self.took, |sent| tools.cx.now.since(sent));
         tools.log.cache.release(task.handle);
-        if let Some(len) = counted {
+        if let Some((len, since)) = counted {
             if task.open > 0 && task.id.is_broadcast() {
                 self.window.on_late(task.offset, tools.cx.now);
             }
-            self.window.close(len, tools.settings().pending_bytes_max as usize, tools.cx.now);
+
+            // A relay tree is up to three round trips deep.
+            let in_transit = tools.peers.timeout().unwrap_or_default() * 3;
+            let waited = tools.cx.now.since(since).saturating_sub(in_transit);
+            self.window.close(len, waited, tools.settings().pending_bytes_max as usize);
         }
         if sent.is_some() || counted.is_some() {
             self.start_waiting(false, tools);
@@ -548,80 +537,6 @@ impl Relay {
         if let Some(next) = crate::base::deadlines::soonest(next, again) {
             tools.arm_by(Timer::Relay, next);
         }
-    }
-
-    fn on_late(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) {
-        let Some(Child { task, to, held, sends, late, .. }) = self.children.get(tag).copied() else {
-            return;
-        };
-        let Some(&Task { handle, counted, offset, .. }) = self.tasks.get(task) else { return };
-        let now = tools.cx.now;
-        if tools.queue.is_waiting(to, handle) {
-            // It was not sent yet.
-            let timeout = tools.timeout(to);
-            return self.set_due(tag, now + timeout, tools);
-        }
-        if !late {
-            self.children.update(tag, |child| child.late = true);
-            if let Some(task) = self.tasks.get_mut(task) {
-                task.prompt -= 1;
-            }
-            self.end_phase_if_late(task, tools);
-        }
-        let gone = tools.peers.receiver(to).is_none();
-        if gone || sends >= if held { SPLIT_HELD_AFTER } else { SPLIT_AFTER } {
-            self.split_around(tag, tools);
-        }
-        if !gone && tools.peers.is_heard_since(to, now - AWAITED_FOR) && self.window.prolong(offset, now) {
-            // It has tries left for a repetition, and for the fragments that it wants then (rule C13).
-            self.children.update(tag, |child| child.sends = sends.min(TRIES - 2));
-        } else if gone || sends >= TRIES || tools.links.is_silent(to) {
-            if !gone && !tools.links.is_silent(to) {
-                tools.links.silence(to);
-                tools.cx.signals.push(Signal::MemberSilent(to));
-            }
-            self.split_around(tag, tools);
-            let tally = if self.go_round(tag, tools) { AckCount::default() } else { AckCount::missing(to) };
-            return self.close(tag, tally, tools);
-        }
-        if held { self.send_again(tag, None, tools) } else { self.repeat(tag, counted.is_some(), tools) }
-    }
-
-    /// Repeats a message that was not answered, and slows down; the window, too, if the message was `counted` there (rule C13).
-    fn repeat(&mut self, tag: u32, counted: bool, tools: &mut BroadcastCtx<'_, '_>) {
-        let Some(Child { task, to, sends, .. }) = self.children.get(tag).copied() else { return };
-        let is_worth_it = tools.links.on_repeat(to) || sends == 1;
-        if sends > 1 {
-            tools.queue.slow_down(tools.cx.now + LAGS_FOR);
-            tools.queue.suspend_batching(to, tools.cx.now);
-        }
-        if counted {
-            let timeout = tools.timeout(to);
-            self.window.on_repeat(to, timeout, tools.cx.now);
-        }
-        // A long message is only offered, and parcels follow the flow of their own.
-        let task = self.tasks.get(task).filter(|task| task.id.is_broadcast());
-        let short = task.and_then(|task| tools.log.cache.get(task.handle)).filter(|it| it.pieces() == 1);
-        let Some(spared) = short.filter(|_| !is_worth_it) else { return self.send_again(tag, None, tools) };
-        tools.queue.charge_spared(PUBLISH_BYTES + spared.item().bytes().len(), tools.settings());
-        self.children.update(tag, |child| await_answer(child, tools.cx.now, tools));
-    }
-
-    /// Gives a short message for a delegate that has stayed silent to another member, which may reach it (rule B17). Returns whether one has it.
-    fn go_round(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) -> bool {
-        let Some(Child { task: place, to, may_go_round: true, held: false, .. }) =
-            self.children.get(tag).copied()
-        else {
-            return false;
-        };
-        // Long ones would only fill a link that is too narrow.
-        let is_short = |task: &&mut Task| tools.log.cache.get(task.handle).is_some_and(|it| it.pieces() == 1);
-        let Some(task) = self.tasks.get_mut(place).filter(is_short) else { return false };
-        let Some(bridge) = bridge_to(to, tools) else { return false };
-        let arc = RingArc::at(position(to, tools.peers.zone(to)));
-        let behind = Child { offers: true, ..Child::new(place, bridge, arc, tools.cx.now) };
-        add_child(behind, task, &mut self.children, &mut self.window, tools);
-        true
     }
 
     /// Gives the parts of a member that is gone to others.

@@ -71,6 +71,8 @@ struct Wanted {
     /// The member that was asked, and how many messages it was asked for that have not come.
     asked: Option<NodeId>,
     expected: u64,
+    /// Until this time the relay is expected to deliver the missing messages, so a new source changes nothing.
+    expected_until: Time,
     /// The number of requests since something came.
     tries: u8,
     poll: Option<Poll>,
@@ -100,7 +102,7 @@ impl Wanted {
             self.sources.push(id);
         }
         if self.asked.is_none() {
-            self.due = self.due.min(due);
+            self.due = self.due.min(due.max(self.expected_until));
             tools.arm_by(Timer::Request, due);
         }
     }
@@ -212,6 +214,34 @@ impl Repairs {
         if wanted.expected == 0 {
             wanted.asked = None;
             wanted.add_source(from, now, tools);
+        }
+    }
+
+    /// Postpones the next request if this new message or fragment shows that the missing ones are on their
+    /// way (rule C17).
+    pub(super) fn on_arriving(
+        &mut self,
+        id: MessageId,
+        from: NodeId,
+        task: ForwardTask,
+        tools: &BroadcastCtx<'_, '_>,
+    ) {
+        let Some(wanted) = self.wanted.get_mut(&(id.origin, id.epoch)) else { return };
+        let first_missing = tools.log.get(id.origin, id.epoch).and_then(|known| known.seen.missing().first());
+        let is_on_its_way = match task {
+            ForwardTask::Keep { age } => age > 0 && wanted.asked == Some(from),
+            ForwardTask::Relay { .. } => first_missing == Some(id.seq),
+            ForwardTask::Push { .. } | ForwardTask::Collect => false,
+        };
+
+        if is_on_its_way {
+            let expected_until = tools.cx.now + answer_time(tools);
+            wanted.due = wanted.due.max(expected_until);
+            wanted.expected_until = expected_until;
+        }
+        if !is_on_its_way || matches!(task, ForwardTask::Keep { .. }) {
+            // A gap, or the end of a response, calls for the next request immediately.
+            wanted.expected_until = Time::ZERO;
         }
     }
 
@@ -542,6 +572,9 @@ pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut Broadc
     let (mut refuses, mut left, mut long) = (false, SERVED_AT_ONCE, 0);
     let mut unknown = Vec::new();
     tools.queue.suspend_batching(from, now);
+
+    // The request probably names the messages of the response that is still queued (rule C17).
+    let is_repairing = tools.queue.is_repairing(from, now);
     'runs: for run in request.runs.iter() {
         let Some(known) = tools.log.get(run.origin, run.epoch) else {
             // The epoch exists, and this node knows nothing of it.
@@ -562,7 +595,7 @@ pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut Broadc
             let Some(cached) = tools.log.cache.get(handle) else { continue };
             let pieces = cached.pieces() & request.pieces;
             long += u32::from(cached.pieces() > 1);
-            if long > LONG_AT_ONCE || !tools.links.may_serve(from, cached.len(), rate, now) {
+            if is_repairing || long > LONG_AT_ONCE || !tools.links.may_serve(from, cached.len(), rate, now) {
                 // The rest is for a later request. What is held here must be known all the same.
                 tools.cx.stats.requests_ignored += 1;
                 refuses = true;
@@ -570,6 +603,7 @@ pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut Broadc
             }
             let transmission = Transmission { handle, errand: ForwardTask::Keep { age: 0 }, pieces };
             tools.queue.send(from, transmission, now, &mut tools.log.cache);
+            tools.queue.on_repair(from);
             (served, left) = (served + 1, left - 1);
         }
         tools.cx.stats.broadcasts_served += served;

@@ -89,11 +89,24 @@ impl Broadcast {
         let handle = tools.log.parcels.keep(id, &fresh, &mut tools.log.cache, tools.cx.now);
         tools.log.cache.begin(handle);
         match to {
-            Some(to) => machines.relay.give(payload, handle, &[to], false, tools),
+            Some(to) => {
+                machines.relay.give(payload, handle, &[to], false, tools);
+                tools.queue.on_repair(to);
+            }
             None => machines.relay.submit(payload, handle, None, tools),
         }
         tools.log.cache.release(handle);
         self.settle(peers, cx);
+    }
+
+    /// Whether an earlier response to this member still waits for the congestion window (rule C17).
+    pub(crate) fn is_repairing(&self, to: NodeId, now: Time) -> bool {
+        self.queue.is_repairing(to, now)
+    }
+
+    /// Whether a repair of the store is arriving. Another request would bring the same entries again.
+    pub(crate) fn is_being_repaired(&self, now: Time) -> bool {
+        now < self.repair_expected_until
     }
 
     /// Brings store payloads back within their budget. The store must have read those that have arrived.

@@ -35,7 +35,7 @@ impl Kv {
             cx.stats.ignored_unknown += 1;
             return;
         }
-        if cx.now < self.full_until {
+        if cx.now < self.full_until || self.is_postponed(cx.now) {
             return;
         }
         let handed = RequestedKeys::default();

@@ -116,6 +116,10 @@ impl Kv {
             // There is no room for an answer.
             return self.deadlines.arm(Timer::Ask, self.full_until, cx.now);
         }
+        if self.for_repair.is_active(cx.now) {
+            return self.deadlines.arm(Timer::Ask, cx.now + cx.config.membership.reconcile_interval, cx.now);
+        }
+
         let next = self.question.next.take().filter(|with| peers.compares_recent(with.id));
         let with = next.or_else(|| peers.partner(&mut self.rng, |id| peers.compares_recent(id)));
         if with.is_none() && self.hands_over() {
@@ -137,7 +141,10 @@ impl Kv {
     pub(super) fn on_complete_member(&mut self, from: Partner, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let pause = cx.config.membership.reconcile_interval;
         self.question.heard = Some(cx.now);
-        if self.question.asked.is_none_or(|(_, at)| cx.now.since(at) >= pause) {
+
+        // A member whose response is arriving is asked next, because it knows what it has queued.
+        let is_served = self.for_repair.is_active(cx.now) || self.question.next.is_some();
+        if !is_served && self.question.asked.is_none_or(|(_, at)| cx.now.since(at) >= pause) {
             self.question.next = Some(from);
             self.ask(peers, cx);
         }

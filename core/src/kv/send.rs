@@ -47,6 +47,11 @@ impl Kv {
         !self.fresh.keys.is_empty() || !self.parcels.is_empty()
     }
 
+    /// Whether the oldest unsent write has waited for so long that anti-entropy would send it too.
+    pub(super) fn is_backlogged(&self) -> bool {
+        self.fresh.order.front().is_some_and(|key| !self.comparison.busy().has(super::table::id_of(key)))
+    }
+
     /// Removes and returns the next parcel that the broadcast is to send.
     pub(crate) fn pop_parcel(&mut self) -> Option<StorePayload> {
         self.parcels.pop_front()
@@ -55,6 +60,12 @@ impl Kv {
     /// Sends fresh writes to all members, at the [pace](Pace::allows) that they can follow; called at the end of each
     /// event.
     pub(crate) fn flush(&mut self, flow: Flow, peers: Peers<'_>, cx: &Ctx<'_>) {
+        // Deleted keys can be forgotten before their turn. Without them, the table's quota bounds the backlog.
+        if self.fresh.order.len() > 2 * (self.table.len() + self.table.remembered_len()) {
+            self.fresh.keys.retain(|key| self.table.get(key.as_str()).is_some());
+            self.fresh.order.retain(|key| self.fresh.keys.contains(key));
+        }
+
         if self.fresh.keys.is_empty() || peers.may_publish().is_err() {
             return;
         }

@@ -25,7 +25,7 @@ use crate::quorum::Quorum;
 use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Partner, TABLES};
 use crate::shards::{Services, Shards};
 use crate::store::Store;
-use crate::wire::{KvSummary, LeaseTrailer, Message};
+use crate::wire::{KvSummary, LeaseTrailer, Message, Scuttle};
 
 /// The subsystems above membership.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -178,12 +178,18 @@ impl UpperLayers {
             Message::Reconcile(message) => match message.table() {
                 FRONTIERS => self.store.on_reconcile(from, message, cx),
                 MARKS => self.broadcast.on_reconcile(from, message, cx),
-                KV => self.kv.on_reconcile(from, message, cx),
+                KV | KV_RECENT if self.broadcast.is_repairing(from.id, cx.now) => {
+                    cx.stats.requests_ignored += 1
+                }
+                KV => self.kv_mut(cx.now).on_reconcile(from, message, cx),
                 KV_RECENT => self.kv.on_question(from, message, cx),
                 _ => cx.stats.ignored_unknown += 1,
             },
             Message::Gossip(message) => self.broadcast.on_message(from, message, peers, cx),
             Message::Queries(message) => self.queries.on_message(from, message, peers, cx),
+            Message::Scuttle(Scuttle::Pull(_)) if self.broadcast.is_repairing(from.id, cx.now) => {
+                cx.stats.requests_ignored += 1;
+            }
             Message::Scuttle(message) => self.store.on_message(from, message, peers, cx),
             Message::Quorum(message) => self.quorum.on_message(from, message, peers, cx),
             Message::Election(message) => {
@@ -209,7 +215,13 @@ impl UpperLayers {
     ) {
         self.broadcast.on_marks_root(from, roots[usize::from(MARKS)], peers, cx);
         self.store.on_root(from, roots[usize::from(FRONTIERS)], peers, cx);
-        self.kv.on_root(from, message.kv_root(), peers, cx);
+        self.kv_mut(cx.now).on_root(from, message.kv_root(), peers, cx);
+    }
+
+    /// Returns the KV store for an event that can start an exchange, which transfers postpone (rule C17).
+    fn kv_mut(&mut self, now: Time) -> &mut Kv {
+        self.kv.follow_transfers(self.broadcast.is_being_repaired(now), now);
+        &mut self.kv
     }
 
     /// Whether a leave waits for locks or for the KV store, and is not announced yet.
@@ -320,7 +332,7 @@ impl UpperLayers {
     pub(super) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.broadcast.on_tick(peers, cx);
         self.store.on_tick(self.broadcast.lateness(cx.now), peers, cx);
-        self.kv.on_tick(peers, cx);
+        self.kv_mut(cx.now).on_tick(peers, cx);
         self.queries.on_tick(peers, cx);
         self.quorum.on_tick(self.election.leads(cx.config, cx.now), peers, cx);
         self.election.on_tick(peers, cx);

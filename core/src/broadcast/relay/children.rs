@@ -38,6 +38,10 @@ pub(super) struct Child {
     pub(super) sends: u8,
     pub(super) sent: Time,
     pub(super) due: Time,
+    /// The number of its latest transmission in the member's send queue.
+    pub(super) transmission: u64,
+    /// Whether it has waited in a queue, so that its acknowledgement does not measure the round trip.
+    pub(super) was_delayed: bool,
 }
 
 /// All children of one node.
@@ -65,6 +69,8 @@ impl Child {
             sends: 0,
             sent: now,
             due: now,
+            transmission: 0,
+            was_delayed: false,
         }
     }
 }

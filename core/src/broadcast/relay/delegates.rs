@@ -4,7 +4,6 @@ use super::TRIES;
 use super::children::{Child, Children};
 use super::ring::{Part, Ring, position};
 use super::task::Task;
-use super::window::Window;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 use crate::broadcast::log::cache::Cached;
@@ -48,14 +47,16 @@ pub(super) fn add_child(
     mut child: Child,
     task: &mut Task,
     children: &mut Children,
-    window: &mut Window,
     tools: &mut BroadcastCtx<'_, '_>,
 ) {
-    (task.open, task.prompt) = (task.open + 1, task.prompt + 1);
+    task.open += 1;
+    task.prompt += 1;
+    task.parts += 1;
+
     loop {
         let tag = u32::try_from(tools.rng.next_u64() >> 32).expect("half of the bits");
         let is_new = children.add(tag, || {
-            send(tag, &mut child, task, None, window, tools);
+            send(tag, &mut child, task, None, tools);
             child
         });
         if is_new {
@@ -70,7 +71,6 @@ pub(super) fn send(
     child: &mut Child,
     task: &Task,
     pieces: Option<u128>,
-    window: &mut Window,
     tools: &mut BroadcastCtx<'_, '_>,
 ) {
     let all = tools.log.cache.get(task.handle).map_or(0, Cached::pieces);
@@ -87,14 +87,12 @@ pub(super) fn send(
     let start = queue(tools.queue, child.to, transmission, due, &mut tools.log.cache);
     tools.cx.stats.broadcasts_unqueued += u64::from(start.is_none());
     let start = start.unwrap_or(due).max(tools.cx.now);
-    if task.counted.is_some() {
-        window.on_sent(child.to);
-    }
+    child.transmission = tools.queue.last(child.to);
     await_answer(child, start, tools);
 }
 
 /// Counts a try that begins at `start`, and sets the time of the next one.
-pub(super) fn await_answer(child: &mut Child, start: Time, tools: &mut BroadcastCtx<'_, '_>) {
+fn await_answer(child: &mut Child, start: Time, tools: &mut BroadcastCtx<'_, '_>) {
     let timeout = tools.timeout(child.to);
     let timeout = match child.sends {
         0..=2 => timeout,

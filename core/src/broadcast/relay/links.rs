@@ -18,9 +18,6 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(1);
 const LOSSY: u16 = 1_310;
 /// The number of publishes over which that share is measured.
 const MEASURED: u16 = 64;
-/// A member that has answered none of so many repetitions gets only one in [`SAMPLED`]: it would read them all when it wakes.
-const UNANSWERED_MAX: u32 = 256;
-const SAMPLED: u32 = 16;
 
 /// The ways to all members to which something was sent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -35,8 +32,6 @@ struct Link {
     trip: RoundTrip,
     /// The share of publishes that had to be repeated lately, of 65 536.
     lost: u16,
-    /// The repetitions since its last answer.
-    unanswered: u32,
     /// The bytes that it may still be sent at its request, and the time at which they were counted.
     credit: i64,
     counted: Option<Time>,
@@ -52,19 +47,16 @@ impl Links {
     /// Notes an answer; `took` is its round trip, if the question was asked once.
     pub(in crate::broadcast) fn on_answer(&mut self, id: NodeId, took: Option<Duration>) {
         let link = self.links.of(id);
-        link.unanswered = 0;
         link.lost -= link.lost.div_ceil(MEASURED);
         if let Some(took) = took {
             link.trip.measure(took);
         }
     }
 
-    /// Notes that a publish is to be repeated. Returns whether that is worth it (rule C13).
-    pub(in crate::broadcast) fn on_repeat(&mut self, id: NodeId) -> bool {
+    /// Notes that a publish is to be repeated.
+    pub(in crate::broadcast) fn on_repeat(&mut self, id: NodeId) {
         let link = self.links.of(id);
         link.lost += (u16::MAX - link.lost) / MEASURED;
-        link.unanswered = link.unanswered.wrapping_add(1);
-        link.unanswered <= UNANSWERED_MAX || link.unanswered.is_multiple_of(SAMPLED)
     }
 
     pub(in crate::broadcast) fn is_lossy(&mut self, id: NodeId) -> bool {

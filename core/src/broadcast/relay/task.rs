@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Key;
 use super::stall::Outcome;
+use crate::base::time::Time;
 use crate::broadcast::log::cache::Handle;
 use crate::wire::{AckCount, Payload, Progress};
 
@@ -17,6 +18,8 @@ pub(super) struct Task {
     /// The number of children that have not ended, and of those among them that have not been late.
     pub(super) open: u32,
     pub(super) prompt: u32,
+    /// The number of children that it has had.
+    pub(super) parts: u32,
     /// Whether the message must be durable here before the task can end.
     pub(super) awaits_disk: bool,
     pub(super) ended: bool,
@@ -26,8 +29,8 @@ pub(super) struct Task {
     pub(super) is_addressed: bool,
     /// Whether it is the first phase of an own message, which ends here when all that remains is late.
     pub(super) holds: bool,
-    /// The bytes that the message takes of the window until then.
-    pub(super) counted: Option<usize>,
+    /// The bytes that the message takes of the window until then, and when it entered the window.
+    pub(super) counted: Option<(usize, Time)>,
     /// Where it stands among all bytes that have gone through the window; 0 if it has not.
     pub(super) offset: u64,
     pub(super) tally: AckCount,
@@ -42,6 +45,7 @@ impl Task {
             handle,
             open: 0,
             prompt: 0,
+            parts: 0,
             awaits_disk: false,
             ended: false,
             asked: false,
@@ -61,6 +65,11 @@ impl Task {
             (false, false, _) => Some(Outcome::Repaired),
             (false, true, _) | (true, ..) => None,
         }
+    }
+
+    /// Whether so few children remain that later messages need not wait for them (rule C13).
+    pub(super) fn has_only_stragglers(&self) -> bool {
+        self.prompt < self.parts && self.prompt <= (self.parts / 3).max(1)
     }
 
     pub(super) fn progress(&self) -> Progress {

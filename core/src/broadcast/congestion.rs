@@ -1,0 +1,382 @@
+//! Congestion control for the bulk data that is sent to one member (RFC 8085, section 3.1; rule C16).
+//!
+//! All payloads to a member pass through one [`Path`], which limits the bytes in flight. Control messages
+//! bypass it. The path does not retransmit: it only tells its caller when to send, and what has left the
+//! network.
+//!
+//! - **Feedback.** The sender inserts *markers* into the stream, and the receiver echoes them. An echo shows
+//!   that everything before its marker has arrived or is lost. A marker is never repeated, so each echo is a
+//!   valid round-trip sample.
+//! - **Window.** It follows slow start and AIMD, and halves at most once per round trip (RFC 9002, section 7).
+//! - **Delay.** A standing queue halves the window too. Queues then stay short enough for probes and votes.
+//! - **Pacing.** Many paths can share one thin link, so a window can be smaller than a datagram. The path then
+//!   pauses between datagrams.
+
+use alloc::collections::VecDeque;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::round_trip::RoundTrip;
+use crate::base::time::Time;
+
+/// The approximate payload of a full datagram, by which the window grows in each round trip.
+const SEGMENT: u64 = 1_024;
+const WINDOW_INITIAL: u64 = 16 * SEGMENT;
+const WINDOW_MAX: u64 = 2 << 20;
+
+/// The minimum window of a single path, and the sum of the minimum windows of many.
+const WINDOW_MIN: u64 = 2 * SEGMENT;
+const SHARED_WINDOW_MIN: u64 = 6 * SEGMENT;
+
+const MARKERS_PER_WINDOW: u64 = 8;
+const MARKERS_MAX: usize = 64;
+
+/// The queueing delay above which the window shrinks. It is just above one period of a CPU quota.
+const DELAY_MAX: Duration = Duration::from_millis(120);
+/// The smallest queueing delay that attributes a loss to a full queue.
+const DELAY_MIN: Duration = Duration::from_millis(4);
+/// A delay that lasts this long despite the minimum window has another cause, such as a new route.
+const FOREIGN_DELAY_AFTER: Duration = Duration::from_secs(5);
+
+/// With this many of the last 32 markers lost, the loss counts as congestion even without a queue.
+const HEAVY_LOSS: u32 = 22;
+
+/// The limits of the interval between markers while the sender waits for an echo.
+const POLL_MIN: Duration = Duration::from_millis(5);
+const POLL_MAX: Duration = Duration::from_secs(1);
+
+/// Without an echo for this long, the member is unreachable. Without traffic, the window is outdated.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// A position in the stream to one member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Position {
+    bytes: u64,
+    /// The number of complete transmissions. The caller identifies a transmission by this count.
+    transmissions: u64,
+}
+
+/// A marker whose echo has not arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Marker {
+    tag: u32,
+    sent: Time,
+    position: Position,
+}
+
+/// Estimates the queueing delay from round-trip samples.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Delay {
+    smoothed: RoundTrip,
+    /// The round trip without queueing.
+    base: Option<Duration>,
+    /// The latest samples. Their minimum filters out jitter.
+    recent: [Duration; 3],
+}
+
+impl Delay {
+    fn measure(&mut self, sample: Duration) {
+        self.smoothed.measure(sample);
+        self.base = Some(self.base.map_or(sample, |base| base.min(sample)));
+        self.recent.rotate_right(1);
+        self.recent[0] = sample;
+    }
+
+    fn current(&self) -> Duration {
+        self.recent.into_iter().fold(Duration::MAX, Duration::min)
+    }
+
+    fn queueing(&self) -> Duration {
+        self.current().saturating_sub(self.base.unwrap_or_default())
+    }
+
+    /// Whether there is a queue that jitter does not explain.
+    fn has_queue(&self) -> bool {
+        let longest = self.recent.into_iter().fold(Duration::ZERO, Duration::max);
+        self.queueing() > DELAY_MIN.max(longest.saturating_sub(self.current()))
+    }
+
+    fn timeout(&self) -> Duration {
+        self.smoothed.timeout().unwrap_or_default().max(POLL_MIN)
+    }
+}
+
+/// The congestion state of the path to one member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Path {
+    sent: Position,
+    /// Everything before this position has arrived or is lost.
+    passed: Position,
+    /// The bytes that were sent before the latest marker.
+    marked: u64,
+    markers: VecDeque<Marker>,
+    /// One bit for each of the latest markers, which is set if the marker was lost.
+    losses: u32,
+    /// The number of markers without new data since the last echo.
+    polls: u8,
+    /// The time of the last echo, or at which an idle path began to wait for one.
+    progress_at: Time,
+    sent_at: Time,
+
+    window: u64,
+    /// Slow start ends at this window; `None` before the first congestion.
+    threshold: Option<u64>,
+    /// What had been sent at the last reduction. Signals about earlier data belong to the same congestion.
+    recovery: Position,
+    /// The bytes that had been sent when the window was last full. An unused window does not grow.
+    filled: u64,
+    /// The end of the pause of a window that is smaller than a datagram.
+    resumes_at: Time,
+
+    delay: Delay,
+    /// Since when the delay has been too high despite the minimum window.
+    delayed_since: Option<Time>,
+}
+
+impl Path {
+    const fn in_flight(&self) -> u64 {
+        self.sent.bytes - self.passed.bytes
+    }
+
+    pub(super) const fn is_full(&self) -> bool {
+        self.in_flight() > 0 && self.in_flight() >= self.window
+    }
+
+    /// Whether a datagram with payloads may be sent.
+    pub(super) fn is_open(&self, now: Time) -> bool {
+        !self.is_full() && now >= self.resumes_at
+    }
+
+    /// Whether so much is in flight that a missing acknowledgement is more likely delayed than lost.
+    pub(super) fn is_busy(&self) -> bool {
+        self.in_flight() > self.window.min(WINDOW_INITIAL) / 2 || self.delay.queueing() > DELAY_MAX / 2
+    }
+
+    /// Whether the path has carried so little that its state may be dropped.
+    pub(super) const fn is_unused(&self) -> bool {
+        self.marked == 0
+    }
+
+    /// Returns the number of transmissions that were sent.
+    pub(super) const fn transmissions(&self) -> u64 {
+        self.sent.transmissions
+    }
+
+    /// Whether the transmission with this number has arrived or is lost. The first one has the number 1.
+    pub(super) const fn has_passed(&self, transmission: u64) -> bool {
+        transmission <= self.passed.transmissions
+    }
+
+    /// Returns for how long an echo has been missing.
+    pub(super) fn silence(&self, now: Time) -> Duration {
+        if self.markers.is_empty() { Duration::ZERO } else { now.since(self.progress_at) }
+    }
+
+    pub(super) fn is_unreachable(&self, now: Time) -> bool {
+        self.polls >= 3 && self.silence(now) >= SILENCE_MAX.max(self.delay.timeout() * 3)
+    }
+
+    /// Returns when the sender must act if it has data or needs an echo, and no echo arrives.
+    pub(super) fn next_wake(&self, has_data: bool) -> Time {
+        if has_data && !self.is_full() { self.resumes_at } else { self.poll_at() }
+    }
+
+    /// Returns when a marker may be sent without new data. The interval doubles until an echo arrives.
+    pub(super) fn poll_at(&self) -> Time {
+        let Some(last) = self.markers.back().filter(|last| last.position == self.sent) else {
+            return Time::ZERO;
+        };
+
+        let timeout = self.delay.timeout();
+        let interval = timeout * (1 << (self.polls / 2).min(8));
+        last.sent.max(self.progress_at) + interval.min(POLL_MAX.max(timeout))
+    }
+
+    /// Counts bytes of a transmission.
+    pub(super) fn on_sent(&mut self, bytes: usize, now: Time) {
+        // The window of an idle path says nothing about the network (RFC 9002, section 7.8).
+        if self.window == 0
+            || now.since(self.sent_at.max(self.resumes_at).max(self.progress_at)) >= SILENCE_MAX
+        {
+            let has_congestion = self.delay.has_queue() && now.since(self.sent_at) < SILENCE_MAX * 5;
+            self.window = if has_congestion { self.window.min(WINDOW_INITIAL) } else { WINDOW_INITIAL };
+            self.markers.clear();
+            self.polls = 0;
+            self.forget_flight(now);
+        }
+
+        self.sent.bytes += bytes as u64;
+        self.sent_at = now;
+        if self.is_full() {
+            self.filled = self.sent.bytes;
+        }
+    }
+
+    /// Counts a transmission that was sent completely, or was cancelled.
+    pub(super) const fn on_transmitted(&mut self) {
+        self.sent.transmissions += 1;
+    }
+
+    /// Whether a marker must follow the data that was sent.
+    pub(super) fn needs_marker(&self) -> bool {
+        let unmarked = self.sent.bytes - self.marked;
+        unmarked > 0 && (self.is_full() || unmarked >= SEGMENT.max(self.window / MARKERS_PER_WINDOW))
+    }
+
+    pub(super) fn on_marker(&mut self, tag: u32, now: Time) {
+        if self
+            .markers
+            .back()
+            .is_none_or(|last| last.sent < self.progress_at && self.marked == self.passed.bytes)
+        {
+            self.progress_at = now;
+        }
+        if self.marked == self.sent.bytes {
+            self.polls = self.polls.saturating_add(1);
+        }
+
+        if self.markers.len() == MARKERS_MAX {
+            self.markers.pop_front();
+        }
+        self.markers.push_back(Marker { tag, sent: now, position: self.sent });
+        self.marked = self.sent.bytes;
+    }
+
+    /// Handles an echo, and returns its round trip. Returns `None` if no marker has this tag. `paths` is the
+    /// number of paths on which this node is sending.
+    pub(super) fn on_echo(&mut self, tag: u32, paths: usize, now: Time) -> Option<Duration> {
+        let index = self.markers.iter().position(|marker| marker.tag == tag)?;
+        let marker = self.markers.remove(index)?;
+        let sample = now.since(marker.sent);
+        self.delay.measure(sample);
+        self.losses <<= 1;
+        self.polls = 0;
+        self.progress_at = now;
+
+        let window_min = (SHARED_WINDOW_MIN / paths.max(1) as u64).clamp(SEGMENT / 8, WINDOW_MIN);
+        let acknowledged = marker.position.bytes.saturating_sub(self.passed.bytes);
+        let lost = self.detect_loss(index, sample, now);
+        if self.is_delayed(window_min, now) {
+            self.reduce(marker.position, window_min);
+        } else if let Some(position) = lost {
+            self.reduce(position, self.minimum_after_loss(window_min));
+        } else if marker.position.bytes > self.recovery.bytes {
+            self.grow(acknowledged);
+        }
+
+        self.passed.bytes += acknowledged;
+        self.passed.transmissions = self.passed.transmissions.max(marker.position.transmissions);
+        self.pace(acknowledged, sample, now);
+        Some(sample)
+    }
+
+    /// Removes the lost markers among the first `overtaken`, and returns the position of the last one. A marker
+    /// that was only reordered has one timeout to return (RFC 9002, section 6.1.2).
+    fn detect_loss(&mut self, overtaken: usize, sample: Duration, now: Time) -> Option<Position> {
+        let timeout = self.delay.timeout().max(sample);
+        let lost =
+            self.markers.iter().take(overtaken).take_while(|marker| now.since(marker.sent) > timeout).count();
+        for _ in 0..lost {
+            self.losses = self.losses << 1 | 1;
+        }
+        self.markers.drain(..lost).next_back().map(|marker| marker.position)
+    }
+
+    /// Returns whether this path's own traffic causes too much delay.
+    fn is_delayed(&mut self, window_min: u64, now: Time) -> bool {
+        let is_delayed = self.delay.queueing() > DELAY_MAX;
+        if !is_delayed || self.window > window_min * 2 {
+            self.delayed_since = None;
+            return is_delayed;
+        }
+
+        // Yielding forever would starve this path beside a TCP flow, or after a change of the route.
+        if now.since(*self.delayed_since.get_or_insert(now)) >= FOREIGN_DELAY_AFTER {
+            self.delay.base = Some(self.delay.current());
+        }
+        true
+    }
+
+    /// Returns how far a loss may reduce the window. Sending less does not cure random loss, so a path
+    /// without a queue keeps the initial window.
+    fn minimum_after_loss(&self, window_min: u64) -> u64 {
+        if self.delay.has_queue() || self.losses.count_ones() >= HEAVY_LOSS {
+            window_min
+        } else {
+            WINDOW_INITIAL
+        }
+    }
+
+    /// Handles a loss that the caller has detected. Markers are sparse in a large window, and can miss it.
+    pub(super) fn on_lost(&mut self, transmission: u64) {
+        if self.has_passed(transmission) && transmission > self.recovery.transmissions {
+            self.reduce(self.sent, WINDOW_INITIAL);
+        }
+    }
+
+    /// Halves the window because of a signal about the data before `position`.
+    fn reduce(&mut self, position: Position, minimum: u64) {
+        if position.bytes <= self.recovery.bytes || self.window <= minimum {
+            return;
+        }
+
+        // Halving a window that is mostly unused would have no effect.
+        let used = self.window.min(self.in_flight() * 2);
+        self.window = (used / 2).max(minimum);
+        self.threshold = Some(self.window);
+        self.recovery = self.sent;
+    }
+
+    fn grow(&mut self, acknowledged: u64) {
+        if self.passed.bytes >= self.filled && self.window >= WINDOW_INITIAL {
+            return;
+        }
+
+        // Slow start ends at the first sign of a queue, because it would overshoot by a whole window.
+        let is_slow_start = self.threshold.is_none_or(|threshold| self.window < threshold)
+            && self.delay.queueing() < DELAY_MAX / 4;
+
+        // A large window grows by a fixed share, so that it recovers in a bounded number of round trips.
+        let step = (self.window / 16).max(SEGMENT.min(self.window / 4));
+        let increase = if is_slow_start {
+            acknowledged
+        } else {
+            (acknowledged.min(self.window) * step).div_ceil(self.window.max(1))
+        };
+        self.window = (self.window + increase).min(WINDOW_MAX);
+    }
+
+    /// Pauses for as long as a window below one datagram needs for the bytes that it has just sent.
+    fn pace(&mut self, acknowledged: u64, round_trip: Duration, now: Time) {
+        if self.window < SEGMENT && acknowledged > self.window {
+            let percent = (acknowledged.min(SEGMENT) - self.window) * 100 / self.window.max(1);
+            self.resumes_at = now + (round_trip * u32::try_from(percent).unwrap_or(0) / 100).min(SILENCE_MAX);
+        }
+    }
+
+    /// Gives up everything in flight, and restarts from the minimum window (RFC 9002, section 7.6). The markers
+    /// stay, because their late echoes still measure the round trip.
+    pub(super) fn on_unreachable(&mut self, now: Time) {
+        self.threshold = None;
+        self.window = WINDOW_MIN;
+        self.forget_flight(now);
+    }
+
+    const fn forget_flight(&mut self, now: Time) {
+        self.passed = self.sent;
+        self.recovery = self.sent;
+        self.marked = self.sent.bytes;
+        self.progress_at = now;
+    }
+
+    /// Lifts the limit for the last messages before a leave, after which no echo can arrive.
+    pub(super) const fn open_for_leave(&mut self, now: Time) {
+        self.window = WINDOW_MAX;
+        self.resumes_at = now;
+        self.forget_flight(now);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,135 @@
+//! Paths that send as much as they may through one bottleneck.
+
+use std::vec::Vec;
+
+use super::*;
+
+const DATAGRAM: u32 = 1_100;
+
+/// A drop-tail link, and the paths that share it.
+struct Bottleneck {
+    paths: Vec<Path>,
+    /// The time to transmit one datagram, the longest wait in the queue, and the round trip without it.
+    service: Duration,
+    queue: Duration,
+    round_trip: Duration,
+    now: Time,
+    free_at: Time,
+    echoes: VecDeque<(Time, usize, u32)>,
+    tags: u32,
+}
+
+#[derive(Debug, Default)]
+struct Outcome {
+    delivered: u32,
+    dropped: u32,
+    longest_wait: Duration,
+}
+
+impl Bottleneck {
+    fn new(paths: usize, bytes_per_second: u32, queue_millis: u64) -> Self {
+        Self {
+            paths: vec![Path::default(); paths],
+            service: Duration::from_secs(1) * DATAGRAM / bytes_per_second,
+            queue: Duration::from_millis(queue_millis),
+            round_trip: Duration::from_millis(2),
+            now: Time::ZERO,
+            free_at: Time::ZERO,
+            echoes: VecDeque::new(),
+            tags: 0,
+        }
+    }
+
+    fn run(&mut self, seconds: u32) -> Outcome {
+        let mut outcome = Outcome::default();
+        let count = self.paths.len();
+        for _ in 0..seconds * 1_000 {
+            self.now = self.now + Duration::from_millis(1);
+            while let Some(&(_, index, tag)) = self.echoes.front().filter(|echo| echo.0 <= self.now) {
+                self.echoes.pop_front();
+                self.paths[index].on_echo(tag, count, self.now);
+            }
+            for index in 0..count {
+                self.send(index, &mut outcome);
+            }
+        }
+        outcome
+    }
+
+    fn send(&mut self, index: usize, outcome: &mut Outcome) {
+        let now = self.now;
+        let path = &mut self.paths[index];
+        while path.next_wake(true) <= now {
+            let wait = self.free_at.since(now);
+            let fits = wait <= self.queue;
+            let has_data = path.is_open(now);
+            if has_data {
+                path.on_sent(DATAGRAM as usize, now);
+                self.free_at = now + wait + self.service * u32::from(fits);
+                outcome.delivered += u32::from(fits);
+                outcome.dropped += u32::from(!fits);
+                outcome.longest_wait = outcome.longest_wait.max(wait);
+            }
+
+            if path.needs_marker() || !has_data {
+                self.tags += 1;
+                path.on_marker(self.tags, now);
+                self.echoes.extend(fits.then_some((
+                    self.free_at.max(now) + self.round_trip,
+                    index,
+                    self.tags,
+                )));
+            }
+        }
+    }
+
+    /// Asserts that ten seconds use at least 80 % of the link, and drop at most 10 %.
+    #[track_caller]
+    fn assert_efficient(&mut self) -> Outcome {
+        let outcome = self.run(10);
+        assert!(self.service * outcome.delivered >= Duration::from_secs(8), "{outcome:?}");
+        assert!(outcome.dropped * 10 <= outcome.delivered, "{outcome:?}");
+        outcome
+    }
+}
+
+// Rule C16.
+#[test]
+fn a_deep_queue_stays_short() {
+    for paths in [1, 4] {
+        let mut link = Bottleneck::new(paths, 125_000, 10_000);
+        link.run(10);
+        let outcome = link.assert_efficient();
+        assert!(outcome.longest_wait < DELAY_MAX * 3, "{paths} paths: {outcome:?}");
+    }
+}
+
+// Rule C16.
+#[test]
+fn a_shallow_queue_rarely_overflows() {
+    let mut link = Bottleneck::new(2, 1_250_000, 20);
+    link.run(2);
+    link.assert_efficient();
+}
+
+// Rule C16.
+#[test]
+fn a_longer_route_is_not_mistaken_for_a_queue_permanently() {
+    let mut link = Bottleneck::new(1, 125_000, 10_000);
+    link.run(2);
+    link.round_trip = Duration::from_millis(200);
+    link.run(20);
+    link.assert_efficient();
+}
+
+// Rule C16.
+#[test]
+fn a_silent_member_gets_one_window_and_ever_rarer_markers() {
+    let mut link = Bottleneck::new(1, 125_000, 10_000);
+    link.round_trip = Duration::from_secs(100);
+    let outcome = link.run(10);
+
+    assert_eq!(u64::from(outcome.delivered), WINDOW_INITIAL.div_ceil(DATAGRAM.into()));
+    assert!(link.tags < 40, "{} markers", link.tags);
+    assert!(link.paths[0].is_unreachable(link.now));
+}
