@@ -30,6 +30,8 @@ pub(crate) struct Ctx<'a> {
     pub(crate) signals: &'a mut Signals,
     /// How the message that is being handled was forwarded, if it was.
     pub(crate) forwarded: Option<ReturnPath>,
+    /// The factor by which periodic traffic slows down. It is 1 unless acks arrive late (rule B27).
+    pub(crate) backoff: u32,
 }
 
 /// The way back to the sender of a forwarded message.

@@ -248,6 +248,7 @@ pub(crate) fn with_ctx<R>(now: Time, call: impl FnOnce(&mut Ctx<'_>) -> R) -> (R
         link: &mut link,
         signals: &mut signals,
         forwarded: None,
+        backoff: 1,
     });
     (result, stats)
 }

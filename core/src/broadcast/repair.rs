@@ -632,7 +632,7 @@ pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut Broadc
 
 /// How long a member has to answer a request: `request_timeout`, and no less than the round trips that the probes show.
 fn answer_time(tools: &BroadcastCtx<'_, '_>) -> Duration {
-    tools.settings().request_timeout.max(tools.peers.timeout().unwrap_or_default())
+    tools.settings().request_timeout.max(tools.peers.timeout().unwrap_or_default()) * tools.cx.backoff
 }
 
 /// The time until the next member is asked, after so many requests in a row have brought nothing.

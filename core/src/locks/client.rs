@@ -17,6 +17,8 @@ pub(super) struct LockRequest {
     pub(super) ttl: Duration,
     /// Whether a shard set has made the request. The application is then not notified of it.
     pub(super) is_internal: bool,
+    /// Whether the request waits for its turn to be sent.
+    pub(super) is_queued: bool,
     /// `None` once it has given the name up, until the leader has confirmed that.
     pub(super) state: Option<LockState>,
     /// Until when it holds the name, has time to stop its work, or repeats its unlock.
@@ -70,6 +72,7 @@ impl LockRequest {
             requested_at: *last,
             ttl,
             is_internal: false,
+            is_queued: false,
             state,
             until: Time::MAX,
             asked: None,
@@ -105,7 +108,7 @@ impl LockRequest {
     pub(super) fn due(&self, urgency: Urgency) -> Time {
         let period = self.entry_ttl() / if urgency == Urgency::Soon { 2 } else { 1 };
         let after = |time: Option<Time>, wait| time.map_or(Time::ZERO, |time| time + wait);
-        if self.is_stopping() {
+        if self.is_stopping() || self.is_queued {
             Time::MAX
         } else {
             after(self.answered, period / 6).max(after(self.asked, period / 15))

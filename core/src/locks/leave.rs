@@ -62,7 +62,7 @@ impl Locks {
         let repeats_until = self.repeats_unlock_until(cx);
         self.own.values_mut().filter(|own| !own.is_stopping()).for_each(|own| own.give_up(repeats_until));
         let names: Vec<String> = self.own.keys().cloned().collect();
-        self.ask(&names, peers, cx);
+        self.ask_now(&names, peers, cx);
     }
 
     /// Reports all held locks as lost, and claims none of them again. A node that changes to a different cluster

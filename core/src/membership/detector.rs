@@ -3,6 +3,7 @@
 //! Files: [`probe`] (the pings of each period), [`relay`] (pings for others), [`ping`] (pings for the application), [`suspicion`] (from the
 //! first doubt to the verdict), [`damping`] (members that come and go) and [`health`] (of this node).
 
+mod backoff;
 pub(super) mod damping;
 mod health;
 mod ping;

@@ -23,7 +23,7 @@ impl Members {
 
     pub(super) fn schedule_gossip(&mut self, cx: &Ctx<'_>) {
         if self.deadlines.at(Timer::Gossip).is_none() {
-            let next = self.gossiped + cx.config.membership.gossip_interval;
+            let next = self.gossiped + cx.config.membership.gossip_interval * cx.backoff;
             self.deadlines.arm(Timer::Gossip, next, cx.now);
         }
     }
@@ -105,7 +105,7 @@ impl Members {
             }
         }
         if !chosen.is_empty() {
-            self.deadlines.arm(Timer::Gossip, cx.now + settings.gossip_interval, cx.now);
+            self.deadlines.arm(Timer::Gossip, cx.now + settings.gossip_interval * cx.backoff, cx.now);
         }
         self.chosen = chosen;
     }

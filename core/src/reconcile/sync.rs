@@ -155,7 +155,9 @@ impl Sync {
         if cx.now < self.not_before {
             return;
         }
-        self.not_before = cx.now + cx.config.membership.reconcile_interval;
+
+        // The interval is far shorter than a probe period, so it must grow faster (rule B27).
+        self.not_before = cx.now + cx.config.membership.reconcile_interval * cx.backoff.pow(2);
         self.found = false;
         self.exchange.begin(tree, with, cx);
     }
@@ -191,6 +193,6 @@ impl Sync {
     pub(crate) fn go_on(&mut self, tree: &impl Fingerprints, with: Partner, cx: &mut Ctx<'_>) {
         self.not_before = cx.now;
         self.compare_with(tree, with, cx);
-        self.due = Some(cx.now + cx.config.membership.reconcile_interval);
+        self.due = Some(self.not_before);
     }
 }

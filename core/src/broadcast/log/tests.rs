@@ -42,6 +42,7 @@ impl Harness {
             link: &mut link,
             signals: &mut signals,
             forwarded: None,
+            backoff: 1,
         };
         call(&mut self.log, &cx)
     }

@@ -19,6 +19,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::backoff::Backoff;
 use super::ping::Pings;
 use super::relay::Relays;
 use crate::base::id::{MemberState, NodeId};
@@ -63,6 +64,7 @@ pub(in crate::membership) struct Prober {
     pub(in crate::membership) tell_at: Time,
     /// The round trips of the probes that were answered at once.
     pub(in crate::membership) round_trip: RoundTrip,
+    backoff: Backoff,
     pub(in crate::membership) relays: Relays,
     pub(in crate::membership) pings: Pings,
 }
@@ -186,10 +188,13 @@ impl Prober {
     }
 
     /// Measures the round trip of a ping that was answered directly, unless it was repeated.
-    fn measure(&mut self, author: NodeId, seq: u32, now: Time) {
+    fn measure(&mut self, author: NodeId, seq: u32, cx: &Ctx<'_>) {
         let probe = self.probe_of(seq).filter(|probe| probe.target == author && !probe.is_answered());
         if let Some(sent) = probe.and_then(|probe| probe.sent) {
-            self.round_trip.measure(now.since(sent));
+            self.round_trip.measure(cx.now.since(sent));
+            self.backoff.measure(sent, &cx.config.membership, cx.now);
+        } else {
+            self.backoff.on_other_ack(author, seq, &cx.config.membership, cx.now);
         }
     }
 
@@ -300,7 +305,7 @@ impl Detector {
     pub(in crate::membership) fn start_probes(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
         self.finish_probes(members, cx);
         let settings = &cx.config.membership;
-        let stretch = u32::from(self.health.multiplier());
+        let stretch = u32::from(self.health.multiplier()).max(cx.backoff);
         // The helpers need time as well.
         let timeout = settings.probe_timeout.min(settings.probe_interval * 2 / 3);
         let (interval, timeout) = (settings.probe_interval * stretch, timeout * stretch);
@@ -310,7 +315,7 @@ impl Detector {
         self.prober.pause = interval.saturating_sub(timeout) / u32::from(settings.probe_retries.max(1));
         members.deadlines.arm(Timer::ProbeTimeout, cx.now + timeout, cx.now);
         self.probe(members, target, cx);
-        if self.prober.failed > 0 {
+        if self.prober.failed > 0 && cx.backoff == 1 {
             self.probe_more(members, cx);
         }
     }
@@ -418,6 +423,13 @@ impl Detector {
 
     /// Pings the members that have not answered in time once more, and through helpers (rule B19).
     pub(in crate::membership) fn on_probe_timeout(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
+        let period_end = members.deadlines.at(Timer::Probe).unwrap_or(cx.now);
+        for probe in self.prober.open.iter().filter(|probe| !probe.is_answered()) {
+            if let Some(sent) = probe.sent {
+                self.prober.backoff.on_overdue(probe.target, probe.seq, sent, period_end);
+            }
+        }
+
         let Some(Retry { pings, next }) = self.prober.on_timeout() else { return };
         if let Some(pause) = next {
             members.deadlines.arm(Timer::ProbeTimeout, cx.now + pause, cx.now);
@@ -498,6 +510,11 @@ impl Detector {
 }
 
 impl Membership {
+    /// Returns the factor by which periodic traffic slows down (rule B27).
+    pub(crate) fn backoff(&self) -> u32 {
+        self.detector.prober.backoff.factor()
+    }
+
     /// Probes a member next, because it has not answered another machine.
     pub(crate) fn on_silent(&mut self, id: NodeId) {
         self.detector.prober.hurry(id);
@@ -513,7 +530,7 @@ impl Membership {
     /// Passes an ack to everything that may have sent its ping: the probe, the application's pings, a leave, and the
     /// relays.
     pub(in crate::membership) fn on_ack(&mut self, source: &Source, seq: u32, cx: &mut Ctx<'_>) {
-        self.detector.prober.measure(source.sender, seq, cx.now);
+        self.detector.prober.measure(source.sender, seq, cx);
         self.detector.answer_probe(&mut self.members, source.sender, seq, None);
         self.detector.answer_ping(&mut self.members, source.sender, seq, cx);
         if source.standing == Trust::Validated {

@@ -221,6 +221,7 @@ impl Members {
     /// suspicion at once, and its refutation does not depend on gossip. Only a few members do so, chosen at random.
     fn is_asking_hearer(&mut self, author: NodeId, cx: &Ctx<'_>) -> bool {
         cx.config.membership.last_word
+            && cx.backoff == 1
             && author != self.own.id
             && self.rng.below(self.table.live()) < HEARERS_ASKING
     }
@@ -360,6 +361,9 @@ impl Detector {
         let returns = members.returns.of(id, cx.config.membership.flap_half_life, cx.now);
         let mut suspicion =
             Suspicion::new(incarnation, author, cx.config, members.group_size(), returns, cx.now);
+
+        // A refutation is as late as the acks are (rule B27).
+        suspicion.min = (suspicion.min * cx.backoff).min(suspicion.max);
         if least {
             suspicion.use_least_timeout();
         }

@@ -1,0 +1,147 @@
+//! Paces lock requests by the leader's responses (rule E31).
+//!
+//! Only a few datagrams are unanswered at a time. When the leader or its link is slow, requests wait here, so
+//! datagrams become fuller and renewals rarer.
+
+use alloc::collections::VecDeque;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Lists, Locks, Timer};
+use crate::base::time::Time;
+use crate::context::Ctx;
+use crate::membership::Peers;
+
+/// The number of unanswered datagrams while the leader responds slowly, and while it responds promptly.
+const WINDOW_SLOW: usize = 2;
+const WINDOW_PROMPT: usize = 6;
+const PROMPT: Duration = Duration::from_millis(20);
+
+/// A member with many locks may have one datagram in flight for each this many.
+const LOCKS_PER_DATAGRAM: usize = 300;
+
+/// A datagram that the leader has not responded to.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct InFlight {
+    sent: Time,
+    lost_at: Time,
+}
+
+/// The requests that wait for their turn, and the datagrams that they wait for.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Pacer {
+    /// The names of the application's locks, and those of shards. The two queues take turns.
+    queues: [VecDeque<String>; 2],
+    last_queue: usize,
+    /// Lost datagrams stay for a while: they lengthen the timeout, and a late response still counts.
+    in_flight: VecDeque<InFlight>,
+    /// How long the latest response took.
+    pub(super) round_trip: Duration,
+}
+
+impl Pacer {
+    /// Handles a response. Earlier datagrams have left the network too.
+    pub(super) fn on_response(&mut self, sent: Time, now: Time) {
+        if let Some(index) = self.in_flight.iter().position(|datagram| datagram.sent == sent) {
+            self.in_flight.drain(..=index);
+            self.round_trip = now.since(sent);
+        }
+    }
+
+    fn window(&self, locks: usize) -> usize {
+        let minimum = if self.round_trip < PROMPT { WINDOW_PROMPT } else { WINDOW_SLOW };
+        minimum.max(locks / LOCKS_PER_DATAGRAM)
+    }
+
+    /// Returns when the next datagram counts as lost, if the window is full.
+    fn blocked_until(&self, window: usize, now: Time) -> Option<Time> {
+        let awaited = self.in_flight.iter().map(|datagram| datagram.lost_at).filter(|at| now < *at);
+        if awaited.clone().count() >= window { awaited.min() } else { None }
+    }
+
+    /// Notes a datagram whose shortest TTL is `ttl`. Its timeout doubles with each unanswered window.
+    fn on_sent(&mut self, ttl: Duration, window: usize, now: Time) {
+        self.in_flight.drain(..self.in_flight.len().saturating_sub(4 * window));
+
+        let backoff = 1 << (self.in_flight.len() / window).min(2);
+        let timeout = (ttl / 30).max(self.round_trip * 2) * backoff;
+        self.in_flight.push_back(InFlight { sent: now, lost_at: now + timeout.min(ttl / 6) });
+    }
+
+    fn next_queue(&self) -> Option<usize> {
+        [1 - self.last_queue, self.last_queue].into_iter().find(|queue| !self.queues[*queue].is_empty())
+    }
+}
+
+impl Locks {
+    /// Sends the state of these requests to the leader, as soon as the pace allows.
+    pub(super) fn ask(&mut self, names: &[impl AsRef<str>], peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let is_paced = self.leader.is_some_and(|(id, _)| id != self.me) && !self.is_leaving();
+        if !is_paced {
+            return self.ask_now(names, peers, cx);
+        }
+
+        let mut urgent = Vec::new();
+        for name in names.iter().map(AsRef::as_ref) {
+            let Some(request) = self.own.get_mut(name) else { continue };
+            self.deadlines.arm_by(Timer::End, request.ends(), cx.now);
+
+            // The renewal of an application's lock never waits.
+            if !request.is_internal && request.token(cx.now).is_some() {
+                urgent.push(name);
+            } else if !core::mem::replace(&mut request.is_queued, true) {
+                self.pacer.queues[usize::from(request.is_internal)].push_back(name.into());
+            }
+        }
+
+        self.ask_now(&urgent, peers, cx);
+        self.send_queued(peers, cx);
+    }
+
+    pub(super) fn send_queued(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let window = self.pacer.window(self.own.len());
+        while let Some(queue) = self.pacer.next_queue() {
+            if let Some(until) = self.pacer.blocked_until(window, cx.now) {
+                return self.deadlines.arm(Timer::Pace, until, cx.now);
+            }
+
+            self.pacer.last_queue = queue;
+            let names = self.take_datagram(queue, cx);
+            if let Some(ttl) = names.iter().filter_map(|name| Some(self.own.get(name)?.entry_ttl())).min() {
+                self.pacer.on_sent(ttl, window, cx.now);
+                self.ask_now(&names, peers, cx);
+            }
+        }
+    }
+
+    /// Removes as many names from a queue as fit into one datagram.
+    fn take_datagram(&mut self, queue: usize, cx: &Ctx<'_>) -> Vec<String> {
+        let queue = &mut self.pacer.queues[queue];
+        let mut lists = Lists::new(cx.config);
+        let mut names = Vec::new();
+
+        while let Some(name) = queue.pop_front() {
+            let Some(request) = self.own.get_mut(&name).filter(|request| request.is_queued) else { continue };
+            lists.add(request.entry(&name, cx.now));
+            if lists.all.len() > 1 {
+                queue.push_front(name);
+                break;
+            }
+
+            request.is_queued = false;
+            names.push(name);
+        }
+        names
+    }
+
+    /// Forgets the queues and the datagrams in flight, because the leader has changed.
+    pub(super) fn reset_pace(&mut self) {
+        self.pacer = Pacer { round_trip: self.pacer.round_trip, ..Pacer::default() };
+        for request in self.own.values_mut() {
+            request.is_queued = false;
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Slows down membership traffic while acks arrive late (rule B27).
+//!
+//! Local health counts missing acks, which can mean loss or a crash. A *late* ack can only mean delay. Suspicions,
+//! gossip and reconciliation would add to the queues that cause it, and so sustain themselves.
+
+use alloc::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::config::MembershipConfig;
+
+/// The number of overdue probes whose acks are still recognised.
+const OVERDUE_MAX: usize = 16;
+
+/// A probe that was not acknowledged within its timeout.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Overdue {
+    target: NodeId,
+    seq: u32,
+    sent: Time,
+    /// Until this time, the next ack may be a prompt response to a retry, which has the same number.
+    retries_until: Time,
+}
+
+/// The factor by which periodic traffic slows down, and the evidence for it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(in crate::membership) struct Backoff {
+    overdue: VecDeque<Overdue>,
+    factor: u32,
+}
+
+impl Backoff {
+    pub(in crate::membership) fn factor(&self) -> u32 {
+        self.factor.max(1)
+    }
+
+    /// Notes that the probe whose first ping was sent at `sent` is retried until `retries_until`.
+    pub(super) fn on_overdue(&mut self, target: NodeId, seq: u32, sent: Time, retries_until: Time) {
+        self.overdue.truncate(OVERDUE_MAX - 1);
+        self.overdue.push_front(Overdue { target, seq, sent, retries_until });
+    }
+
+    /// Handles an ack that is not the first response to a single ping. After a lost ping, only the retry is
+    /// acknowledged, so a second ack shows a delay. So does any ack after the end of the probe.
+    pub(super) fn on_other_ack(&mut self, author: NodeId, seq: u32, settings: &MembershipConfig, now: Time) {
+        let Some(index) = self.overdue.iter().position(|probe| (probe.target, probe.seq) == (author, seq))
+        else {
+            return;
+        };
+        if now < core::mem::take(&mut self.overdue[index].retries_until) {
+            return;
+        }
+
+        self.measure(self.overdue[index].sent, settings, now);
+        self.overdue.remove(index);
+    }
+
+    /// Adjusts the factor to the round trip of a ping. It rises quickly, and falls slowly.
+    pub(super) fn measure(&mut self, sent: Time, settings: &MembershipConfig, now: Time) {
+        let round_trip = now.since(sent);
+        let current = self.factor();
+        if round_trip < settings.probe_timeout {
+            self.factor = current * 3 / 4;
+            return;
+        }
+
+        let timeouts = round_trip.as_nanos() / settings.probe_timeout.as_nanos();
+        let wanted = u32::try_from(timeouts * 2).unwrap_or(u32::MAX);
+        self.factor = wanted.clamp(current * 3 / 4, current * 4).min(settings.health_max.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    // Rule B27.
+    #[test]
+    fn only_a_delayed_ack_raises_the_factor_and_prompt_acks_lower_it() {
+        let settings = Config::lan("test").membership;
+        let late = Time::ZERO + settings.probe_timeout * 2;
+        let mut backoff = Backoff::default();
+
+        backoff.on_overdue(NodeId(2), 7, Time::ZERO, Time::ZERO + settings.probe_interval);
+        backoff.on_other_ack(NodeId(2), 7, &settings, late);
+        assert_eq!(backoff.factor(), 1, "the first ping may have been lost");
+
+        backoff.on_other_ack(NodeId(2), 7, &settings, late);
+        assert_eq!(backoff.factor(), 4);
+
+        for factor in [3, 2, 1] {
+            backoff.measure(late, &settings, late);
+            assert_eq!(backoff.factor(), factor);
+        }
+    }
+}
