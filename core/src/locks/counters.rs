@@ -64,6 +64,8 @@ pub(super) struct Counters {
     unclaimed: BTreeMap<u16, Unclaimed>,
     /// The number of locks that this leader counts, by counter and reservation in leases.
     counted: BTreeMap<(u16, u8), u32>,
+    /// The summary of `counted`. A change updates only its own counter.
+    summary: LockSummary,
     /// The locks that must be neither granted nor renewed before a majority has this version of the summary.
     pending: BTreeMap<String, u64>,
     /// Increases whenever a lock is counted, or counted for longer.
@@ -116,18 +118,32 @@ impl Counters {
             return;
         }
         self.has_changed = true;
-        if let Some(count) = self.counted.remove(&(index, before)).filter(|count| *count > 1) {
-            self.counted.insert((index, before), count - 1);
-        }
+        self.move_count(index, [before, after]);
         if after == 0 {
             self.pending.remove(name);
             return;
         }
-        *self.counted.entry((index, after)).or_default() += 1;
+
         // A leader that has inherited no summary has sent none, so a successor would wait for every lock.
         if !self.is_unknown(now) {
             self.version += 1;
             self.pending.insert(name.to_owned(), self.version);
+        }
+    }
+
+    /// Moves one lock of a counter to another reservation, and updates that counter in the summary.
+    fn move_count(&mut self, index: u16, [before, after]: [u8; 2]) {
+        if let Some(count) = self.counted.remove(&(index, before)).filter(|count| *count > 1) {
+            self.counted.insert((index, before), count - 1);
+        }
+        if after != 0 {
+            *self.counted.entry((index, after)).or_default() += 1;
+        }
+
+        // The summary has a saturated count and a maximum, neither of which can be decremented.
+        self.summary.reset(index);
+        for ((_, leases), count) in self.counted.range((index, 1)..=(index, LEASES_MAX)) {
+            self.summary.add(index, *count, *leases);
         }
     }
 
@@ -160,8 +176,9 @@ impl Counters {
         if self.is_unknown(now) || !core::mem::take(&mut self.has_changed) {
             return None;
         }
-        let mut summary = LockSummary::default();
-        self.counted.iter().for_each(|((index, leases), count)| summary.add(*index, *count, *leases));
+
+        // Inherited locks depend on the time, so they are added here. They exist only after a failover.
+        let mut summary = self.summary.clone();
         let ends = [1, 2, 3].map(|leases| now + of_leases(leases, settings));
         for (index, Unclaimed { count, until }) in
             self.unclaimed.iter().filter(|(_, locks)| now < locks.until)
@@ -174,5 +191,37 @@ impl Counters {
 
     pub(super) fn counted(&self) -> usize {
         self.counted.values().map(|count| *count as usize).sum()
+    }
+
+    pub(super) fn check(&self) {
+        let mut rebuilt = LockSummary::default();
+        for ((index, leases), count) in &self.counted {
+            rebuilt.add(*index, *count, *leases);
+        }
+        assert_eq!(self.summary, rebuilt, "the incremental summary equals a rebuilt one");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // Rule E24.
+    #[test]
+    fn unlocks_lower_a_saturated_count_and_the_longest_reservation() {
+        let mut counters = Counters::default();
+        let mut change = |locks: usize, leases: [u8; 2]| {
+            for _ in 0..locks {
+                counters.move_count(7, leases);
+                counters.check();
+            }
+            counters.summary.counters().next().map(|(_, counter)| (counter.count, counter.leases))
+        };
+
+        assert_eq!(change(70, [0, 1]), Some((Counter::MANY, 1)));
+        assert_eq!(change(1, [1, 4]), Some((Counter::MANY, 4)));
+        assert_eq!(change(1, [4, 0]), Some((Counter::MANY, 1)));
+        assert_eq!(change(9, [1, 0]), Some((60, 1)));
+        assert_eq!(change(60, [1, 0]), None);
     }
 }

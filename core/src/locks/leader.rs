@@ -114,7 +114,7 @@ impl Locks {
         self.places.forget_withdrawals(cx.now);
         self.places.counters.expire(cx.now);
         let mut responses = Responses::new();
-        for name in self.places.names() {
+        for name in self.places.names_to_sweep(cx.now) {
             if let Some(winner) = self.grant(&name, peers, cx) {
                 self.add_state(&name, winner.asker, winner.requested_at, &mut responses, cx);
             }

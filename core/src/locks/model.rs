@@ -252,7 +252,7 @@ impl World {
         }
         state.table.forget_withdrawals(state.now);
         state.table.counters.expire(state.now);
-        state.table.names().iter().for_each(|name| self.grant(state, name));
+        state.table.names_to_sweep(state.now).iter().for_each(|name| self.grant(state, name));
     }
 
     fn apply(&self, state: &mut State, step: Step) {

@@ -120,6 +120,13 @@ impl LockQueue {
         Self { counter: limits.counter(name), ..Self::default() }
     }
 
+    /// Whether the lock is held and fully counted, and no entry has expired. [`LockTable::grant`] then has
+    /// nothing to do.
+    fn is_steady(&self, now: Time) -> bool {
+        let is_current = |entry: &QueueEntry| now < entry.until && entry.reservation.leases <= self.leases;
+        self.places.iter().any(|entry| entry.token != 0) && self.places.iter().all(is_current)
+    }
+
     /// Counts the name in the summary if `is_used`. The reservation never shrinks while the name is counted, so
     /// that waiters which come and go cannot keep the holder's renewals pending.
     fn count(&mut self, name: &str, is_used: bool, counters: &mut Counters, now: Time) {
@@ -348,6 +355,11 @@ impl LockTable {
         self.lines.keys().cloned().collect()
     }
 
+    /// Returns the names for which [`grant`](Self::grant) may change something.
+    pub(super) fn names_to_sweep(&self, now: Time) -> Vec<String> {
+        self.lines.iter().filter(|(_, queue)| !queue.is_steady(now)).map(|(name, _)| name.clone()).collect()
+    }
+
     /// The lines from a name on, without the first places of that name: as many as have room in a datagram.
     pub(super) fn list(&self, from: &str, mut skip: usize, room: usize, now: Time) -> Vec<u8> {
         let mut words = Vec::new();
@@ -388,6 +400,7 @@ impl LockTable {
     }
 
     pub(super) fn check(&self) {
+        self.counters.check();
         let len: usize = self.lines.values().map(|line| line.places.len()).sum();
         assert_eq!(self.len, len, "places are counted");
         let counted = self.lines.values().filter(|line| line.leases != 0).count();

@@ -1,6 +1,5 @@
 //! The summary of the held locks, which lease messages carry after their fields (rule E24).
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -45,7 +44,7 @@ impl<'a> LeaseTrailer<'a> {
 impl fmt::Display for LeaseTrailer<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(summary) = LockSummary::decode(self.summary) else { return Ok(()) };
-        write!(f, ", locks: {}", summary.0.values().map(|counter| u32::from(counter.count)).sum::<u32>())
+        write!(f, ", locks: {}", summary.counters().map(|(_, counter)| u32::from(counter.count)).sum::<u32>())
     }
 }
 
@@ -63,7 +62,7 @@ impl Counter {
     pub(crate) const MANY: u8 = 63;
 
     const fn byte(self) -> u8 {
-        (self.leases - 1) << 6 | self.count
+        if self.count == 0 { 0 } else { (self.leases - 1) << 6 | self.count }
     }
 
     const fn of(byte: u8) -> Self {
@@ -71,36 +70,60 @@ impl Counter {
     }
 }
 
-/// The counters that are not zero, by their index.
+/// The counters in their dense encoding, so that the leader can send each change without encoding them again.
+///
+/// Trailing zeros are omitted, which gives equal summaries equal bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct LockSummary(BTreeMap<u16, Counter>);
+pub(crate) struct LockSummary(Vec<u8>);
 
 impl LockSummary {
     pub(crate) const COUNTERS: u16 = 1_024;
     pub(crate) const BYTES_MAX: usize = 1 + Self::COUNTERS as usize;
 
+    /// Returns the counters that are not zero, with their indexes.
     pub(crate) fn counters(&self) -> impl Iterator<Item = (u16, Counter)> {
-        self.0.iter().map(|(index, counter)| (*index, *counter))
+        (0..).zip(&self.0).filter(|(_, byte)| **byte != 0).map(|(index, byte)| (index, Counter::of(*byte)))
+    }
+
+    fn get(&self, index: u16) -> Counter {
+        Counter::of(self.0.get(usize::from(index)).copied().unwrap_or(0))
+    }
+
+    fn set(&mut self, index: u16, counter: Counter) {
+        let index = usize::from(index);
+        self.0.resize(self.0.len().max(index + 1), 0);
+        self.0[index] = counter.byte();
+
+        let used = self.0.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        self.0.truncate(used);
+    }
+
+    /// Sets one counter to zero.
+    pub(crate) fn reset(&mut self, index: u16) {
+        if self.get(index).count > 0 {
+            self.set(index, Counter::default());
+        }
     }
 
     /// Counts further locks, which are reserved for at most `leases`.
     pub(crate) fn add(&mut self, index: u16, count: u32, leases: u8) {
-        let counter = self.0.entry(index).or_default();
+        let counter = self.get(index);
         let sum = u8::try_from(count).map_or(u8::MAX, |count| count.saturating_add(counter.count));
-        *counter = Counter { count: sum.min(Counter::MANY), leases: counter.leases.max(leases) };
+        self.set(index, Counter { count: sum.min(Counter::MANY), leases: counter.leases.max(leases) });
     }
 
     /// Raises each counter to that of another summary.
     pub(crate) fn merge(&mut self, other: &Self) {
         for (index, Counter { count, leases }) in other.counters() {
-            let own = self.0.entry(index).or_default();
-            *own = Counter { count: own.count.max(count), leases: own.leases.max(leases) };
+            let own = self.get(index);
+            self.set(index, Counter { count: own.count.max(count), leases: own.leases.max(leases) });
         }
     }
 
     /// Returns the shorter of the two encodings.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        if self.0.len() * SPARSE_ENTRY_BYTES < usize::from(Self::COUNTERS) {
+        let used = self.0.iter().filter(|byte| **byte != 0).count();
+        if used * SPARSE_ENTRY_BYTES < usize::from(Self::COUNTERS) {
             let mut bytes = Vec::from([SPARSE]);
             for (index, counter) in self.counters() {
                 bytes.put_u16(index);
@@ -108,8 +131,11 @@ impl LockSummary {
             }
             return bytes;
         }
-        let values = (0..Self::COUNTERS).map(|index| self.0.get(&index).map_or(0, |counter| counter.byte()));
-        [DENSE].into_iter().chain(values).collect()
+
+        let mut bytes = alloc::vec![0; Self::BYTES_MAX];
+        bytes[0] = DENSE;
+        bytes[1..=self.0.len()].copy_from_slice(&self.0);
+        bytes
     }
 
     /// Returns `None` for no bytes, an unknown format or an invalid encoding. All mean that nothing is known.
@@ -117,7 +143,7 @@ impl LockSummary {
         let mut summary = Self::default();
         let mut add = |index: u16, byte: u8| {
             let Counter { count, leases } = Counter::of(byte);
-            if count > 0 {
+            if count > 0 && index < Self::COUNTERS {
                 summary.add(index, count.into(), leases);
             }
             (index < Self::COUNTERS).then_some(())
