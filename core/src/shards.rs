@@ -148,7 +148,8 @@ impl Shards {
         }
         let peers = with.membership.peers();
         let inputs = (peers.version(), with.has_leader);
-        if core::mem::replace(&mut self.inputs, inputs) != inputs || with.store.has_changes() {
+        let has_new_records = with.store.has_changes_under(record::KEY_PREFIX);
+        if core::mem::replace(&mut self.inputs, inputs) != inputs || has_new_records {
             self.sets.values_mut().for_each(|set| set.review_soon(cx));
         }
         if matches!(peers.phase(), Phase::Left | Phase::Ended) && !peers.is_dormant() {

@@ -166,6 +166,12 @@ impl Store {
         self.changes.has_untold() || self.has_new_epoch
     }
 
+    /// Whether the unreported changes may affect a key with this prefix.
+    pub(crate) fn has_changes_under(&self, prefix: &str) -> bool {
+        self.has_new_epoch
+            || self.changes.may_have_untold(|(_, key)| key.as_bytes().starts_with(prefix.as_bytes()))
+    }
+
     /// Tells the application that something has changed, once in a call.
     pub(crate) fn tell_changes(&mut self, cx: &mut Ctx<'_>) {
         self.changes.tell();

@@ -54,6 +54,11 @@ impl<T> Changes<T> {
         self.told != self.end().at
     }
 
+    /// Whether an unreported change matches, or is no longer kept and so may have matched.
+    pub(crate) fn may_have_untold(&self, matches: impl FnMut(&T) -> bool) -> bool {
+        self.since(Cursor { boot: self.boot, at: self.told }).map_or(true, |mut untold| untold.any(matches))
+    }
+
     /// Notes that the application is told of all changes up to here.
     pub(crate) fn tell(&mut self) {
         self.told = self.end().at;
@@ -89,7 +94,10 @@ mod tests {
         let start = changes.end();
         (0..CHANGES_MAX).for_each(|change| changes.push(change));
         assert_eq!(changes.since(start).map(Iterator::count), Ok(CHANGES_MAX));
+        assert!(!changes.may_have_untold(|_| false));
+
         changes.push(CHANGES_MAX);
+        assert!(changes.may_have_untold(|change| *change == 0));
         assert_eq!(changes.since(start).map(Iterator::count), Err(Resync));
     }
 }

@@ -18,7 +18,7 @@ use crate::store::Maps;
 /// A record with another format is ignored.
 const FORMAT: u8 = 1;
 const WAITS: u16 = 0x8000;
-const KEY_PREFIX: &str = "bruit.shards/";
+pub(super) const KEY_PREFIX: &str = "bruit.shards/";
 const LOCK_PREFIX: &str = "bruit.";
 
 pub(super) fn key(set: &str) -> String {

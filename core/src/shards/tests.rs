@@ -96,6 +96,24 @@ fn a_new_member_takes_the_minimum_after_its_delay_and_all_routes_follow() {
     assert!(lan.nodes.values().all(|node| node.locks().own().next().is_none()), "the locks are internal");
 }
 
+#[test]
+fn only_the_write_of_a_shard_record_causes_a_review() {
+    let mut lan = cluster(&set());
+    let last_review = |lan: &Lan| lan.nodes[&1].machines.siblings.get().shards.sets[SET].last_review;
+    lan.run(2_000);
+    let before = last_review(&lan);
+
+    for id in [1, 2] {
+        lan.command(id, Command::Write(vec![Write::put("load", "high")]));
+    }
+    lan.run(200);
+    assert_eq!(last_review(&lan), before);
+
+    lan.command(2, Command::OpenShards(set().weight(2)));
+    lan.run(200);
+    assert!(last_review(&lan) > before);
+}
+
 // Rule H5.
 #[test]
 fn a_closed_set_is_drained_first_and_its_record_is_deleted() {
