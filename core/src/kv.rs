@@ -19,7 +19,8 @@
 //! Files: `entry` (the last write of a key, and the order of writes), `table` (all entries), `compare`
 //! (anti-entropy), `initial_sync` (whether this member has all keys), `hand_over` (the handover before
 //! leaving), `tombstones` (deleted and expired keys), `write` (the command), `send` (store payloads), `disk`
-//! (the slots), `dirty` (changes missing from the larger slots), `read` (the application's view).
+//! (the slots), `dirty` (changes missing from the larger slots), `requested` (the entries of a response),
+//! `read` (the application's view).
 
 mod compare;
 mod dirty;
@@ -29,6 +30,7 @@ mod hand_over;
 mod initial_sync;
 mod postpone;
 mod read;
+mod requested;
 mod send;
 mod table;
 #[cfg(test)]

@@ -1,32 +1,19 @@
 //! The KV store as a reconciliation table (rule D9).
 
 use alloc::vec::Vec;
-use core::cell::RefCell;
 
 use super::disk::Disk;
 use super::entry::Entry;
+use super::requested::RequestedKeys;
+use super::send::pack;
 use super::table;
 use super::{Kv, Timer};
 use crate::base::id::NodeId;
 use crate::base::key::Key;
-use crate::base::time::Time;
 use crate::context::Ctx;
-use crate::link::DatagramWriter;
 use crate::membership::Peers;
-use crate::reconcile::{ItemFate, Partner, Table};
+use crate::reconcile::Partner;
 use crate::wire::{KvPurpose, Reconcile};
-
-/// Collects the keys to transfer in an exchange. Their entries do not fit in datagrams and are sent as store
-/// payloads.
-#[derive(Debug, Default)]
-pub(super) struct RequestedKeys(pub(super) RefCell<Vec<NodeId>>);
-
-impl Table for RequestedKeys {
-    fn push_item(&self, id: NodeId, _: Time, _: &mut DatagramWriter<'_>) -> ItemFate {
-        self.0.borrow_mut().push(id);
-        ItemFate::Empty
-    }
-}
 
 impl Kv {
     /// Handles a message of an exchange about these keys.
@@ -38,9 +25,10 @@ impl Kv {
         if cx.now < self.full_until || self.is_postponed(cx.now) {
             return;
         }
-        let handed = RequestedKeys::default();
+        let handed = RequestedKeys::new(&self.table, |_| false);
         self.comparison.on_message(&handed, from, message, cx);
-        self.serve(from.id, &handed.0.into_inner(), cx);
+        let writers = self.pack_compared(&handed.into_entries(), cx.now);
+        self.post_to(from.id, writers, cx);
     }
 
     /// Puts the keys that have been quiet for long enough into the comparison.
@@ -81,7 +69,8 @@ impl Kv {
         let is_forgotten =
             |key: &Key| self.table.get(key.as_str()).is_some_and(|entry| self.table.is_earlier(key, entry));
         let deletes: Vec<NodeId> = old.iter().filter(|key| is_forgotten(key)).map(table::id_of).collect();
-        let writers = self.parcels_of(deletes.into_iter(), KvPurpose::Repair { has_more: false }, cx.now);
+        let entries = deletes.into_iter().flat_map(|id| self.table.of_id(id));
+        let writers = pack(entries, KvPurpose::Repair { has_more: false }, cx.now);
         self.post_to(to, writers, cx);
     }
 }

@@ -16,7 +16,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::compare::{RequestedKeys, fingerprint_of};
+use super::compare::fingerprint_of;
+use super::requested::RequestedKeys;
 use super::{Kv, Timer};
 use crate::base::deadlines::Deadlines;
 use crate::base::id::NodeId;
@@ -129,7 +130,7 @@ impl Kv {
             let Self { comparison, question, table, disk, .. } = self;
             let parts = comparison.with_recent(
                 |id| fingerprint_of(table, disk, id),
-                |tree| question.exchange.begin(tree, with, cx),
+                |tree, _| question.exchange.begin(tree, with, cx),
             );
             question.asked = Some((parts, cx.now));
         }
@@ -178,27 +179,29 @@ impl Kv {
         if cx.now < self.full_until {
             return;
         }
-        let handed = RequestedKeys::default();
+
         let is_asked = matches!(message, Reconcile::Compare(asked) if asked.parts().is_some());
         let tells = is_asked && self.may_confirm(from.id);
         let credit = if self.completeness.is_complete() { OF_COMPLETE } else { OF_YOUNG };
-        let Self { comparison, question, table, disk, .. } = self;
-        comparison.with_recent(
-            |id| fingerprint_of(table, disk, id),
-            |tree| {
-                question.exchange.on_message(tree, &handed, from, message, cx);
+        let handed = self.comparison.with_recent(
+            |id| fingerprint_of(&self.table, &self.disk, id),
+            |tree, recent| {
+                let handed = RequestedKeys::new(&self.table, |id| recent.has(id));
+                self.question.exchange.on_message(tree, &handed, from, message, cx);
                 if tells {
-                    question.exchange.tell(tree, from, credit, cx);
+                    self.question.exchange.tell(tree, from, credit, cx);
                 }
+                handed.into_entries()
             },
         );
-        let handed = handed.0.into_inner();
         if !handed.is_empty() && self.hands_over() {
             self.question.pause = cx.config.membership.reconcile_interval;
             self.deadlines.arm(Timer::Ask, cx.now + self.question.pause, cx.now);
         }
-        self.serve(from.id, &handed, cx);
-        self.serve_recent(from.id, &handed, cx);
+
+        let mut writers = self.pack_compared(&handed, cx.now);
+        writers.extend(self.pack_recent(&handed, cx.now));
+        self.post_to(from.id, writers, cx);
     }
 
     /// Notes which parts another member has as this node had them when it asked. Once that holds for each, a newcomer is complete, and who

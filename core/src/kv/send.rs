@@ -5,6 +5,8 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::entry::Entry;
+use super::requested::Requested;
 use super::{Kv, Timer};
 use crate::base::id::NodeId;
 use crate::base::key::Key;
@@ -18,7 +20,7 @@ use crate::wire::{KvPurpose, KvWriter, StoreWrite};
 const FRESH_BYTES: usize = 16 * 1_024;
 const REPAIR_BYTES: usize = 32 * 1_024;
 /// The most bytes that one message of an exchange brings. If there is more, the receiver compares again.
-const SERVED_BYTES: usize = 256 * 1_024;
+pub(super) const SERVED_BYTES: usize = 256 * 1_024;
 
 /// Keys that were written locally and have not been sent. Only the last write of each key is sent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -98,19 +100,18 @@ impl Kv {
         writer
     }
 
-    /// Sends a member the entries with these ids, as far as they are compared.
-    pub(super) fn serve(&mut self, to: NodeId, ids: &[NodeId], cx: &mut Ctx<'_>) {
-        let compared = ids.iter().copied().filter(|id| self.comparison.leaf(*id).is_some());
-        let writers = self.parcels_of(compared, KvPurpose::Repair { has_more: false }, cx.now);
-        self.post_to(to, writers, cx);
+    /// Packs the requested entries that take part in the comparison.
+    pub(super) fn pack_compared(&self, requested: &[Requested<'_>], now: Time) -> Vec<KvWriter> {
+        let compared = requested.iter().filter(|(id, _)| self.comparison.leaf(*id).is_some());
+        pack(compared.map(|(_, entry)| *entry), KvPurpose::Repair { has_more: false }, now)
     }
 
-    /// Sends a member the entries with these ids that have changed a moment ago, as fresh writes: they are compared nowhere yet.
-    pub(super) fn serve_recent(&mut self, to: NodeId, ids: &[NodeId], cx: &mut Ctx<'_>) {
-        let recent = ids.iter().copied().filter(|id| self.comparison.busy().has(*id));
-        let recent = recent.filter(|id| self.comparison.leaf(*id).is_none());
-        let writers = self.parcels_of(recent, KvPurpose::Fresh, cx.now);
-        self.post_to(to, writers, cx);
+    /// Packs the requested entries that have just changed. No member compares them yet, so they are sent as
+    /// fresh writes.
+    pub(super) fn pack_recent(&self, requested: &[Requested<'_>], now: Time) -> Vec<KvWriter> {
+        let recent = requested.iter().filter(|(id, _)| self.comparison.busy().has(*id));
+        let recent = recent.filter(|(id, _)| self.comparison.leaf(*id).is_none());
+        pack(recent.map(|(_, entry)| *entry), KvPurpose::Fresh, now)
     }
 
     pub(super) fn post_to(&mut self, to: NodeId, writers: Vec<KvWriter>, cx: &mut Ctx<'_>) {
@@ -120,36 +121,36 @@ impl Kv {
         }
     }
 
-    /// The entries with these ids, in their order, so that what does not fit any more is a part of the line that the receiver lacks.
-    pub(super) fn parcels_of(
-        &self,
-        ids: impl Iterator<Item = NodeId>,
-        purpose: KvPurpose,
-        now: Time,
-    ) -> Vec<KvWriter> {
-        let new = || KvWriter::new(purpose);
-        let (mut writers, mut full) = (Vec::new(), 0);
-        let mut writer = new();
-        for (key, entry) in ids.flat_map(|id| self.table.of_id(id)) {
-            if full + writer.len() >= SERVED_BYTES {
-                writer.announce_more();
-                break;
-            }
-            if !writer.is_empty() && writer.len() + entry.bytes(key) > REPAIR_BYTES {
-                full += writer.len();
-                writers.push(core::mem::replace(&mut writer, new()));
-            }
-            writer.push(&entry.item(key, now));
-        }
-        writers.push(writer);
-        writers.retain(|writer| !writer.is_empty());
-        writers
-    }
-
     /// Sends a store payload under this node's id, regardless of who wrote its entries, so that receivers do
     /// not wait for the record of a departed writer.
     fn post(&mut self, writer: KvWriter, to: Option<NodeId>) {
         let id = StoreWrite::new(self.me, self.epoch, self.rng.next_u64());
         self.parcels.push_back(StorePayload { id, to, bytes: writer.finish() });
     }
+}
+
+/// Packs entries into the payloads of one response. They keep their order, so that those beyond the limit
+/// form whole ranges, which the next comparison finds cheaply.
+pub(super) fn pack<'a>(
+    entries: impl Iterator<Item = (&'a Key, &'a Entry)>,
+    purpose: KvPurpose,
+    now: Time,
+) -> Vec<KvWriter> {
+    let new = || KvWriter::new(purpose);
+    let (mut writers, mut full) = (Vec::new(), 0);
+    let mut writer = new();
+    for (key, entry) in entries {
+        if full + writer.len() >= SERVED_BYTES {
+            writer.announce_more();
+            break;
+        }
+        if !writer.is_empty() && writer.len() + entry.bytes(key) > REPAIR_BYTES {
+            full += writer.len();
+            writers.push(core::mem::replace(&mut writer, new()));
+        }
+        writer.push(&entry.item(key, now));
+    }
+    writers.push(writer);
+    writers.retain(|writer| !writer.is_empty());
+    writers
 }

@@ -11,6 +11,7 @@ use super::tombstones::{Balance, Tombstones};
 use crate::base::id::{NodeId, hash64};
 use crate::base::key::Key;
 use crate::base::time::Time;
+use crate::reconcile::position;
 
 /// The multiple of the quota that a member accepts from peers. The two sides of a partition can exceed the
 /// quota together.
@@ -19,8 +20,9 @@ const QUOTAS: usize = 4;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Table {
     entries: BTreeMap<Key, Entry>,
-    /// The keys by their ids in the comparison. Two keys with one hash are one item there.
-    ids: BTreeSet<(NodeId, Key)>,
+    /// The keys by their positions in the comparison, which is the order in which a joiner is served.
+    /// Two keys with one hash are one item there.
+    ids: BTreeSet<(u64, Key)>,
     /// The keys whose value ends, or that are forgotten, by the time at which that happens.
     times: BTreeSet<(Time, Key)>,
     /// The keys without a value.
@@ -73,7 +75,8 @@ impl Table {
 
     /// The entries that are one item of the comparison.
     pub(super) fn of_id(&self, id: NodeId) -> impl Iterator<Item = (&Key, &Entry)> {
-        let keys = self.ids.range((id, Key::from(""))..).take_while(move |(of, _)| *of == id);
+        let at = position(id);
+        let keys = self.ids.range((at, Key::from(""))..).take_while(move |(of, _)| *of == at);
         keys.filter_map(|(_, key)| self.entries.get_key_value(key))
     }
 
@@ -97,7 +100,7 @@ impl Table {
     /// Replaces the entry of a key.
     pub(super) fn set(&mut self, key: &Key, entry: Entry) {
         self.remove(key);
-        self.ids.insert((id_of(key), key.clone()));
+        self.ids.insert((position(id_of(key)), key.clone()));
         self.list(key, &entry);
         self.entries.insert(key.clone(), entry);
     }
@@ -117,7 +120,7 @@ impl Table {
         self.bytes -= entry.bytes(key);
         self.times.remove(&(entry.until, key.clone()));
         self.remembered.remove(key, &entry);
-        self.ids.remove(&(id_of(key), key.clone()));
+        self.ids.remove(&(position(id_of(key)), key.clone()));
         Some(entry)
     }
 

@@ -58,14 +58,15 @@ impl Comparison {
     }
 
     /// Shows `look` the table as if no item had changed lately: each takes part as it is `now` (rule D12).
+    /// `look` also gets the items that have changed.
     pub(crate) fn with_recent<R>(
         &mut self,
         now: impl Fn(NodeId) -> Option<u64>,
-        look: impl FnOnce(&Tree) -> R,
+        look: impl FnOnce(&Tree, &Debounce) -> R,
     ) -> R {
         let quiet: Vec<_> = self.busy.iter().map(|(id, _)| (id, self.tree.leaf(id))).collect();
         quiet.iter().for_each(|(id, _)| self.tree.set(*id, now(*id)));
-        let seen = look(&self.tree);
+        let seen = look(&self.tree, &self.busy);
         quiet.into_iter().for_each(|(id, fingerprint)| self.tree.set(id, fingerprint));
         seen
     }

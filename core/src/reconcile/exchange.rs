@@ -172,6 +172,10 @@ impl Exchange {
         tree.read_ahead(items.ranges().flat_map(|listed| listed.iter()).map(|(id, _)| id));
         let (mut give, mut want, mut listed) =
             (Vec::with_capacity(IDS), Vec::with_capacity(IDS), Listed::new());
+        // The ranges in which the sender has no item, each with the part of `give` that precedes it. They can
+        // be far larger than a response, so their ids are read only on demand.
+        let mut missing = Vec::new();
+        let mut given = 0;
         let mut entries = items.ranges().peekable();
         while let Some(first) = entries.next() {
             listed.clear();
@@ -179,14 +183,24 @@ impl Exchange {
             while let Some(more) = entries.next_if(|next| next.range == first.range) {
                 listed.extend(more.iter());
             }
-            tree.differences(first.range, &mut listed, &mut give, &mut want);
+            if listed.is_empty() {
+                missing.push((given..give.len(), first.range));
+                given = give.len();
+            } else {
+                tree.differences(first.range, &mut listed, &mut give, &mut want);
+            }
         }
+
         let ids: Vec<u8> = want.iter().flat_map(|id| id.0.to_le_bytes()).collect();
         for part in ids.chunks((cx.config.payload_max() - wire::RECONCILE_BYTES) / 8 * 8) {
             self.send(from, part, WANTS, cx);
         }
+
         tree.read_ahead(give.iter().copied());
-        self.serve(table, from, &give, items.credit, cx);
+        let ids = missing.into_iter().flat_map(|(before, range)| {
+            give[before].iter().copied().chain(tree.items(range).map(|(id, _)| id))
+        });
+        self.serve(table, from, ids.chain(give[given..].iter().copied()), items.credit, cx);
     }
 
     fn on_want(
@@ -199,12 +213,19 @@ impl Exchange {
     ) {
         let wanted: Vec<NodeId> = want.ids().collect();
         tree.read_ahead(wanted.iter().copied());
-        self.serve(table, from, &wanted, want.credit, cx);
+        self.serve(table, from, wanted.into_iter(), want.credit, cx);
     }
 
-    fn serve(&mut self, table: &impl Table, to: Partner, ids: &[NodeId], granted: u32, cx: &mut Ctx<'_>) {
+    fn serve(
+        &mut self,
+        table: &impl Table,
+        to: Partner,
+        ids: impl Iterator<Item = NodeId>,
+        granted: u32,
+        cx: &mut Ctx<'_>,
+    ) {
         let mut credit = self.open_credit(to.id, granted, cx);
-        self.send_items(table, to, ids.iter().copied(), &mut credit, cx);
+        self.send_items(table, to, ids, &mut credit, cx);
         self.close_credit(to.id, &credit);
     }
 

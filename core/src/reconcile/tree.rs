@@ -10,6 +10,8 @@ use crate::wire::{KeyRange, WAYS};
 
 /// A part that has at most this many of our items is listed rather than divided.
 pub(super) const LIST_MAX: usize = 8;
+/// A [`Tree`] that reaches this many items starts to keep the sums of its ranges.
+const SUMS_FROM: usize = 1_024;
 
 /// The fingerprints of the items of a table. Ids are placed on a line of 64-bit positions, and the fingerprint of a range is the sum
 /// of those of its items.
@@ -93,14 +95,33 @@ pub(crate) struct Part {
     pub(crate) count: usize,
 }
 
+impl Part {
+    /// Replaces the fingerprint of one item. `None` stands for an absent item.
+    fn replace(&mut self, before: Option<u64>, after: Option<u64>) {
+        self.fingerprint =
+            self.fingerprint.wrapping_sub(before.unwrap_or(0)).wrapping_add(after.unwrap_or(0));
+        self.count = self.count + usize::from(after.is_some()) - usize::from(before.is_some());
+    }
+
+    fn sum(parts: &[Self]) -> Self {
+        Self {
+            fingerprint: parts.iter().map(|part| part.fingerprint).fold(0, u64::wrapping_add),
+            count: parts.iter().map(|part| part.count).sum(),
+        }
+    }
+}
+
 /// The fingerprints of a table that has no order of its own for them.
 ///
 /// Only the items, in the order of the line, and the root are stored; the root changes with each item. The fingerprint
 /// of a range is summed when it is needed: that costs time in proportion to the range, and only while tables differ.
+/// A large table also keeps the sums of its longest ranges, because every request of a joiner needs them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tree {
     items: BTreeMap<u64, u64>,
     root: u64,
+    /// The sums of the 256 ranges of depth 2. Empty until the table has had [`SUMS_FROM`] items.
+    sums: Vec<Part>,
 }
 
 /// The answer to a range that differs.
@@ -149,7 +170,18 @@ impl Tree {
             None => self.items.remove(&position),
         };
         self.root = self.root.wrapping_sub(before.unwrap_or(0)).wrapping_add(fingerprint.unwrap_or(0));
+
+        if let Some(sum) = self.sums.get_mut(sum_index(position)) {
+            sum.replace(before, fingerprint);
+        } else if self.items.len() >= SUMS_FROM {
+            self.sums = (0..).take(WAYS).flat_map(|way| self.sum_parts(KeyRange::ROOT.child(way))).collect();
+        }
     }
+}
+
+/// Returns the index of the range of depth 2 that contains a position.
+fn sum_index(position: u64) -> usize {
+    position.to_be_bytes()[0].into()
 }
 
 impl Fingerprints for Tree {
@@ -164,6 +196,16 @@ impl Fingerprints for Tree {
     fn items(&self, range: KeyRange) -> impl Iterator<Item = (NodeId, u64)> {
         let items = self.items.range(range.first()..=range.last());
         items.map(|(position, fingerprint)| (id_at(*position), *fingerprint))
+    }
+
+    fn parts(&self, range: KeyRange) -> [Part; WAYS] {
+        if self.sums.is_empty() || range.depth() > 1 {
+            return self.sum_parts(range);
+        }
+
+        let sums = &self.sums[sum_index(range.first())..=sum_index(range.last())];
+        let width = sums.len() / WAYS;
+        core::array::from_fn(|way| Part::sum(&sums[way * width..][..width]))
     }
 }
 
@@ -181,4 +223,23 @@ pub(crate) const fn id_at(position: u64) -> NodeId {
     let id = (position ^ position >> 31 ^ position >> 62).wrapping_mul(0x3196_42b2_d24d_8ec3);
     let id = (id ^ id >> 27 ^ id >> 54).wrapping_mul(0x96de_1b17_3f11_9089);
     NodeId(id ^ id >> 30 ^ id >> 60)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_tree_sums_its_longest_ranges_without_reading_an_item() {
+        let mut tree = Tree::new();
+        for id in 0..3 * SUMS_FROM as u64 {
+            tree.set(NodeId(id), Some(u64::MAX - id));
+            tree.set(NodeId(id / 2), (id % 3 == 1).then_some(id));
+        }
+
+        let without_items = Tree { items: BTreeMap::new(), ..tree.clone() };
+        for range in (0..16).map(|way| KeyRange::ROOT.child(way)).chain([KeyRange::ROOT]) {
+            assert_eq!(without_items.parts(range), tree.sum_parts(range));
+        }
+    }
 }

@@ -1,0 +1,91 @@
+//! Collects the entries that one message of an exchange requests, up to the limit of a response.
+
+use alloc::vec::Vec;
+use core::cell::{Cell, RefCell};
+
+use super::entry::{Entry, State};
+use super::send::SERVED_BYTES;
+use super::table::Table;
+use crate::base::id::NodeId;
+use crate::base::key::Key;
+use crate::base::time::Time;
+use crate::link::DatagramWriter;
+use crate::reconcile::{self, ItemFate};
+
+/// The fewest bytes that an encoded entry has besides its key and its value.
+const HEADER_BYTES_MIN: usize = 4;
+
+/// A requested entry, with its id in the comparison.
+pub(super) type Requested<'a> = (NodeId, (&'a Key, &'a Entry));
+
+/// The entries to transfer. They do not fit in datagrams and are sent as store payloads.
+pub(super) struct RequestedKeys<'a, F> {
+    table: &'a Table,
+    /// Recent writes do not count towards the limit, so that they cannot starve the other keys.
+    is_recent: F,
+    entries: RefCell<Vec<Requested<'a>>>,
+    /// A lower bound of the encoded size.
+    bytes: Cell<usize>,
+    is_full: Cell<bool>,
+}
+
+impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
+    pub(super) fn new(table: &'a Table, is_recent: F) -> Self {
+        Self { table, is_recent, entries: RefCell::default(), bytes: Cell::new(0), is_full: Cell::new(false) }
+    }
+
+    pub(super) fn into_entries(self) -> Vec<Requested<'a>> {
+        self.entries.into_inner()
+    }
+
+    fn push(&self, id: NodeId) -> ItemFate {
+        if self.is_full.get() {
+            return ItemFate::TooLong;
+        }
+
+        for (key, entry) in self.table.of_id(id) {
+            self.entries.borrow_mut().push((id, (key, entry)));
+            if !(self.is_recent)(id) {
+                // One entry beyond the limit is collected, so that the response announces more.
+                self.is_full.set(self.bytes.get() >= SERVED_BYTES);
+                let value = if let State::Value(value) = &entry.state { value.len() } else { 0 };
+                self.bytes.set(self.bytes.get() + HEADER_BYTES_MIN + key.as_bytes().len() + value);
+            }
+        }
+        ItemFate::Empty
+    }
+}
+
+impl<F: Fn(NodeId) -> bool> reconcile::Table for RequestedKeys<'_, F> {
+    fn push_item(&self, id: NodeId, _: Time, _: &mut DatagramWriter<'_>) -> ItemFate {
+        self.push(id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::send::pack;
+    use super::super::table::id_of;
+    use super::*;
+    use crate::wire::{KvEntries, KvPurpose};
+
+    #[test]
+    fn collecting_stops_at_the_limit_and_the_response_announces_more() {
+        let mut table = Table::default();
+        for number in 0..100 {
+            table.set(
+                &Key::from(format!("k{number}").as_str()),
+                Entry::put(1, &[0; SERVED_BYTES / 32], Time::MAX),
+            );
+        }
+
+        let requested = RequestedKeys::new(&table, |_| false);
+        let accepted = table.range("").take_while(|(key, _)| requested.push(id_of(key)) != ItemFate::TooLong);
+        assert_eq!(accepted.count(), 33);
+
+        let entries = requested.into_entries().into_iter().map(|(_, entry)| entry);
+        let mut payloads = pack(entries, KvPurpose::Repair { has_more: false }, Time::ZERO);
+        let last = payloads.pop().expect("entries were collected").finish();
+        assert_eq!(KvEntries::read(&last).map(|it| it.purpose), Ok(KvPurpose::Repair { has_more: true }));
+    }
+}
