@@ -12,7 +12,7 @@
 
 mod marks;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -60,6 +60,8 @@ pub(super) struct Repairs {
     greeted: usize,
     /// How many are to be asked.
     greets: usize,
+    /// The times of the last [`Rounds::rounds`] rounds, oldest first.
+    last_rounds: VecDeque<Time>,
 }
 
 /// Whom to ask for the missing messages of an epoch, and when.
@@ -156,7 +158,13 @@ fn fanout(rounds: &Rounds, others: usize) -> usize {
 
 impl Repairs {
     pub(super) fn new() -> Self {
-        Self { wanted: BTreeMap::new(), marks: Comparison::new(MARKS), greeted: 0, greets: GREETED }
+        Self {
+            wanted: BTreeMap::new(),
+            marks: Comparison::new(MARKS),
+            greeted: 0,
+            greets: GREETED,
+            last_rounds: VecDeque::new(),
+        }
     }
 
     /// Starts the repair when the node starts or rejoins.
@@ -458,19 +466,28 @@ impl Repairs {
     }
 
     /// States to some random members what was received lately, or asks them for what they have.
-    pub(super) fn on_round(&self, tools: &mut BroadcastCtx<'_, '_>) {
+    pub(super) fn on_round(&mut self, tools: &mut BroadcastCtx<'_, '_>) {
         let (rounds, purpose) = match tools.settings().repair {
             Repair::None => return,
             Repair::Tell(rounds) => (rounds, Purpose::Tell),
             Repair::Ask(rounds) => (rounds, Purpose::Ask),
         };
-        let states = self.recent(rounds.period * u32::from(rounds.rounds), purpose, tools);
+        let within = self.count_round(rounds.rounds, tools.cx.now);
+        let states = self.recent(within, purpose, tools);
         if purpose == Purpose::Ask || !states.is_empty() {
             let mut chosen = Vec::new();
             tools.peers.choose(fanout(&rounds, tools.peers.others()), tools.rng, &mut chosen, |_| true);
             chosen.into_iter().for_each(|to| send_states(to, purpose, &states, tools));
         }
         self.arm_round(tools);
+    }
+
+    /// Notes a round, and returns the greatest age of a message that has been in fewer than `rounds` digests.
+    /// A multiple of the period would be off by a round for some messages, because the period has jitter.
+    fn count_round(&mut self, rounds: u8, now: Time) -> Duration {
+        self.last_rounds.push_back(now);
+        let oldest = if self.last_rounds.len() > rounds.into() { self.last_rounds.pop_front() } else { None };
+        oldest.map_or(Duration::MAX, |oldest| now.since(oldest))
     }
 
     fn arm_round(&self, tools: &mut BroadcastCtx<'_, '_>) {

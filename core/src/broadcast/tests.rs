@@ -1,6 +1,7 @@
 //! Broadcast among a few nodes on a network without loss, and with single faults.
 
 mod polls;
+mod rounds;
 
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The time, hops, bytes and redundancy of a broadcast, beside the goals of the design.
 //!
 //! A *round* of a push is a hop: each relay sends at once and all links of that row take the same 5 ms, so that hops
-//! correspond to the rounds of the synchronous model, in which each member that has the message sends it to three others. A
+//! correspond to the rounds of the synchronous model, in which each member pushes once, to three others. A
 //! *repair round* is the period of the digests of the preset, and a tenth of it.
 
 use core::fmt::Write as _;
@@ -227,8 +227,9 @@ fn large_push(options: &Options, members: u32) -> Vec<Row> {
     bar.set_message(format!("broadcast, push: messages to {members} members"));
     let outcome = spread::talk(&mut sim, &talk(0, 20, false), options.seed, false);
     bar.finish_and_clear();
-    // The simulated rounds of the synchronous model until all members have the message, with a fan-out of 3.
-    let model = [(1_000, 8.16), (10_000, 10.53)].iter().find(|(size, _)| *size == members);
+    // The mean depth in a simulation of the synchronous model, in which each member pushes once, with a
+    // fan-out of 3. That leaves 6 % of the members to the repair.
+    let model = [(1_000, 10.5), (10_000, 14.0)].iter().find(|(size, _)| *size == members);
     let goal = model.map_or("-".to_owned(), |(_, rounds)| format!("hops <= {rounds} + 1 rounds"));
     let met = model.map(|(_, rounds)| outcome.hops().0 <= rounds + 1.0 && outcome.missed() == 0);
     vec![row("push_ack, links of 5 ms", members, &outcome, false, &goal, met)]

@@ -1,0 +1,18 @@
+//! The gossip rounds of the repair.
+
+use super::lan;
+use crate::config::BroadcastConfig;
+use crate::wire::Kind;
+
+#[test]
+fn each_member_sends_one_digest_per_configured_round_despite_jitter() {
+    let mut lan = lan(2, BroadcastConfig::bimodal());
+    for _ in 0..5 {
+        lan.run(3_000);
+        lan.kinds.clear();
+
+        lan.say(1, "news");
+        lan.run(1_500);
+        assert_eq!(lan.kinds[&Kind::States], 2 * 10);
+    }
+}
