@@ -277,6 +277,7 @@ impl RequestHandler {
         let mut concerns = self.bruit.read(warnings::of);
         let now = self.bruit.clock().now();
         concerns.extend(self.bruit.read(|node| warnings::replication(node, now)));
+        concerns.extend(self.bruit.read(|node| warnings::congestion(node, now)));
         concerns.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
         concerns.extend(self.recent.troubles());
         concerns.extend(self.recent.write_failure().filter(|_| !self.bruit.unwritten_slots().is_empty()));

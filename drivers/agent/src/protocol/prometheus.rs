@@ -1,5 +1,6 @@
 //! The text format of Prometheus, version 0.0.4. Names of counters end in `_total`, and label values are escaped.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use crate::protocol::{NumberView, StatsView};
@@ -35,12 +36,14 @@ pub(crate) fn render(stats: &StatsView, whose: Labels) -> String {
     }
     let version = env!("CARGO_PKG_VERSION");
     push("info", "gauge", "Identity of this member.", &[(format!("{member},version=\"{version}\""), 1)]);
+
     let separator = if labels.is_empty() { "" } else { "," };
-    let mut kinds: Vec<&str> = stats.concerns.iter().map(|concern| concern.kind.as_str()).collect();
-    kinds.sort_unstable();
-    kinds.dedup();
-    let concerns: Vec<_> =
-        kinds.iter().map(|kind| (format!("{labels}{separator}kind=\"{}\"", escaped(kind)), 1)).collect();
+    let series = |label: &str, values: BTreeSet<&String>| -> Vec<_> {
+        values.iter().map(|value| (format!("{labels}{separator}{label}=\"{}\"", escaped(value)), 1)).collect()
+    };
+    let peers = series("peer", stats.concerns.iter().flat_map(|concern| &concern.peers).collect());
+    push("peer_congested", "gauge", "Peers for which data has been backlogged for at least 5 s.", &peers);
+    let concerns = series("kind", stats.concerns.iter().map(|concern| &concern.kind).collect());
     push("concern", "gauge", "Active health warnings, by kind; `bruit health` shows the details.", &concerns);
     text
 }
@@ -51,8 +54,26 @@ fn escaped(value: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
-    use crate::protocol::warnings::WarningView;
+    use crate::protocol::warnings::{WarningView, congestion_of};
+
+    #[test]
+    fn a_congested_peer_is_named_in_a_label() {
+        let stats = StatsView {
+            name: "web-1".to_owned(),
+            id: "n1".to_owned(),
+            cluster: "docs".to_owned(),
+            counters: Vec::new(),
+            gauges: Vec::new(),
+            concerns: Vec::from_iter(congestion_of(vec![("web-2".to_owned(), Duration::from_secs(5))])),
+        };
+
+        let text = render(&stats, Labels::Scraper);
+        assert!(text.contains("\nbruit_peer_congested{peer=\"web-2\"} 1\n"), "{text}");
+        assert!(text.contains("\nbruit_concern{kind=\"congestion\"} 1\n"), "{text}");
+    }
 
     #[test]
     fn counters_and_gauges_have_the_labels_of_the_member_unless_the_scraper_has_them() {

@@ -1,5 +1,6 @@
 //! Health warnings: conditions that need an operator's attention although the member is healthy.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -14,6 +15,8 @@ use crate::base::label::{harmless, node_label};
 
 /// A clock that is further ahead than this is named.
 const AHEAD: Duration = Duration::from_secs(60);
+/// The most congested peers that the text of a warning names.
+const NAMED_PEERS_MAX: usize = 3;
 
 /// The start of the warning that no majority of `--voters` is alive before the first roster. `bruit status
 /// --check` recognises it, also in the response of an older agent, so it must not change.
@@ -25,11 +28,14 @@ pub(crate) struct WarningView {
     /// What it is about in a word, such as `disk`. Alerts may name it.
     pub(crate) kind: String,
     pub(crate) text: String,
+    /// The names of all congested peers, in a warning of the kind `congestion`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) peers: Vec<String>,
 }
 
 impl WarningView {
     pub(crate) fn new(kind: &str, text: String) -> Self {
-        Self { kind: kind.to_owned(), text }
+        Self { kind: kind.to_owned(), text, peers: Vec::new() }
     }
 }
 
@@ -49,6 +55,26 @@ pub(crate) fn replication(node: &Node, now: Time) -> Option<WarningView> {
          fails; check the network for loss of large datagrams (`mtu`), and `broadcast.rate_bytes_max`"
     );
     Some(WarningView::new("replication", text))
+}
+
+/// The warning that this member has more data for some peers than they can receive.
+pub(crate) fn congestion(node: &Node, now: Time) -> Option<WarningView> {
+    congestion_of(node.congested_peers(now).map(|(id, duration)| (node_label(node, id), duration)).collect())
+}
+
+pub(super) fn congestion_of(mut peers: Vec<(String, Duration)>) -> Option<WarningView> {
+    peers.sort_by_key(|(_, duration)| Reverse(*duration));
+    let longest = span(millis(peers.first()?.1));
+    let peers: Vec<String> = peers.into_iter().map(|(name, _)| name).collect();
+
+    let (named, others) = peers.split_at(peers.len().min(NAMED_PEERS_MAX));
+    let named = named.join(", ");
+    let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let text = format!(
+        "congestion: broadcasts and writes to {named}{others} have been backlogged for {longest}; send less, \
+         or check the link and the receiver's CPU"
+    );
+    Some(WarningView { peers, ..WarningView::new("congestion", text) })
 }
 
 /// What keeps the voters of `--voters` from being those of the cluster.
@@ -107,4 +133,26 @@ pub(crate) fn clock_ahead(node: &Node, id: NodeId) -> Option<String> {
     let ahead = Duration::from_nanos(incarnation.epoch).checked_sub(now).filter(|ahead| *ahead > AHEAD)?;
     let (name, ahead) = (node_label(node, id), span(millis(ahead)));
     Some(format!("clock skew: the wall clock of {name} is {ahead} ahead of this host's; check both clocks"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_names_the_peers_that_have_been_congested_longest() {
+        let peers = (5..10).map(|secs| (format!("web-{secs}"), Duration::from_secs(secs)));
+        let warning = congestion_of(peers.collect()).expect("peers are congested");
+
+        assert!(warning.text.contains("to web-9, web-8, web-7 and 2 more have"), "{}", warning.text);
+        assert_eq!(warning.peers.len(), 5);
+        assert_eq!(congestion_of(Vec::new()), None);
+    }
+
+    #[test]
+    fn other_warnings_have_the_json_of_earlier_releases() {
+        let json = r#"{"kind":"disk","text":"full"}"#;
+        let warning: WarningView = serde_json::from_str(json).expect("`peers` is optional");
+        assert_eq!(serde_json::to_string(&warning).expect("it is plain data"), json);
+    }
 }
