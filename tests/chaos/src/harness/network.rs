@@ -12,6 +12,9 @@ use std::process::{Child, Command, Stdio};
 use super::context::Context;
 use crate::oracle::{AgentId, Links};
 
+/// The queueing discipline of a thin link. Its full queue delays a packet by a quarter of a second.
+const THIN_LINK: &str = "tbf rate 2mbit burst 4000 limit 65536";
+
 #[derive(Debug)]
 struct Namespace(Child);
 
@@ -91,7 +94,7 @@ impl Network {
         namespaces.push(switch);
         let worker_addrs = addrs.iter().map(|addr| SocketAddr::new(addr.ip(), addr.port() + 1)).collect();
         let network = Self { addrs, worker_addrs, namespaces };
-        // Fail early if nft is missing.
+        // Fail early if nft or tc is missing.
         network.apply(context, &Links::default())?;
         Ok(network)
     }
@@ -110,8 +113,28 @@ impl Network {
         command
     }
 
-    /// Replaces the packet filters. Receivers drop the packets, so senders get no error.
+    /// Replaces all network faults.
     pub(super) fn apply(&self, context: &Context, links: &Links) -> io::Result<()> {
+        self.set_filters(context, links)?;
+        self.set_rates(context, links)
+    }
+
+    /// Replaces the rate limits. A queueing discipline limits only what is sent, so both ends need one.
+    fn set_rates(&self, context: &Context, links: &Links) -> io::Result<()> {
+        const TC: [&str; 3] = ["tc", "-batch", "-"];
+        let Some((switch, hosts)) = self.namespaces.split_last() else { return Ok(()) };
+
+        let mut ports = Vec::new();
+        for (agent, host) in context.agent_ids().zip(hosts) {
+            let discipline = if links.thin.contains(&agent) { THIN_LINK } else { "pfifo" };
+            host.run(context, TC, &format!("qdisc replace dev eth0 root {discipline}\n"))?;
+            ports.push(format!("qdisc replace dev port{} root {discipline}\n", agent.0));
+        }
+        switch.run(context, TC, &ports.concat())
+    }
+
+    /// Replaces the packet filters. Receivers drop the packets, so senders get no error.
+    fn set_filters(&self, context: &Context, links: &Links) -> io::Result<()> {
         for (agent, namespace) in context.agent_ids().zip(&self.namespaces) {
             let senders = links.blocked.iter().filter(|&&(_, to)| to == agent);
             let mut rules: Vec<_> =

@@ -21,6 +21,8 @@ const STALL: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 /// More than the default broadcast cache of 4 MiB.
 const FLOOD_BYTES: usize = 4608 * 1024;
+/// The broadcasts that saturate a thin link. The normal load is too light for that.
+const BURST_BYTES: usize = 128 * 1024;
 
 #[derive(Debug)]
 pub(super) struct Runner {
@@ -192,7 +194,12 @@ impl Runner {
 
     fn set_links(&self, links: Links) -> io::Result<()> {
         self.context.record(Event::Changed(Change::Network(links.clone())));
-        self.network.apply(&self.context, &links)
+        self.network.apply(&self.context, &links)?;
+
+        if !links.thin.is_empty() {
+            *lock(&self.context.flood_bytes) = BURST_BYTES;
+        }
+        Ok(())
     }
 
     /// Sends a request to an agent that runs, without delaying the schedule for long.

@@ -24,6 +24,8 @@ pub(super) enum NetworkFault {
     OneWayIn,
     /// Every agent drops this percentage of the packets that it receives.
     Loss(u8),
+    /// The links of this many hosts have a low rate, and a burst of broadcasts saturates them.
+    ThinLinks(usize),
 }
 
 impl NetworkFault {
@@ -38,6 +40,9 @@ impl NetworkFault {
             Self::OneWayOut => [(order[0], order[1])].into(),
             Self::OneWayIn => [(order[1], order[0])].into(),
             Self::Loss(loss_percent) => return Links { loss_percent, ..Links::default() },
+            Self::ThinLinks(hosts) => {
+                return Links { thin: order[..hosts].iter().copied().collect(), ..Links::default() };
+            }
         };
         Links { blocked, ..Links::default() }
     }
@@ -99,7 +104,7 @@ const PROCESS_FAULTS: [Fault; 17] = [
     Fault::RosterChange,
 ];
 
-const NETWORK_FAULTS: [NetworkFault; 7] = [
+const NETWORK_FAULTS: [NetworkFault; 9] = [
     NetworkFault::Partition(1),
     NetworkFault::Partition(2),
     NetworkFault::Bridge,
@@ -107,9 +112,11 @@ const NETWORK_FAULTS: [NetworkFault; 7] = [
     NetworkFault::OneWayOut,
     NetworkFault::OneWayIn,
     NetworkFault::Loss(20),
+    NetworkFault::ThinLinks(1),
+    NetworkFault::ThinLinks(4),
 ];
 
-const STORM_STEPS: usize = 13;
+const STORM_STEPS: usize = 14;
 
 #[derive(Debug)]
 pub(super) struct Schedule {

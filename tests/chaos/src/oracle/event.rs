@@ -35,6 +35,8 @@ pub(crate) struct Links {
     /// The pairs of sender and receiver between which all packets are dropped.
     pub(crate) blocked: BTreeSet<(AgentId, AgentId)>,
     pub(crate) loss_percent: u8,
+    /// The hosts whose link has a low rate in both directions.
+    pub(crate) thin: BTreeSet<AgentId>,
 }
 
 /// One run of a command under a lock, or the work on a shard during one ownership.

@@ -44,7 +44,7 @@ impl History {
     /// Blocks the packets from `from` to each of `to`.
     fn block(self, at: u64, from: AgentId, to: impl IntoIterator<Item = AgentId>) -> Self {
         let blocked = to.into_iter().map(|to| (from, to)).collect();
-        self.change(at, Change::Network(Links { blocked, loss_percent: 0 }))
+        self.change(at, Change::Network(Links { blocked, ..Links::default() }))
     }
 
     fn isolate(self, at: u64, agent: AgentId) -> Self {

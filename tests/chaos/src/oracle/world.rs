@@ -216,8 +216,10 @@ impl World {
     pub(super) fn describe(&self) -> String {
         let blocked: Vec<_> = self.links.blocked.iter().map(|(from, to)| format!("{from}>{to}")).collect();
         let (blocked, loss) = (blocked.join(" "), self.links.loss_percent);
+        let thin = self.links.thin.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         format!(
-            "last fault change at {:.2?}, blocked links [{blocked}], {loss}% loss, disk delay {:?}",
+            "last fault change at {:.2?}, blocked links [{blocked}], thin links [{thin}], {loss}% loss, \
+             disk delay {:?}",
             self.last_change, self.write_time
         )
     }
