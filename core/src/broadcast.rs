@@ -164,7 +164,7 @@ impl<'c> BroadcastCtx<'_, 'c> {
     fn timeout(&mut self, id: NodeId) -> Duration {
         // Before anything was measured, a tenth of the time that a probe waits is above most round trips.
         let usual = || self.peers.timeout().unwrap_or_else(|| self.cx.config.membership.probe_timeout / 10);
-        self.links.timeout(id, usual)
+        self.links.timeout(id, usual) * self.cx.backoff
     }
 
     /// Sends a message to a member; does nothing if the member is not live, or is hidden.

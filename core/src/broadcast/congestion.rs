@@ -50,7 +50,7 @@ const POLL_MAX: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// A position in the stream to one member.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Position {
     bytes: u64,
     /// The number of complete transmissions. The caller identifies a transmission by this count.
@@ -115,6 +115,8 @@ pub(super) struct Path {
     losses: u32,
     /// The number of markers without new data since the last echo.
     polls: u8,
+    /// Whether the next data gets a marker, to measure the round trip.
+    needs_sample: bool,
     /// The time of the last echo, or at which an idle path began to wait for one.
     progress_at: Time,
     sent_at: Time,
@@ -141,6 +143,11 @@ impl Path {
 
     pub(super) const fn is_full(&self) -> bool {
         self.in_flight() > 0 && self.in_flight() >= self.window
+    }
+
+    /// Whether a marker is in flight whose echo would acknowledge anything.
+    fn awaits_echo(&self) -> bool {
+        self.markers.back().is_some_and(|last| last.position > self.passed)
     }
 
     /// Whether a datagram with payloads may be sent.
@@ -170,7 +177,7 @@ impl Path {
 
     /// Returns for how long an echo has been missing.
     pub(super) fn silence(&self, now: Time) -> Duration {
-        if self.markers.is_empty() { Duration::ZERO } else { now.since(self.progress_at) }
+        if self.awaits_echo() { now.since(self.progress_at) } else { Duration::ZERO }
     }
 
     pub(super) fn is_unreachable(&self, now: Time) -> bool {
@@ -184,7 +191,7 @@ impl Path {
 
     /// Returns when a marker may be sent without new data. The interval doubles until an echo arrives.
     pub(super) fn poll_at(&self) -> Time {
-        let Some(last) = self.markers.back().filter(|last| last.position == self.sent) else {
+        let Some(last) = self.markers.back().filter(|_| self.awaits_echo()) else {
             return Time::ZERO;
         };
 
@@ -221,15 +228,13 @@ impl Path {
     /// Whether a marker must follow the data that was sent.
     pub(super) fn needs_marker(&self) -> bool {
         let unmarked = self.sent.bytes - self.marked;
-        unmarked > 0 && (self.is_full() || unmarked >= SEGMENT.max(self.window / MARKERS_PER_WINDOW))
+        let spacing = (self.window / MARKERS_PER_WINDOW).max((self.window / 2).min(2 * SEGMENT));
+        unmarked > 0 && (unmarked >= spacing || self.needs_sample)
     }
 
     pub(super) fn on_marker(&mut self, tag: u32, now: Time) {
-        if self
-            .markers
-            .back()
-            .is_none_or(|last| last.sent < self.progress_at && self.marked == self.passed.bytes)
-        {
+        self.needs_sample = false;
+        if !self.awaits_echo() {
             self.progress_at = now;
         }
         if self.marked == self.sent.bytes {
@@ -310,6 +315,9 @@ impl Path {
 
     /// Handles a loss that the caller has detected. Markers are sparse in a large window, and can miss it.
     pub(super) fn on_lost(&mut self, transmission: u64) {
+        // The caller's timeout may be outdated, and a retransmission cannot measure it (Karn's rule).
+        self.needs_sample = !self.awaits_echo();
+
         if self.has_passed(transmission) && transmission > self.recovery.transmissions {
             self.reduce(self.sent, WINDOW_INITIAL);
         }

@@ -420,6 +420,7 @@ impl Relay {
     fn count(&mut self, child: &Child, tally: AckCount, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(task) = self.tasks.get_mut(child.task) else { return };
         task.open -= 1;
+        task.others_took = task.others_took.max(tools.cx.now.since(child.sent));
         task.prompt -= u32::from(!child.late);
         task.tally.add(&tally);
         let (prompt, open) = (task.prompt, task.open);

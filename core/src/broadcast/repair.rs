@@ -73,8 +73,9 @@ struct Wanted {
     /// The member that was asked, and how many messages it was asked for that have not come.
     asked: Option<NodeId>,
     expected: u64,
-    /// Until this time the relay is expected to deliver the missing messages, so a new source changes nothing.
-    expected_until: Time,
+    /// The highest number that the relay has brought recently, and until when it is expected to bring more.
+    relayed: u64,
+    relayed_until: Time,
     /// The number of requests since something came.
     tries: u8,
     poll: Option<Poll>,
@@ -104,7 +105,7 @@ impl Wanted {
             self.sources.push(id);
         }
         if self.asked.is_none() {
-            self.due = self.due.min(due.max(self.expected_until));
+            self.due = self.due.min(due);
             tools.arm_by(Timer::Request, due);
         }
     }
@@ -235,21 +236,19 @@ impl Repairs {
         tools: &BroadcastCtx<'_, '_>,
     ) {
         let Some(wanted) = self.wanted.get_mut(&(id.origin, id.epoch)) else { return };
-        let first_missing = tools.log.get(id.origin, id.epoch).and_then(|known| known.seen.missing().first());
-        let is_on_its_way = match task {
-            ForwardTask::Keep { age } => age > 0 && wanted.asked == Some(from),
-            ForwardTask::Relay { .. } => first_missing == Some(id.seq),
-            ForwardTask::Push { .. } | ForwardTask::Collect => false,
-        };
-
-        if is_on_its_way {
-            let expected_until = tools.cx.now + answer_time(tools);
-            wanted.due = wanted.due.max(expected_until);
-            wanted.expected_until = expected_until;
-        }
-        if !is_on_its_way || matches!(task, ForwardTask::Keep { .. }) {
-            // A gap, or the end of a response, calls for the next request immediately.
-            wanted.expected_until = Time::ZERO;
+        let now = tools.cx.now;
+        match task {
+            ForwardTask::Keep { age } if age > 0 && wanted.asked == Some(from) => {
+                wanted.due = wanted.due.max(now + answer_time(tools));
+            }
+            ForwardTask::Relay { .. } if id.seq >= wanted.relayed => {
+                wanted.relayed = id.seq;
+                wanted.relayed_until = now + answer_time(tools) * 2;
+            }
+            ForwardTask::Keep { .. }
+            | ForwardTask::Relay { .. }
+            | ForwardTask::Push { .. }
+            | ForwardTask::Collect => {}
         }
     }
 
@@ -296,6 +295,15 @@ impl Repairs {
             wanted.due = now + (settings.request_delay - age);
             return None;
         }
+
+        // The relay sends in order, so the messages after its latest one are still queued (rule C17).
+        let end = if now < wanted.relayed_until { wanted.relayed } else { u64::MAX };
+        if first >= end {
+            wanted.due = wanted.relayed_until;
+            wanted.asked = None;
+            return None;
+        }
+
         let polls = age >= settings.lost_after;
         let ranges: Vec<(u64, u64)> = if polls {
             if !self.poll(origin, epoch, tools) {
@@ -303,7 +311,11 @@ impl Repairs {
             }
             self.wanted.get(&(origin, epoch))?.poll.as_ref()?.unheld.as_slice().to_vec()
         } else {
-            tools.log.missing_for(origin, epoch, settings.request_delay, now).collect()
+            let missing = tools.log.missing_for(origin, epoch, settings.request_delay, now);
+            missing
+                .filter(|(first, _)| *first < end)
+                .map(|(first, last)| (first, last.min(end - 1)))
+                .collect()
         };
         let wanted = self.wanted.get_mut(&(origin, epoch))?;
         wanted.sources.retain(|source| tools.peers.receiver(*source).is_some());

@@ -732,7 +732,7 @@ fn a_member_that_sleeps_in_a_flood_is_spared_most_repetitions() {
 
 #[test]
 fn more_answers_than_a_message_can_count_are_sent_in_several() {
-    let (mut queue, mut cache) = (Queue::new(NodeId(1), &BroadcastConfig::relay()), Cache::default());
+    let (mut queue, mut cache) = (Queue::new(NodeId(1), &[], &BroadcastConfig::relay()), Cache::default());
     (0..4_000).for_each(|tag| {
         queue.answer(NodeId(2), tag, Progress::Done(AckCount::missing(NodeId(3))), Time::ZERO)
     });

@@ -61,7 +61,10 @@ impl Outgoing {
 
 /// Returns the time after which a vote is probably lost.
 fn response_timeout(peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
-    peers.timeout().unwrap_or(cx.config.membership.probe_timeout) * 2
+    let probe_timeout = cx.config.membership.probe_timeout;
+
+    // Late acks do not enter the measured round trip, but they raise the backoff (rule B27).
+    (peers.timeout().unwrap_or(probe_timeout) * 2).max(probe_timeout * (cx.backoff - 1) / 2)
 }
 
 impl Election {

@@ -158,12 +158,11 @@ impl Kv {
             self.question.pause = cx.config.membership.reconcile_interval;
             // A series of repairs ends, but new writes may not, so they must not postpone the request.
             let arm = if purpose == KvPurpose::Fresh { Deadlines::arm_by } else { Deadlines::arm };
-            arm(
-                &mut self.deadlines,
-                Timer::Ask,
-                cx.now + cx.config.membership.reconcile_interval / 4,
-                cx.now,
-            );
+
+            // Only the last payload of a response announces more, and the link is idle until the next request.
+            let is_last = purpose == KvPurpose::Repair { has_more: true };
+            let pause = cx.config.membership.reconcile_interval / if is_last { 64 } else { 4 };
+            arm(&mut self.deadlines, Timer::Ask, cx.now + pause, cx.now);
         }
     }
 

@@ -17,7 +17,7 @@ use crate::membership::Peers;
 
 /// The number of unanswered datagrams while the leader responds slowly, and while it responds promptly.
 const WINDOW_SLOW: usize = 2;
-const WINDOW_PROMPT: usize = 6;
+const WINDOW_PROMPT: usize = 4;
 const PROMPT: Duration = Duration::from_millis(20);
 
 /// A member with many locks may have one datagram in flight for each this many.
@@ -51,8 +51,9 @@ impl Pacer {
         }
     }
 
-    fn window(&self, locks: usize) -> usize {
-        let minimum = if self.round_trip < PROMPT { WINDOW_PROMPT } else { WINDOW_SLOW };
+    fn window(&self, locks: usize, now: Time) -> usize {
+        let has_timed_out = self.in_flight.front().is_some_and(|oldest| oldest.lost_at <= now);
+        let minimum = if self.round_trip < PROMPT && !has_timed_out { WINDOW_PROMPT } else { WINDOW_SLOW };
         minimum.max(locks / LOCKS_PER_DATAGRAM)
     }
 
@@ -102,7 +103,7 @@ impl Locks {
     }
 
     pub(super) fn send_queued(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let window = self.pacer.window(self.own.len());
+        let window = self.pacer.window(self.own.len(), cx.now);
         while let Some(queue) = self.pacer.next_queue() {
             if let Some(until) = self.pacer.blocked_until(window, cx.now) {
                 return self.deadlines.arm(Timer::Pace, until, cx.now);

@@ -63,9 +63,11 @@ impl Peers<'_> {
             return;
         }
 
+        // While acks arrive late, the response is probably late too, and more copies would delay it (rule B27).
+        let is_spared = attempt == Attempt::Retry && cx.backoff > 1 && rng.below(cx.backoff as usize) > 0;
         let forwarders = match attempt {
-            Attempt::First => self.bridge_to(to.id).into_iter().collect(),
-            Attempt::Retry => self.retry_forwarders(to.id, rng),
+            Attempt::Retry if !is_spared => self.retry_forwarders(to.id, rng),
+            Attempt::First | Attempt::Retry => self.bridge_to(to.id).into_iter().collect(),
         };
         for id in forwarders {
             if let Some(addr) = self.receiver(id) {

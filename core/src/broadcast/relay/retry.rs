@@ -18,6 +18,8 @@ const SPLIT_AFTER: u8 = 3;
 /// The number of status requests after which an unfinished part is split again, if its delegate has the
 /// message.
 const SPLIT_HELD_AFTER: u8 = 6;
+/// A member is slow if it takes this many times as long as the others.
+const STRAGGLER_FACTOR: u32 = 8;
 
 impl Relay {
     pub(super) fn on_late(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) {
@@ -42,10 +44,13 @@ impl Relay {
         let waited = now.since(child.sent);
         let is_silent = silence >= timeout * SPLIT_AFTER.into();
         let has_reached_others = task.open < task.parts;
-        let is_straggler = child.late || task.has_only_stragglers() || is_silent && has_reached_others;
+
+        // If the local link is the bottleneck, every path waits and one of them is always last.
+        let is_outlier = task.has_only_stragglers() && waited >= task.others_took * STRAGGLER_FACTOR;
+        let is_straggler = child.late || is_outlier || is_silent && has_reached_others;
 
         // The backlog of a slow member is bounded. Repair delivers the rest at that member's pace.
-        let limit = if self.len() >= OPEN_MAX {
+        let limit = if self.len() >= OPEN_MAX * 3 / 4 {
             AWAITED_FOR
         } else if task.giver.is_none() {
             AWAITED_MAX
@@ -63,6 +68,7 @@ impl Relay {
         if is_silent {
             tools.queue.suspend_batching(child.to, now);
         } else {
+            // A flood must not evict the message from the cache while the member is catching up.
             self.window.prolong(offset, now);
         }
 
@@ -86,7 +92,8 @@ impl Relay {
             self.split_around(tag, tools);
         }
 
-        if tools.peers.is_heard_since(to, now - AWAITED_FOR) && self.window.prolong(offset, now) {
+        let is_catching_up = tools.peers.is_heard_since(to, now - AWAITED_FOR);
+        if is_catching_up && self.window.prolong(offset, now) {
             // It keeps attempts for a retransmission, and for the fragments that it requests then.
             self.children.update(tag, |child| child.sends = sends.min(TRIES - 2));
         } else if sends >= TRIES || tools.links.is_silent(to) {

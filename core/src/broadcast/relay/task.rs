@@ -1,5 +1,7 @@
 //! The state of one forward task.
 
+use core::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::Key;
@@ -20,6 +22,8 @@ pub(super) struct Task {
     pub(super) prompt: u32,
     /// The number of children that it has had.
     pub(super) parts: u32,
+    /// The longest time that a completed child has taken.
+    pub(super) others_took: Duration,
     /// Whether the message must be durable here before the task can end.
     pub(super) awaits_disk: bool,
     pub(super) ended: bool,
@@ -46,6 +50,7 @@ impl Task {
             open: 0,
             prompt: 0,
             parts: 0,
+            others_took: Duration::ZERO,
             awaits_disk: false,
             ended: false,
             asked: false,
