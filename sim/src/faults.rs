@@ -41,6 +41,7 @@ use crate::base::Index;
 use crate::kernel::{Memory, Op, Release, Sim, Violation};
 use crate::network::{Delay, Link, NETWORKS_MAX, NetworkConfig};
 use crate::process::host::INBOX_BYTES;
+use crate::process::resources::QUEUE_BYTES;
 use crate::process::{Epochs, Process};
 
 pub use generator::Generator;
@@ -197,6 +198,8 @@ impl Act {
             Op::AwaitLeader { then, .. } if then.leader_fault_duration().is_none() => {
                 Err("`then` must be `leader`, `pause-leader`, `hand-over`, or `crash-loop` without `node`")
             }
+            Op::LinkRate { kbit: 1.., queue_bytes: 0, .. } => Err("`queue_bytes` must be at least 1"),
+            Op::EventCost { cost, .. } if *cost > Op::EVENT_COST_MAX => Err("`cost` must be at most 1s"),
             Op::Every { period, .. } if *period < Op::PERIOD_MIN => Err("`period` must be at least 1ms"),
             Op::Every { ops, .. } if ops.is_empty() => Err("`do` must contain an operation"),
             Op::Every { ops, .. } if !ops.iter().all(is_repeatable) => {
@@ -360,6 +363,10 @@ impl Plan {
         ops.extend(
             touched(with_slow_disk).into_iter().map(|node| Op::DiskDelay { node, delay: Duration::ZERO }),
         );
+        for node in touched(limited) {
+            ops.push(Op::LinkRate { node, kbit: 0, queue_bytes: QUEUE_BYTES });
+            ops.push(Op::EventCost { node, cost: Duration::ZERO });
+        }
         let bytes = INBOX_BYTES;
         ops.extend(touched(with_inbox).into_iter().map(|node| Op::Inbox { node, bytes }));
         ops.extend(self.admissions());
@@ -436,6 +443,10 @@ const fn with_disk(op: &Op) -> Option<Index> {
 
 const fn with_slow_disk(op: &Op) -> Option<Index> {
     if let Op::DiskDelay { node, .. } = op { Some(*node) } else { None }
+}
+
+const fn limited(op: &Op) -> Option<Index> {
+    if let Op::LinkRate { node, .. } | Op::EventCost { node, .. } = op { Some(*node) } else { None }
 }
 
 const fn with_inbox(op: &Op) -> Option<Index> {

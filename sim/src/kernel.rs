@@ -19,6 +19,7 @@ mod operator;
 pub(crate) mod payload;
 pub(crate) mod queries;
 mod recorder;
+mod resources;
 mod shards;
 mod sim;
 mod step;

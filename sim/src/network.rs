@@ -262,11 +262,12 @@ impl Network {
         self.verdict(now, from, Some(to), len)
     }
 
-    /// Counts a datagram from which the filter has removed all messages.
-    pub(crate) const fn filtered(&mut self, len: usize) {
+    /// Counts a datagram that is dropped before it leaves its host.
+    pub(crate) const fn drop_at_sender(&mut self, len: usize, reason: DropReason) -> Fate {
         self.counters.sent += 1;
         self.counters.sent_bytes += len as u64;
-        self.counters.count_drop(DropReason::Filtered);
+        self.counters.count_drop(reason);
+        Fate::Dropped(reason)
     }
 
     fn verdict(&mut self, now: Time, from: Index, to: Option<Index>, len: usize) -> Verdict {

@@ -88,6 +88,8 @@ pub fn check<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Test<A> {
         has_config: false,
         voters: 0,
         is_stressed: false,
+        link_kbit: 0,
+        event_cost: Duration::ZERO,
         faults: FAULTS.to_vec(),
         within: Duration::from_secs(60),
         shrinks_for: Duration::from_secs(30),
@@ -113,6 +115,8 @@ pub struct Test<A> {
     has_config: bool,
     voters: u32,
     is_stressed: bool,
+    link_kbit: u32,
+    event_cost: Duration,
     faults: Vec<Kind>,
     within: Duration,
     shrinks_for: Duration,
@@ -132,6 +136,8 @@ impl<A> Clone for Test<A> {
             has_config: self.has_config,
             voters: self.voters,
             is_stressed: self.is_stressed,
+            link_kbit: self.link_kbit,
+            event_cost: self.event_cost,
             faults: self.faults.clone(),
             within: self.within,
             shrinks_for: self.shrinks_for,
@@ -206,6 +212,24 @@ impl<A: App> Test<A> {
     /// locks to expire, and for the other members to mark the paused member down.
     pub const fn stress(mut self) -> Self {
         self.is_stressed = true;
+        self
+    }
+
+    /// Limits the link of each initial member to `kbit` kbit/s, with a queue of 64 KiB, until the faults
+    /// heal. See [`Sim::set_link_rate`](crate::Sim::set_link_rate).
+    pub const fn link_rate(mut self, kbit: u32) -> Self {
+        self.link_kbit = kbit;
+        self
+    }
+
+    /// Makes each input of each initial member take `cost`, until the faults heal. See
+    /// [`Sim::set_event_cost`](crate::Sim::set_event_cost).
+    ///
+    /// # Panics
+    /// Panics if `cost` exceeds one second.
+    pub fn event_cost(mut self, cost: Duration) -> Self {
+        assert!(cost <= crate::kernel::Op::EVENT_COST_MAX, "event cost is {cost:?}, but must be at most 1s");
+        self.event_cost = cost;
         self
     }
 

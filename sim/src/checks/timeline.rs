@@ -103,6 +103,12 @@ pub(crate) fn line(happening: &Happening<'_>, detail: Detail) -> Option<Entry> {
         Happening::DiskDelayed { node, delay } => {
             entry(*node, "disk", format!("has a disk delay of {}", crate::span::print(*delay)))
         }
+        Happening::Limited { node, is_limited: true } => {
+            entry(*node, "limit", "has a thin link or a slow CPU".into())
+        }
+        Happening::Limited { node, is_limited: false } => {
+            entry(*node, "limit", "runs at full speed again".into())
+        }
         Happening::ClockSet { node, clock } => entry(*node, "clock", format!("sets its clock: {clock:?}")),
         Happening::Forged { name, from, to, bytes, .. } if detail >= Detail::Datagrams => {
             entry(*name, "forge", format!("is spoofed from {from}, to {to}: {} bytes", bytes.len()))

@@ -106,6 +106,8 @@ pub(crate) struct World {
     pub(super) voters: VoterHistory,
     /// Any loss at all, whatever the delays.
     lossy: Noise,
+    /// The processes with a link rate or an event cost.
+    limited: BTreeSet<Index>,
     /// The round trip that the bounds assume.
     round_trip: Duration,
 }
@@ -131,6 +133,7 @@ impl World {
             delays: DelayHistory::default(),
             voters: VoterHistory::default(),
             lossy: noise(0),
+            limited: BTreeSet::new(),
             round_trip,
         }
     }
@@ -176,6 +179,15 @@ impl World {
             Happening::Paused { node } | Happening::Resumed { node } => {
                 self.disturb(node, at);
                 self.histories[node.get()].paused = matches!(happening, Happening::Paused { .. });
+            }
+            Happening::Limited { node, is_limited } => {
+                if is_limited {
+                    self.limited.insert(node);
+                } else {
+                    self.limited.remove(&node);
+                }
+                self.disturb(node, at);
+                self.measure(at, nodes);
             }
             Happening::Moved { node, .. } => {
                 self.disturb(node, at);
@@ -322,7 +334,8 @@ impl World {
     /// Evaluates the cuts and the loss after a change of the network.
     fn measure(&mut self, at: Time, nodes: &dyn Nodes) {
         self.changed = at;
-        self.lossy.measure(at, nodes.loss_ppm());
+        // A network with a finite queue is not lossless.
+        self.lossy.measure(at, if self.has_limits() { MILLION } else { nodes.loss_ppm() });
 
         // If every response takes longer than the bounds assume, they hold as little as with total loss.
         let is_slow = nodes.round_trips().0 > self.round_trip;
@@ -460,7 +473,7 @@ impl World {
         let mut since = self.apart(a, b).max(noise.until());
         for node in [a, b] {
             let history = &self.histories[node.get()];
-            if !history.is_active() || history.paused {
+            if !history.is_active() || history.paused || self.limited.contains(&node) {
                 return None;
             }
             since = since.max(history.disturbed.unwrap_or(Time::ZERO));
@@ -489,12 +502,17 @@ impl World {
         self.apart(a, b) != Time::MAX
     }
 
-    /// The time of the latest start, crash, cut, heal, join or leave. `None` while a process is paused or the loss is above
-    /// the declared one. A cut that stays is not a disturbance.
+    /// The time of the latest start, crash, cut, heal, join or leave. `None` while a process is paused or
+    /// limited, or the loss is above the declared one. A cut that stays is not a disturbance.
     pub(crate) fn calm(&self) -> Option<Time> {
         let disturbed =
             self.noisy.until == Some(Time::MAX) || self.histories.iter().any(|history| history.paused);
-        (!disturbed).then_some(self.changed)
+        (!disturbed && !self.has_limits()).then_some(self.changed)
+    }
+
+    /// Returns whether any process has a link rate or an event cost.
+    pub(crate) fn has_limits(&self) -> bool {
+        !self.limited.is_empty()
     }
 
     /// Whether there is no cut, and all processes have addresses at which they reach each other.

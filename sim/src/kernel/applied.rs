@@ -87,13 +87,16 @@ counters! {
     slow_writes
     loop_crashes
     round_trip_rises
+    queue_drops
+    delayed_reads
 }
 
 impl Applied {
-    pub(crate) fn with_network(&self, network: &Network) -> Self {
+    pub(crate) fn with_network(&self, network: &Network, queue_drops: u64) -> Self {
         let counters = network.counters();
         Self {
-            lost: counters.dropped(DropReason::Loss),
+            lost: counters.dropped(DropReason::Loss) - queue_drops,
+            queue_drops,
             duplicated: counters.duplicated,
             reordered: counters.reordered,
             damaged: counters.damaged,

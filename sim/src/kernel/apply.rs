@@ -48,6 +48,8 @@ impl<P: Process> Sim<P> {
             Op::WallClock { node, clock } => self.set_wall_clock(node, clock),
             Op::Disk { node, fails } => self.set_disk_fails(node, fails),
             Op::DiskDelay { node, delay } => self.set_disk_delay_of(node, delay),
+            Op::LinkRate { node, kbit, queue_bytes } => self.set_link_rate(node, kbit, queue_bytes),
+            Op::EventCost { node, cost } => self.set_event_cost(node, cost),
             Op::Inbox { node, bytes } => {
                 self.set_inbox(node, bytes as usize);
                 Ok(())

@@ -230,6 +230,13 @@ pub enum Happening<'a> {
         /// The duration of each write, or zero for the default.
         delay: Duration,
     },
+    /// A process got a link rate or an event cost, or it has neither any more and its queues have drained.
+    Limited {
+        /// The process.
+        node: Index,
+        /// Whether a limit now affects the process.
+        is_limited: bool,
+    },
 }
 
 /// The state that a restarted process retains from its earlier boots.

@@ -362,8 +362,8 @@ impl<P: Process> Sim<P> {
         self.cluster.places[index.get()].host.late_max = by;
     }
 
-    /// Sets the capacity in bytes of the inbox that buffers datagrams while a process is paused. The default
-    /// is 212,992.
+    /// Sets the capacity in bytes of the inbox that buffers datagrams while a process is paused or busy. The
+    /// default is 212,992.
     pub fn set_inbox(&mut self, index: Index, bytes: usize) {
         self.cluster.places[index.get()].host.inbox.set_capacity(bytes);
     }

@@ -146,7 +146,7 @@ pub enum Op {
         /// Whether writes fail.
         fails: bool,
     },
-    /// Sets the capacity of the inbox that buffers datagrams while a process is paused.
+    /// Sets the capacity of the inbox that buffers datagrams while a process is paused or busy.
     Inbox {
         /// The process.
         node: Index,
@@ -617,6 +617,24 @@ pub enum Op {
         #[serde(with = "crate::base::span")]
         up: Duration,
     },
+    /// Limits the link of a process; see [`Sim::set_link_rate`](crate::Sim::set_link_rate).
+    LinkRate {
+        /// The process.
+        node: Index,
+        /// The rate of each direction in kbit/s. Zero lifts the limit.
+        kbit: u32,
+        /// The size of each direction's queue; 65,536 by default.
+        #[serde(default = "queue_bytes")]
+        queue_bytes: u32,
+    },
+    /// Makes a process slow; see [`Sim::set_event_cost`](crate::Sim::set_event_cost).
+    EventCost {
+        /// The process.
+        node: Index,
+        /// The time that each input takes; at most 1 s. Zero lifts the limit.
+        #[serde(with = "crate::base::span")]
+        cost: Duration,
+    },
 }
 
 const fn first_network() -> u8 {
@@ -629,6 +647,10 @@ const fn one() -> u32 {
 
 fn is_right(clock: &WallClock) -> bool {
     *clock == WallClock::Right
+}
+
+const fn queue_bytes() -> u32 {
+    crate::process::resources::QUEUE_BYTES
 }
 
 const fn inbox_bytes() -> u32 {

@@ -208,7 +208,7 @@ impl<P: Process> Sim<P> {
     /// Returns how often each kind of fault had an effect (check CS9).
     #[must_use]
     pub fn applied(&self) -> Applied {
-        self.applied.with_network(&self.cluster.network)
+        self.applied.with_network(&self.cluster.network, self.engine.resources.queue_drops())
     }
 
     /// Calls `f` immediately with a process, its local time and its I/O interface.

@@ -27,7 +27,10 @@ impl<P: Process> Sim<P> {
         self.advance(time);
         match due {
             Due::Wake(index) => self.wake(index)?,
-            Due::Deliver(id) => self.arrive(id)?,
+            Due::Deliver(id) => self.enter_link(id)?,
+            Due::Dequeued(id) => self.arrive(id)?,
+            Due::Read(index) => self.read_inbox(index)?,
+            Due::Drained(index) => self.report_limits(index)?,
             Due::Durable(number) => self.durable(number)?,
             Due::File(number) => self.file_durable(number)?,
             Due::Op(number) => {
@@ -44,11 +47,20 @@ impl<P: Process> Sim<P> {
     }
 
     fn wake(&mut self, index: Index) -> Result<(), Violation> {
+        let busy_until = self.busy_until(index);
         let now = self.cluster.now;
         let host = &mut self.cluster.places[index.get()].host;
         if host.scheduled != now {
             return Ok(());
         }
+
+        // The tick then competes with the next read. The seed breaks that tie, so neither starves.
+        if let Some(idle_at) = busy_until {
+            host.scheduled = idle_at;
+            self.engine.push(idle_at, index, host, Due::Wake(index));
+            return Ok(());
+        }
+
         host.unschedule();
         if host.status != Status::Running {
             return Ok(());
@@ -71,7 +83,7 @@ impl<P: Process> Sim<P> {
         Ok(())
     }
 
-    fn arrive(&mut self, id: DatagramId) -> Result<(), Violation> {
+    pub(super) fn arrive(&mut self, id: DatagramId) -> Result<(), Violation> {
         let now = self.cluster.now;
         let datagram = self.cluster.datagrams.get(id);
         let Some(to) = self.cluster.addresses.owner(datagram.target) else {
@@ -89,7 +101,7 @@ impl<P: Process> Sim<P> {
         }
         let host = &mut self.cluster.places[to.get()].host;
         match host.status {
-            Status::Running => self.deliver(id, to),
+            Status::Running => self.receive(id, to),
             Status::Crashed => self.lose(id, Some(to), DropReason::Crashed),
             Status::Paused if host.inbox.push(id, len) => Ok(()),
             Status::Paused => self.lose(id, Some(to), DropReason::InboxFull),
@@ -208,6 +220,10 @@ impl<P: Process> Sim<P> {
         let Cluster { now, places, network, addresses, datagrams, changes, notes, .. } = cluster;
         let ProcessEntry { process, host } = &mut places[index.get()];
         let process = process.as_mut()?;
+        if let Some(machine) = engine.resources.get(index) {
+            machine.charge_event(*now);
+        }
+
         engine.hash.add(now.as_nanos());
         engine.hash.add(digest ^ u64::from(index.0).rotate_left(32));
         let local = host.clock.local(*now);

@@ -4,6 +4,7 @@ mod disk;
 mod identity;
 mod operator;
 mod purity;
+mod resources;
 mod topology;
 mod transmit;
 

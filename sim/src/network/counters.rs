@@ -16,13 +16,13 @@ pub enum DropReason {
     Filtered,
     /// A partition began while the datagram was in flight.
     CutInFlight,
-    /// The link lost the datagram at random, independently or in a burst.
+    /// The link lost the datagram at random, independently or in a burst, or its queue was full.
     Loss,
     /// No process has the address.
     Unreachable,
     /// The receiver has crashed.
     Crashed,
-    /// The inbox of a paused receiver is full.
+    /// The inbox of a paused or busy receiver is full.
     InboxFull,
 }
 

@@ -10,6 +10,7 @@ use bruit_core::{Answer, MessageId, NodeId, Notice, Outbox, Rejected, Slot, Time
 use super::files::FileWrite;
 use super::host::Host;
 use super::queue::{Due, Queue};
+use super::resources::Resources;
 use crate::base::{Index, TraceHash, mix};
 use crate::network::{Fate, Filter, Port};
 
@@ -26,6 +27,7 @@ pub(crate) struct Engine {
     pub(crate) file_writes: Vec<Option<FileWrite>>,
     /// The time that a write takes until it is durable.
     pub(crate) disk_delay: Duration,
+    pub(crate) resources: Resources,
     pub(crate) outputs: Outputs,
     /// One in so many events of nodes is handled twice, by the node and by a clone; 0 switches this off.
     pub(crate) purity_every: u64,
@@ -147,6 +149,7 @@ impl Engine {
             writes: Writes::default(),
             file_writes: Vec::new(),
             disk_delay: Duration::from_millis(1),
+            resources: Resources::default(),
             outputs: Outputs::default(),
             purity_every: 0,
             impure: false,

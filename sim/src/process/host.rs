@@ -13,7 +13,7 @@ use super::spawn::Join;
 use super::wall::WallClock;
 use super::writer::Writer;
 use crate::base::Random;
-use crate::network::{AddressNumber, DatagramId};
+use crate::network::{AddressNumber, DatagramId, Datagrams};
 
 /// How a simulated operator responds when a node asks whether to admit another member to its view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,7 +185,8 @@ impl Disk {
     }
 }
 
-/// The datagrams that arrive while a process is paused. Like a socket buffer it is bounded; what does not fit is lost.
+/// The datagrams that arrive while a process is paused or busy. Like a socket buffer, it drops what does not
+/// fit.
 #[derive(Clone, Debug)]
 pub(crate) struct Inbox {
     datagrams: VecDeque<DatagramId>,
@@ -215,6 +216,12 @@ impl Inbox {
         self.bytes += len;
         self.datagrams.push_back(datagram);
         true
+    }
+
+    pub(crate) fn pop(&mut self, pool: &Datagrams) -> Option<DatagramId> {
+        let id = self.datagrams.pop_front()?;
+        self.bytes -= pool.get(id).bytes.len();
+        Some(id)
     }
 
     pub(crate) fn drain(&mut self) -> Vec<DatagramId> {

@@ -22,6 +22,12 @@ pub(crate) enum Due {
     Wake(Index),
     /// A datagram arrives at its receiver.
     Deliver(DatagramId),
+    /// A datagram has passed the queue of its receiver's link.
+    Dequeued(DatagramId),
+    /// A busy process may be able to read from its inbox.
+    Read(Index),
+    /// The queues of a process whose limits were lifted may be empty.
+    Drained(Index),
     /// A write becomes durable; the number is that of [`Writes`](super::engine::Writes).
     Durable(u32),
     /// A file of an application becomes durable; the number is that of the write.

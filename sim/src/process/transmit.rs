@@ -3,6 +3,8 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use bruit_core::Time;
+
 use super::engine::Intercepted;
 use super::io::Io;
 use super::queue::Due;
@@ -19,6 +21,8 @@ struct Outgoing<'a> {
     digest: u64,
     /// The source that the receiver sees.
     source: Endpoint,
+    /// The time at which the datagram has left its host.
+    departs: Time,
 }
 
 impl Io<'_> {
@@ -34,7 +38,7 @@ impl Io<'_> {
         let fate = if self.engine.filter.is_some() && port == BRUIT_PORT {
             self.filter(bytes, source, to)
         } else {
-            self.route(Outgoing { port, bytes, digest, source }, to)
+            self.route(Outgoing { port, bytes, digest, source, departs: self.now }, to)
         };
         self.engine.hash.add(digest ^ port.0 as u64);
         self.engine.outputs.record_datagram(to, port, bytes, fate);
@@ -47,16 +51,21 @@ impl Io<'_> {
         match filter.and_then(|filter| filter.apply(self.me, owner, bytes)) {
             Some(left) => {
                 let digest = of_bytes(&left);
-                self.route(Outgoing { port: BRUIT_PORT, digest, bytes: &left, source }, to)
+                self.route(Outgoing { port: BRUIT_PORT, digest, bytes: &left, source, departs: self.now }, to)
             }
-            None => {
-                self.network.filtered(bytes.len());
-                Fate::Dropped(DropReason::Filtered)
-            }
+            None => self.network.drop_at_sender(bytes.len(), DropReason::Filtered),
         }
     }
 
-    fn route(&mut self, datagram: Outgoing<'_>, to: SocketAddr) -> Fate {
+    fn route(&mut self, mut datagram: Outgoing<'_>, to: SocketAddr) -> Fate {
+        if let Some(machine) = self.engine.resources.get(self.me) {
+            let len = datagram.bytes.len();
+            match machine.egress.admit(self.now.max(machine.cpu_idle_at), len) {
+                Some(departs) => datagram.departs = departs,
+                None => return self.network.drop_at_sender(len, DropReason::Loss),
+            }
+        }
+
         if to.ip().is_multicast() {
             return self.send_to_group(datagram);
         }
@@ -101,7 +110,7 @@ impl Io<'_> {
             (Verdict::Carry { .. }, None) => unreachable!("a datagram to an unknown address is not carried"),
             (Verdict::Carry { delay, again, damage }, Some(target)) => {
                 self.carry(datagram, target, delay, again, damage);
-                let arrives = self.now + Duration::from_nanos(delay);
+                let arrives = datagram.departs + Duration::from_nanos(delay);
                 Fate::Carried { arrives, copies: 1 + u8::from(again.is_some()), damaged: damage.is_some() }
             }
         }
@@ -156,7 +165,7 @@ impl Io<'_> {
         delay: u64,
         damage: Option<Damage>,
     ) {
-        let Outgoing { port, bytes, mut digest, source } = outgoing;
+        let Outgoing { port, bytes, mut digest, source, departs } = outgoing;
         let mut buffer = self.datagrams.buffer();
         buffer.extend_from_slice(bytes);
         if let Some(damage) = damage {
@@ -177,7 +186,7 @@ impl Io<'_> {
             bytes: buffer,
         };
         let id = self.datagrams.insert(datagram);
-        let arrives = self.now + Duration::from_nanos(delay);
+        let arrives = departs + Duration::from_nanos(delay);
         self.engine.push(arrives, self.me, self.host, Due::Deliver(id));
     }
 }

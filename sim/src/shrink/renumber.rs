@@ -83,6 +83,8 @@ fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
         | Op::WallClock { node, .. }
         | Op::Disk { node, .. }
         | Op::DiskDelay { node, .. }
+        | Op::LinkRate { node, .. }
+        | Op::EventCost { node, .. }
         | Op::Inbox { node, .. }
         | Op::ClockRate { node, .. }
         | Op::LateTicks { node, .. }

@@ -10,9 +10,10 @@ use bruit_core::{ElectionMode, Node, Time};
 use super::hosted::RESTLESS;
 use super::watch::Healing;
 use super::{App, Hosted, Test};
-use crate::base::{mix, of_bytes, panics};
-use crate::faults::{Plan, app, trial};
-use crate::kernel::{Check, Cluster, Sim, Violation};
+use crate::base::{Index, mix, of_bytes, panics};
+use crate::faults::{Act, Plan, app, trial};
+use crate::kernel::{Check, Cluster, Op, Sim, Violation};
+use crate::process::resources::QUEUE_BYTES;
 use crate::shrink::Failed;
 
 /// How long what is demanded in the end must stay true.
@@ -69,6 +70,17 @@ impl<A: App> Test<A> {
         plan.broadcast = self.config.broadcast.clone();
         if self.is_stressed {
             app::stress(&mut plan, &self.config, self.faults.contains(&crate::faults::Kind::Pauses));
+        }
+
+        for node in (0..plan.nodes).map(Index) {
+            if self.link_kbit > 0 {
+                let op = Op::LinkRate { node, kbit: self.link_kbit, queue_bytes: QUEUE_BYTES };
+                plan.acts.insert(0, Act { at: Duration::ZERO, op });
+            }
+            if !self.event_cost.is_zero() {
+                let op = Op::EventCost { node, cost: self.event_cost };
+                plan.acts.insert(0, Act { at: Duration::ZERO, op });
+            }
         }
         plan
     }

@@ -143,6 +143,8 @@ impl Op {
             Self::DiskDelay { .. } => "disk-delay",
             Self::AwaitLeader { .. } => "await-leader",
             Self::CrashLoop { .. } => "crash-loop",
+            Self::LinkRate { .. } => "link-rate",
+            Self::EventCost { .. } => "event-cost",
         }
     }
 
@@ -161,6 +163,8 @@ impl Op {
             | Self::WallClock { node, .. }
             | Self::Disk { node, .. }
             | Self::DiskDelay { node, .. }
+            | Self::LinkRate { node, .. }
+            | Self::EventCost { node, .. }
             | Self::Inbox { node, .. }
             | Self::ClockRate { node, .. }
             | Self::LateTicks { node, .. }
