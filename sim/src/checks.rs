@@ -50,7 +50,8 @@ use election::{
 use kv::{Durability, KvWatched, LastWrite, Shared, WriteProgress};
 use membership::{
     Accuracy, Agreement, Budget, Completeness, Contact, DuplicateId, GracefulLeave, Incarnations, Joining,
-    Lattice, NoFalseSuspicion, NoHijack, NoResurrection, Order, Reflection, Refutation, Stability, Stopping,
+    Lattice, NoFalseSuspicion, NoHijack, NoResurrection, Order, Recovery, Reflection, Refutation, Stability,
+    Stopping,
 };
 use messages::Messages;
 use quorum::{Lives, MajorityOnly, RosterNotices, Votes};
@@ -73,7 +74,7 @@ type BoxedCheck = Box<dyn for<'a> Check<CheckContext<'a>>>;
 
 /// All checks in the order in which they run. Those of the simulator come first, because an error of the simulator
 /// explains every other violation.
-const TABLE: [Row; 66] = [
+const TABLE: [Row; 67] = [
     ("CS2", "every datagram is accounted for", new::<Conservation>),
     ("CS3", "no datagram arrives too early", new::<Causality>),
     ("CS5", "a stopped process does nothing", new::<Silence>),
@@ -98,6 +99,7 @@ const TABLE: [Row; 66] = [
     ("CM16", "reachable members are not suspected", new::<NoFalseSuspicion>),
     ("CM17", "no traffic amplification", new::<Reflection>),
     ("CM18", "spoofing cannot redirect traffic", new::<NoHijack>),
+    ("CM19", "traffic subsides after an overload", new::<Recovery>),
     ("CB1", "only sent messages are delivered", new::<Integrity>),
     ("CB2", "no message is delivered twice", new::<Once>),
     ("CB3", "gaps are reported and never filled", new::<Gaps>),

@@ -1,4 +1,4 @@
-//! The checks of membership: CM1 to CM18.
+//! The checks of membership: CM1 to CM19.
 
 mod accuracy;
 mod agreement;
@@ -13,6 +13,7 @@ mod lattice;
 mod no_false_suspicion;
 mod no_hijack;
 mod order;
+mod recovery;
 mod reflection;
 mod refutation;
 mod resurrection;
@@ -32,6 +33,7 @@ pub(super) use lattice::Lattice;
 pub(super) use no_false_suspicion::NoFalseSuspicion;
 pub(super) use no_hijack::NoHijack;
 pub(super) use order::Order;
+pub(super) use recovery::Recovery;
 pub(super) use reflection::Reflection;
 pub(super) use refutation::Refutation;
 pub(super) use resurrection::NoResurrection;

@@ -79,7 +79,7 @@ impl Window {
 
 impl Budget {
     /// Whether a datagram is the same as the one before, under another key. All forms of one have one number.
-    fn is_repeated(&mut self, from: Index, bytes: &[u8]) -> bool {
+    pub(super) fn is_repeated(&mut self, from: Index, bytes: &[u8]) -> bool {
         let Ok(Described { header, .. }) = describe(bytes) else { return false };
         let number = (header.boot, header.sequence);
         header.sequence > 0 && self.latest.insert(from, number) == Some(number)
@@ -132,12 +132,34 @@ impl Budget {
         let calm = scene.world.calm().filter(|_| scene.world.is_whole());
         // The estimate does not include broadcasts.
         let calm = calm.map(|calm| (calm + scene.bounds.agreement).max(scene.quiet_from(calm)));
-        let calm = calm.filter(|calm| *calm <= scene.at);
-        let Some(calm) = calm else {
-            self.window = None;
+        if calm.is_none_or(|calm| calm > scene.at) {
+            self.discard_window();
             return Ok(());
-        };
-        let window = self.window.get_or_insert_with(|| Window::new(scene.at.max(calm)));
+        }
+        self.count(from, bytes, scene)
+    }
+
+    pub(super) fn discard_window(&mut self) {
+        self.window = None;
+    }
+
+    /// Records which processes have only silent seeds.
+    pub(super) fn track_joins(&mut self, happening: &Happening<'_>) {
+        match *happening {
+            Happening::Notice { node, notice: Notice::SeedSilent { .. } } => _ = self.joining.insert(node),
+            Happening::Notice { node, notice: Notice::Joined { .. } } => _ = self.joining.remove(&node),
+            _ => {}
+        }
+    }
+
+    /// Adds a datagram to the current window, and compares a complete window with the budget.
+    pub(super) fn count(
+        &mut self,
+        from: Index,
+        bytes: &[u8],
+        scene: &CheckContext<'_>,
+    ) -> Result<(), Violation> {
+        let window = self.window.get_or_insert_with(|| Window::new(scene.at));
         if self.joining.contains(&from) {
             return Ok(());
         }
@@ -254,10 +276,9 @@ impl Check<CheckContext<'_>> for Budget {
         match *happening {
             Happening::Delivered { to, bytes, port: BRUIT_PORT, .. } => self.doubts.hear(to, bytes, scene),
             Happening::Handled { .. } => self.doubts.of.clear(),
-            Happening::Notice { node, notice: Notice::SeedSilent { .. } } => _ = self.joining.insert(node),
-            Happening::Notice { node, notice: Notice::Joined { .. } } => _ = self.joining.remove(&node),
             _ => {}
         }
+        self.track_joins(happening);
         let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *happening else {
             return Ok(());
         };
