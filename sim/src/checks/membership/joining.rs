@@ -80,8 +80,7 @@ impl Joining {
         let both = [node, owner].map(|index| scene.world.joined(index));
         let (Some(calm), [Some(since), Some(theirs)]) = (scene.world.calm(), both) else { return Ok(()) };
         let due = calm.max(since).max(theirs) + scene.bounds.join;
-        let reachable =
-            scene.world.is_connected(node, owner) && scene.nodes.loss_ppm() == 0 && !scene.world.has_limits();
+        let reachable = scene.world.is_connected(node, owner) && scene.nodes.loss_ppm() == 0;
         if silent && reachable && scene.nodes.is_member(owner) && due <= scene.at {
             let text =
                 format!("reported {addr} as silent, but {owner} has been reachable there since {since}");

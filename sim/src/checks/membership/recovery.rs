@@ -11,7 +11,7 @@ use bruit_core::{MemberChange, Notice, Time};
 use super::Budget;
 use crate::checks::nodes::rests;
 use crate::checks::scene::CheckContext;
-use crate::kernel::{Check, Happening, Violation, have_equal_keys};
+use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
 /// How often the backlog is inspected, which takes a look at all members.
@@ -61,11 +61,7 @@ impl Recovery {
 fn is_drained(scene: &CheckContext<'_>) -> bool {
     let Some(steady) = scene.steady_since(scene.at) else { return false };
 
-    scene.world.is_whole()
-        && !steady.has_broken_link
-        && rests(scene.nodes)
-        && steady.members.windows(2).all(|pair| scene.nodes.roots(pair[0]) == scene.nodes.roots(pair[1]))
-        && have_equal_keys(steady.members.iter().filter_map(|member| scene.node(*member)))
+    scene.world.is_whole() && !steady.has_broken_link && rests(scene.nodes)
 }
 
 /// Returns whether an event gives the members new work.
