@@ -21,6 +21,7 @@ mod layering;
 mod limits;
 mod membership;
 mod multicast;
+mod overload;
 mod own_app;
 mod partitions;
 mod progress;

@@ -1,0 +1,340 @@
+//! Five voters under overload: the cluster slows down, and keeps its leader, locks and shards.
+//!
+//! With `--nocapture`, the tests print their figures.
+
+use core::cell::RefCell;
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bruit_core::locks::LockState;
+use bruit_core::shards::ShardChange;
+use bruit_core::{Command, ElectionMode, Node, Notice, Time};
+use bruit_sim::checks::Checks;
+use bruit_sim::{Check, Cluster, Delay, Happening, Index, Link, NetworkConfig, Op, Sim, Spawn, Violation};
+
+use crate::support::{Checked, ROUND_TRIP, lan, millis, secs};
+
+const MEMBERS: u32 = 5;
+const KBIT: u32 = 1_000;
+const BYTES_PER_SECOND: f64 = KBIT as f64 * 125.0;
+const QUEUE_BYTES: u32 = 64 << 10;
+const PAYLOAD_BYTES: u32 = 1_000;
+const LOAD_TIME: Duration = secs(20);
+const SAMPLE: Duration = millis(100);
+
+/// What the members have done since the warm-up, and who owns the shards.
+#[derive(Default)]
+struct Log {
+    /// The bytes that each member has sent and was sent, with IP and UDP headers, including dropped ones.
+    egress: BTreeMap<Index, usize>,
+    ingress: BTreeMap<Index, usize>,
+    deliveries: usize,
+    shard_tokens: BTreeMap<u16, u64>,
+    /// The locks that were granted, and that the workload has not released yet.
+    granted: Vec<(Index, String)>,
+}
+
+struct Recorder(Rc<RefCell<Log>>);
+
+impl Check<Cluster<Node>> for Recorder {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few notices matter here")]
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Checked {
+        let mut log = self.0.borrow_mut();
+        if let Happening::Sent { from, to, bytes, .. } = *happening {
+            *log.egress.entry(from).or_default() += bytes.len() + 28;
+            *log.ingress.entry(cluster.owner(to).expect("nobody moves")).or_default() += bytes.len() + 28;
+        }
+
+        let Happening::Notice { node, notice } = *happening else { return Ok(()) };
+        match notice {
+            Notice::Delivered { id, .. } if id.origin != cluster.id(node) => log.deliveries += 1,
+            Notice::Lock { name, state: LockState::Held { .. } } if name.starts_with("job") => {
+                log.granted.push((node, name.to_string()));
+            }
+            Notice::Shard { shard, change: ShardChange::Gained { token }, .. } => {
+                log.shard_tokens.insert(*shard, *token);
+            }
+            Notice::Shard {
+                shard,
+                change: ShardChange::Lost { token } | ShardChange::Release { token },
+                ..
+            } if log.shard_tokens.get(shard) == Some(token) => {
+                log.shard_tokens.remove(shard);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// The time without the first leader, with a lock missing, and with a shard missing.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Outages {
+    leader: Duration,
+    locks: Duration,
+    shards: Duration,
+}
+
+struct Voters {
+    sim: Sim<Node>,
+    log: Rc<RefCell<Log>>,
+    leader: Index,
+    shards: u16,
+    outages: Outages,
+}
+
+fn members() -> impl Iterator<Item = Index> {
+    (0..MEMBERS).map(Index)
+}
+
+fn network(round_trip: Duration) -> NetworkConfig {
+    NetworkConfig::uniform(Link::with_delay(Delay::Constant(round_trip / 2)))
+}
+
+const fn put(node: Index, key: u32) -> Op {
+    Op::Kv { node, key, count: 1, bytes: PAYLOAD_BYTES, ttl: None, if_absent: false }
+}
+
+impl Voters {
+    /// Starts a cluster without limits, in which each member holds one lock and its share of the shards.
+    fn new(shards: u16) -> Result<Self, Violation> {
+        let mut config = lan();
+        config.election.mode = ElectionMode::Lease;
+        let safety = ["CS2", "CS3", "CS5", "CB2", "CE1", "CE2", "CE4", "CH1"];
+        let checks = Checks::new(&config, ROUND_TRIP, 0).only(&safety);
+        let log = Rc::default();
+
+        let mut sim =
+            Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("it is valid"));
+        sim.check(checks);
+        sim.check(Recorder(Rc::clone(&log)));
+        sim.set_network(network(millis(1)))?;
+        sim.apply(Op::NameVoters { voters: MEMBERS })?;
+        sim.apply(Op::NewCluster)?;
+        sim.spawn_many(MEMBERS)?;
+        sim.run_for(secs(5))?;
+
+        sim.apply(Op::OpenShards { name: "set".into(), count: shards, min_members: MEMBERS, ttl: None })?;
+        for node in members() {
+            sim.command(node, Command::Lock(format!("own-{node}")))?;
+        }
+        sim.run_for(secs(7))?;
+
+        let leader = sim.cluster().leaders().next().expect("the warm-up elects a leader");
+        let voters = Self { sim, log, leader, shards, outages: Outages::default() };
+        assert!(voters.has_locks() && voters.has_shards(), "the warm-up is too short");
+        Ok(voters)
+    }
+
+    /// Limits all links, and restarts the traffic counts.
+    fn limit_links(&mut self, kbit: u32) -> Checked {
+        self.log.borrow_mut().egress.clear();
+        self.log.borrow_mut().ingress.clear();
+        self.sim.cluster().indices().try_for_each(|node| self.sim.set_link_rate(node, kbit, QUEUE_BYTES))
+    }
+
+    fn node(&self, index: Index) -> &Node {
+        self.sim.cluster().node(index).expect("nobody crashes")
+    }
+
+    fn has_locks(&self) -> bool {
+        members().all(|node| {
+            let now = self.sim.cluster().local_now(node);
+            self.node(node).locks().token(&format!("own-{node}"), now).is_some()
+        })
+    }
+
+    fn has_shards(&self) -> bool {
+        self.log.borrow().shard_tokens.len() == usize::from(self.shards)
+    }
+
+    /// Runs the cluster, and records its outages.
+    fn run_for(&mut self, mut left: Duration) -> Checked {
+        while !left.is_zero() {
+            let step = left.min(SAMPLE);
+            self.sim.run_for(step)?;
+            left -= step;
+
+            let missing = |is_there: bool| if is_there { Duration::ZERO } else { step };
+            let locks = missing(self.has_locks());
+            let shards = missing(self.has_shards());
+            self.outages.leader += missing(self.sim.cluster().leads(self.leader));
+            self.outages.locks += locks;
+            self.outages.shards += shards;
+        }
+        Ok(())
+    }
+
+    /// Calls `submit` with consecutive numbers at this rate, for [`LOAD_TIME`].
+    fn offer(&mut self, per_second: f64, mut submit: impl FnMut(&mut Self, u32) -> Checked) -> Checked {
+        let end = self.sim.now() + LOAD_TIME;
+        let mut number = 0;
+        while self.sim.now() < end {
+            submit(self, number)?;
+            self.run_for(Duration::from_secs_f64(1.0 / per_second))?;
+            number += 1;
+        }
+        Ok(())
+    }
+
+    #[track_caller]
+    fn assert_no_outage(&self, case: &str) {
+        println!("{case}: {:?}", self.outages);
+        assert_eq!(self.outages, Outages::default(), "{case}");
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Workload {
+    Broadcast,
+    Kv,
+}
+
+/// Offers `load` times the capacity. Returns whether there was no outage, the goodput reached `goodput_min`,
+/// and no link was offered more than 1.05 times its rate.
+fn meets_targets(workload: Workload, senders: u32, load: f64, goodput_min: f64) -> Result<bool, Violation> {
+    // The capacity is the rate at which a sender's link carries one copy, with headers, to each receiver.
+    let copy_bytes = match workload {
+        Workload::Broadcast => f64::from(PAYLOAD_BYTES + 132),
+        Workload::Kv => f64::from(PAYLOAD_BYTES + 30) * 1.13,
+    };
+    let receivers = f64::from(MEMBERS - 1);
+    let capacity = BYTES_PER_SECOND / copy_bytes / receivers * f64::from(senders);
+
+    let mut voters = Voters::new(64)?;
+    voters.limit_links(KBIT)?;
+    voters.offer(capacity * load, |voters, number| {
+        let node = Index((voters.leader.0 + number % senders) % MEMBERS);
+        match workload {
+            Workload::Broadcast => voters.sim.broadcast(node, PAYLOAD_BYTES as usize),
+            Workload::Kv => voters.sim.apply(put(node, number)),
+        }
+    })?;
+
+    let log = voters.log.borrow();
+    let followers = members().filter(|node| *node != voters.leader);
+    let copies: usize = match workload {
+        Workload::Broadcast => log.deliveries,
+        Workload::Kv => followers.map(|node| voters.node(node).kv().usage().values).sum(),
+    };
+    let goodput = copies as f64 / receivers / LOAD_TIME.as_secs_f64() / capacity;
+    let busiest = log.egress.values().chain(log.ingress.values()).max().expect("the members send");
+    let offered = *busiest as f64 / LOAD_TIME.as_secs_f64() / BYTES_PER_SECOND;
+
+    let outages = &voters.outages;
+    println!(
+        "{workload:?} from {senders} at {load}x: goodput {goodput:.2}, offered {offered:.2}, {outages:?}"
+    );
+    Ok(goodput >= goodput_min && offered <= 1.05 && *outages == Outages::default())
+}
+
+#[test]
+#[ignore = "deep"]
+fn one_sender_fills_its_link_without_flooding_it() -> Checked {
+    let mut missed = Vec::new();
+    for workload in [Workload::Broadcast, Workload::Kv] {
+        for load in [1.0, 2.0, 10.0] {
+            if !meets_targets(workload, 1, load, 0.8)? {
+                missed.push((workload, load));
+            }
+        }
+    }
+    assert!(missed.is_empty(), "targets missed: {missed:?}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "deep"]
+fn five_senders_share_their_links_without_flooding_them() -> Checked {
+    assert!(meets_targets(Workload::Broadcast, MEMBERS, 2.0, 0.7)?);
+    Ok(())
+}
+
+#[test]
+#[ignore = "deep"]
+fn a_flood_of_lock_requests_on_slow_members_causes_no_outage() -> Checked {
+    // The cost is 200 times that of a release build. The nominal capacity is then 200 locks per second.
+    let mut voters = Voters::new(64)?;
+    for node in members() {
+        voters.sim.set_event_cost(node, Duration::from_micros(800))?;
+    }
+
+    let mut completed = 0;
+    voters.offer(2_000.0, |voters, number| {
+        let granted = core::mem::take(&mut voters.log.borrow_mut().granted);
+        for (node, name) in granted {
+            completed += 1;
+            voters.sim.command(node, Command::Unlock(name))?;
+        }
+
+        // The number of names is prime, so every member requests every name.
+        let node = Index(number % MEMBERS);
+        let name = format!("job-{}", number % 997);
+        if voters.node(node).locks().state(&name).is_some() {
+            return Ok(());
+        }
+        voters.sim.command(node, Command::Lock(name))
+    })?;
+
+    let per_second = completed / LOAD_TIME.as_secs();
+    voters.assert_no_outage(&format!("{per_second} of 2,000 locks per second"));
+    assert!(per_second >= 160);
+    Ok(())
+}
+
+#[test]
+#[ignore = "deep"]
+fn a_sitting_leader_survives_a_round_trip_of_two_seconds() -> Checked {
+    let mut voters = Voters::new(64)?;
+    voters.sim.set_network(network(secs(2)))?;
+    voters.run_for(secs(30))?;
+    voters.assert_no_outage("a round trip of 2 s");
+    Ok(())
+}
+
+#[test]
+#[ignore = "deep"]
+fn a_join_over_a_thin_link_sends_little_more_than_the_store() -> Checked {
+    const KEYS: u32 = 3_000;
+    for kbit in [10 * KBIT, KBIT] {
+        let mut voters = Voters::new(64)?;
+        for key in 0..KEYS {
+            voters.sim.apply(put(voters.leader, key))?;
+        }
+        voters.sim.run_until(secs(30), Cluster::agree)?.expect("the keys are replicated");
+
+        let joiner = voters.sim.spawn(Spawn::new())?;
+        voters.limit_links(kbit)?;
+        let has_all = |node: &Node| node.kv().usage().values == KEYS as usize;
+        let took = voters.sim.run_until(secs(60), |cluster| cluster.node(joiner).is_some_and(has_all))?;
+
+        let sent: usize = voters.log.borrow().egress.values().sum();
+        let ratio = sent as f64 / f64::from(KEYS * (PAYLOAD_BYTES + 30));
+        println!("a join at {kbit} kbit/s: {took:?}, {ratio:.2} times the store");
+        assert!(took.is_some() && ratio <= 1.4);
+        assert!(voters.sim.cluster().leads(voters.leader) && voters.has_locks());
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "deep"]
+fn many_shards_survive_on_half_their_bandwidth_and_return_after_a_tenth() -> Checked {
+    // Their renewals normally take about 500 kbit/s at the leader, including headers.
+    let mut voters = Voters::new(4_096)?;
+    voters.limit_links(250)?;
+    voters.run_for(secs(30))?;
+    voters.assert_no_outage("4,096 shards at 250 kbit/s");
+
+    voters.limit_links(50)?;
+    voters.run_for(secs(30))?;
+    voters.limit_links(KBIT)?;
+    let restored = voters.sim.now();
+    while !voters.has_shards() {
+        assert!(voters.sim.now().since(restored) < secs(120), "the shards do not return");
+        voters.run_for(secs(1))?;
+    }
+    println!("4,096 shards return {:?} after a dip to 50 kbit/s", voters.sim.now().since(restored));
+    Ok(())
+}
