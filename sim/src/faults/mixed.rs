@@ -5,6 +5,7 @@
 
 mod delays;
 mod failovers;
+mod overload;
 mod restarts;
 
 use core::time::Duration;
@@ -54,6 +55,9 @@ pub(super) fn plan(seed: u64) -> Plan {
     let mut builder = Builder { config: plan.config(), plan, random };
     builder.add_stress(has_faults);
     builder.name_voters();
+    if has_faults {
+        builder.overload();
+    }
     builder.plan.acts.sort_by_key(|act| act.at);
     builder.plan
 }

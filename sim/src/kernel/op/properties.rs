@@ -44,7 +44,7 @@ impl Op {
     ];
 
     /// The names of the other operations that plans draw.
-    pub(crate) const MORE_NAMES: [&'static str; 27] = [
+    pub(crate) const MORE_NAMES: [&'static str; 29] = [
         "kv",
         "voters",
         "former",
@@ -72,6 +72,8 @@ impl Op {
         "disk-delay",
         "await-leader",
         "crash-loop",
+        "link-rate",
+        "event-cost",
     ];
 
     /// Returns the name of the operation in scenarios and plans.

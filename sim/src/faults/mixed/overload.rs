@@ -1,0 +1,58 @@
+//! The overload of a mixed plan: a thin link, a slow member, or a burst of data through a thin link.
+
+use core::time::Duration;
+
+use super::{Builder, LOAD_KEYS, QUIET};
+use crate::base::{Index, Purpose, Random};
+use crate::kernel::Op;
+
+impl Builder {
+    /// Limits one member in about a fifth of the plans. The run gets no longer.
+    ///
+    /// This step must come last: it switches to its own random stream, so that it changes no other draw.
+    pub(super) fn overload(&mut self) {
+        self.random = Random::of(self.plan.seed, Purpose::Mixed, 2);
+        if !self.random.chance(200_000) {
+            return;
+        }
+
+        let node = self.node();
+        let latest = self.plan.safety - Duration::from_millis(10);
+        let start = self.duration(QUIET, self.plan.safety / 2);
+        let end = latest.min(start + self.duration(Duration::from_secs(3), Duration::from_secs(15)));
+
+        match self.random.below(3) {
+            0 => self.slow_member(node, start, end),
+            1 => self.thin_link(node, start, end),
+            _ => {
+                self.thin_link(node, start, end);
+                self.burst(node, (start * 3 + end) / 4);
+            }
+        }
+    }
+
+    fn slow_member(&mut self, node: Index, start: Duration, end: Duration) {
+        let cost = self.duration(Duration::from_millis(1), Duration::from_millis(10));
+        self.act(start, Op::EventCost { node, cost });
+        self.act(end, Op::EventCost { node, cost: Duration::ZERO });
+    }
+
+    /// The rates are low, so that little traffic, and thus little CPU time, overloads the link.
+    fn thin_link(&mut self, node: Index, start: Duration, end: Duration) {
+        let kbit = 64 << self.number(0, 3);
+        let queue_bytes = 2_048 << self.number(0, 3);
+        self.act(start, Op::LinkRate { node, kbit, queue_bytes });
+        self.act(end, Op::LinkRate { node, kbit: 0, queue_bytes });
+    }
+
+    /// Makes the limited member or a random one submit many broadcasts and KV writes at once.
+    fn burst(&mut self, limited: Index, at: Duration) {
+        let node = if self.random.chance(500_000) { limited } else { self.node() };
+        let count = self.number(20, 60);
+        self.act(
+            at,
+            Op::Broadcast { node, topic: String::new(), text: None, bytes: 1_000, count, report: None },
+        );
+        self.act(at, Op::Kv { node, key: LOAD_KEYS, count: 10, bytes: 1_000, ttl: None, if_absent: false });
+    }
+}
