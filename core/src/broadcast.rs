@@ -18,7 +18,7 @@
 //! # Source layout
 //!
 //! - Shared state, indexed through `by_member`: `log` (messages seen and cached payloads; it sends nothing),
-//!   `queue` (outgoing messages) and `relay/links` (link statistics).
+//!   `queue` (outgoing messages), `congestion` (the window of each member) and `relay/links` (link statistics).
 //! - First phases: `relay`, `push` and `collect`.
 //! - `repair` fetches missed messages, `reports` tracks delivery, and `unattributed` buffers messages from
 //!   unknown origins.
@@ -454,8 +454,14 @@ impl Broadcast {
         self.repair.forget(id);
     }
 
-    pub(crate) const fn on_new_epoch(&mut self, epoch: u64) {
+    pub(crate) fn on_new_epoch(&mut self, epoch: u64, cx: &Ctx<'_>) {
         self.log.use_epoch(epoch);
+
+        // A restarted process learns of its predecessor when it joins. If an established member finds its
+        // epoch overtaken, it has probably resumed from a snapshot (rule C4).
+        if !self.stopped && self.log.membership(cx.now) >= cx.config.broadcast.quiet_after {
+            self.log.resume();
+        }
     }
 
     /// Makes everything that waits due now, before a leave.

@@ -622,7 +622,7 @@ impl Subsystems {
                 Signal::Duplicate => broadcast.on_duplicate(),
                 Signal::EpochUsed(epoch) => membership.on_epoch_used(epoch, cx),
                 Signal::NewEpoch(epoch) => {
-                    broadcast.on_new_epoch(epoch);
+                    broadcast.on_new_epoch(epoch, cx);
                     store.on_new_epoch(epoch, membership.peers(), cx);
                     kv.on_new_epoch(epoch);
                 }

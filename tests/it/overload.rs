@@ -302,11 +302,12 @@ fn a_join_over_a_thin_link_sends_little_more_than_the_store() -> Checked {
         for key in 0..KEYS {
             voters.sim.apply(put(voters.leader, key))?;
         }
-        voters.sim.run_until(secs(30), Cluster::agree)?.expect("the keys are replicated");
+        let has_all = |node: &Node| node.kv().usage().values == KEYS as usize;
+        let is_replicated = |cluster: &Cluster<Node>| members().all(|it| cluster.node(it).is_some_and(has_all));
+        voters.sim.run_until(secs(30), is_replicated)?.expect("the keys are replicated");
 
         let joiner = voters.sim.spawn(Spawn::new())?;
         voters.limit_links(kbit)?;
-        let has_all = |node: &Node| node.kv().usage().values == KEYS as usize;
         let took = voters.sim.run_until(secs(60), |cluster| cluster.node(joiner).is_some_and(has_all))?;
 
         let sent: usize = voters.log.borrow().egress.values().sum();

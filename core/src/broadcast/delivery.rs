@@ -41,16 +41,18 @@ impl Broadcast {
             }
             return self.on_own(from.id, id, errand, peers, cx);
         }
-        if self.log.has(id) {
-            cx.stats.broadcasts_duplicate += counts;
-            return self.run_errand(from, id, errand, None, peers, cx);
-        }
 
+        // A duplicate counts too. Otherwise a repair that has overtaken the relay would keep doing so.
         if let Payload::Broadcast(id) = id
             && content != Content::Offer
         {
             let (machines, tools) = &mut self.parts(peers, cx);
             machines.repair.on_arriving(id, from.id, errand, tools);
+        }
+
+        if self.log.has(id) {
+            cx.stats.broadcasts_duplicate += counts;
+            return self.run_errand(from, id, errand, None, peers, cx);
         }
 
         match content {

@@ -49,6 +49,8 @@ const ASKS: u8 = 12;
 const UNKNOWN_TO: usize = 64;
 /// The number of members that are remembered to hold missing messages.
 const SOURCES_MAX: usize = 4;
+/// The number of fruitless requests after which a member with a queued response loses its preference.
+const QUEUED_TRIES: u8 = 8;
 
 /// The repair of one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -73,6 +75,8 @@ struct Wanted {
     /// The member that was asked, and how many messages it was asked for that have not come.
     asked: Option<NodeId>,
     expected: u64,
+    /// Whether that member has reported that it has the messages, so that they probably wait in its queue.
+    is_queued: bool,
     /// The highest number that the relay has brought recently, and until when it is expected to bring more.
     relayed: u64,
     relayed_until: Time,
@@ -226,7 +230,7 @@ impl Repairs {
         }
     }
 
-    /// Postpones the next request if this new message or fragment shows that the missing ones are on their
+    /// Postpones the next request if this message or fragment shows that the missing ones are on their
     /// way (rule C17).
     pub(super) fn on_arriving(
         &mut self,
@@ -333,6 +337,9 @@ impl Repairs {
                 *times = times.saturating_add(1);
             }
             to
+        } else if core::mem::take(&mut wanted.is_queued) && wanted.tries < QUEUED_TRIES && wanted.asked.is_some() {
+            // Only that member knows what it has queued. Another one would send a second copy (rule C17).
+            wanted.asked
         } else {
             // What the last questions were for has come. While they last, each answer draws the next request at once.
             wanted.poll = None;
@@ -457,7 +464,7 @@ impl Repairs {
             let holds =
                 |state: &State| missing().any(|(first, last)| state.holds(*first) || state.holds(*last));
             if wanted.poll.is_none() && holds(state) {
-                // It is on its way.
+                wanted.is_queued = true;
                 continue;
             }
             wanted.asked = None;
@@ -638,7 +645,9 @@ pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut Broadc
         tools.cx.stats.broadcasts_served += served;
         refuses |= served <= run.last - run.first;
     }
-    if refuses || !unknown.is_empty() {
+
+    // The states bypass the window, and show the requester that a delayed response will follow.
+    if refuses || !unknown.is_empty() || tools.queue.is_repairing(from, now) {
         // All epochs of these origins: the receiver may know only one of them, and what was served is not refused.
         let mut origins: Vec<NodeId> = request.runs.iter().map(|run| run.origin).collect();
         origins.sort_unstable();
