@@ -341,7 +341,7 @@ impl Broadcast {
                 continue;
             }
 
-            match tools.queue.on_echo(from, tag, tools.cx.now) {
+            match tools.queue.on_echo(from, tag, peers, tools.cx.now) {
                 Some(round_trip) => tools.links.on_answer(from, Some(round_trip)),
                 None => tools.cx.stats.ignored_stale += 1,
             }

@@ -1,10 +1,12 @@
 //! Measures round trips, and computes from them how long to wait for an answer (Jacobson, SIGCOMM
 //! 1988; rule C10).
 
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::id::NodeId;
 use crate::base::time::nanos;
 
 /// The smoothed round trip, and how much it varies; both zero before the first measurement.
@@ -32,9 +34,40 @@ impl RoundTrip {
     }
 }
 
+/// The latest round trips, each with the member that was measured.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct RecentRoundTrips(VecDeque<(NodeId, u64)>);
+
+impl RecentRoundTrips {
+    const SAMPLES: usize = 16;
+
+    pub(crate) fn measure(&mut self, member: NodeId, took: Duration) {
+        self.0.truncate(Self::SAMPLES - 1);
+        self.0.push_front((member, nanos(took)));
+    }
+
+    /// Estimates the round trip to a member without queueing. A member that was not measured is assumed to be
+    /// as distant as the most distant one.
+    pub(crate) fn unloaded(&self, member: NodeId) -> Option<Duration> {
+        let shortest = self.0.iter().filter(|(id, _)| *id == member).map(|(_, took)| *took).min();
+        shortest.or_else(|| self.0.iter().map(|(_, took)| *took).max()).map(Duration::from_nanos)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unmeasured_member_counts_as_the_most_distant() {
+        let mut recent = RecentRoundTrips::default();
+        for (member, millis) in [(1, 2), (2, 80), (1, 30)] {
+            recent.measure(NodeId(member), Duration::from_millis(millis));
+        }
+
+        assert_eq!(recent.unloaded(NodeId(1)), Some(Duration::from_millis(2)));
+        assert_eq!(recent.unloaded(NodeId(3)), Some(Duration::from_millis(80)));
+    }
 
     #[test]
     fn a_timeout_lies_above_what_was_measured_and_follows_it() {

@@ -248,6 +248,12 @@ impl Path {
         self.marked = self.sent.bytes;
     }
 
+    /// Sets the round trip without queueing, if it is unknown. The first markers cannot measure it, because
+    /// they wait behind the first burst.
+    pub(super) fn seed_round_trip(&mut self, unloaded: impl FnOnce() -> Option<Duration>) {
+        self.delay.base = self.delay.base.or_else(unloaded);
+    }
+
     /// Handles an echo, and returns its round trip. Returns `None` if no marker has this tag. `paths` is the
     /// number of paths on which this node is sending.
     pub(super) fn on_echo(&mut self, tag: u32, paths: usize, now: Time) -> Option<Duration> {

@@ -23,6 +23,7 @@ use crate::base::limits::QUEUE_MAX;
 use crate::base::time::{Time, nanos};
 use crate::config::BroadcastConfig;
 use crate::context::Ctx;
+use crate::membership::Peers;
 use crate::wire::{ForwardTask, Message, Progress, PublishAck, put_progress};
 use peer::{BLOCKED_GAP, MarkerTags, PeerQueue};
 
@@ -235,8 +236,10 @@ impl Queue {
     }
 
     /// Returns the round trip if this acknowledgement is the echo of a marker.
-    pub(super) fn on_echo(&mut self, from: NodeId, tag: u32, now: Time) -> Option<Duration> {
+    pub(super) fn on_echo(&mut self, from: NodeId, tag: u32, peers: Peers<'_>, now: Time) -> Option<Duration> {
         let peer = self.peers.get_mut(from)?;
+        peer.path.seed_round_trip(|| peers.unloaded_round_trip(from));
+
         let round_trip = peer.path.on_echo(tag, self.due.len(), now)?;
         if !peer.transmissions.is_empty() {
             let at = peer.path.next_wake(true);

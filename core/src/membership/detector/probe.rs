@@ -23,7 +23,7 @@ use super::backoff::Backoff;
 use super::ping::Pings;
 use super::relay::Relays;
 use crate::base::id::{MemberState, NodeId};
-use crate::base::round_trip::RoundTrip;
+use crate::base::round_trip::{RecentRoundTrips, RoundTrip};
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::Misbehavior;
@@ -64,6 +64,7 @@ pub(in crate::membership) struct Prober {
     pub(in crate::membership) tell_at: Time,
     /// The round trips of the probes that were answered at once.
     pub(in crate::membership) round_trip: RoundTrip,
+    pub(in crate::membership) recent_round_trips: RecentRoundTrips,
     backoff: Backoff,
     pub(in crate::membership) relays: Relays,
     pub(in crate::membership) pings: Pings,
@@ -192,6 +193,7 @@ impl Prober {
         let probe = self.probe_of(seq).filter(|probe| probe.target == author && !probe.is_answered());
         if let Some(sent) = probe.and_then(|probe| probe.sent) {
             self.round_trip.measure(cx.now.since(sent));
+            self.recent_round_trips.measure(author, cx.now.since(sent));
             self.backoff.measure(sent, &cx.config.membership, cx.now);
         } else {
             self.backoff.on_other_ack(author, seq, &cx.config.membership, cx.now);
