@@ -230,7 +230,7 @@ fn meets_targets(workload: Workload, senders: u32, load: f64, goodput_min: f64) 
 }
 
 #[test]
-#[ignore = "deep"]
+#[ignore = "long"]
 fn one_sender_fills_its_link_without_flooding_it() -> Checked {
     let mut missed = Vec::new();
     for workload in [Workload::Broadcast, Workload::Kv] {
@@ -245,14 +245,14 @@ fn one_sender_fills_its_link_without_flooding_it() -> Checked {
 }
 
 #[test]
-#[ignore = "deep"]
+#[ignore = "long"]
 fn five_senders_share_their_links_without_flooding_them() -> Checked {
     assert!(meets_targets(Workload::Broadcast, MEMBERS, 2.0, 0.7)?);
     Ok(())
 }
 
 #[test]
-#[ignore = "deep"]
+#[ignore = "long"]
 fn a_flood_of_lock_requests_on_slow_members_causes_no_outage() -> Checked {
     // The cost is 200 times that of a release build. The nominal capacity is then 200 locks per second.
     let mut voters = Voters::new(64)?;
@@ -284,7 +284,7 @@ fn a_flood_of_lock_requests_on_slow_members_causes_no_outage() -> Checked {
 }
 
 #[test]
-#[ignore = "deep"]
+#[ignore = "long"]
 fn a_sitting_leader_survives_a_round_trip_of_two_seconds() -> Checked {
     let mut voters = Voters::new(64)?;
     voters.sim.set_network(network(secs(2)))?;
@@ -294,7 +294,7 @@ fn a_sitting_leader_survives_a_round_trip_of_two_seconds() -> Checked {
 }
 
 #[test]
-#[ignore = "deep"]
+#[ignore = "long"]
 fn a_join_over_a_thin_link_sends_little_more_than_the_store() -> Checked {
     const KEYS: u32 = 3_000;
     for kbit in [10 * KBIT, KBIT] {
@@ -303,7 +303,8 @@ fn a_join_over_a_thin_link_sends_little_more_than_the_store() -> Checked {
             voters.sim.apply(put(voters.leader, key))?;
         }
         let has_all = |node: &Node| node.kv().usage().values == KEYS as usize;
-        let is_replicated = |cluster: &Cluster<Node>| members().all(|it| cluster.node(it).is_some_and(has_all));
+        let is_replicated =
+            |cluster: &Cluster<Node>| members().all(|it| cluster.node(it).is_some_and(has_all));
         voters.sim.run_until(secs(30), is_replicated)?.expect("the keys are replicated");
 
         let joiner = voters.sim.spawn(Spawn::new())?;
@@ -320,7 +321,7 @@ fn a_join_over_a_thin_link_sends_little_more_than_the_store() -> Checked {
 }
 
 #[test]
-#[ignore = "deep"]
+#[ignore = "long"]
 fn many_shards_survive_on_half_their_bandwidth_and_return_after_a_tenth() -> Checked {
     // Their renewals normally take about 500 kbit/s at the leader, including headers.
     let mut voters = Voters::new(4_096)?;

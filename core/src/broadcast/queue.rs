@@ -236,7 +236,13 @@ impl Queue {
     }
 
     /// Returns the round trip if this acknowledgement is the echo of a marker.
-    pub(super) fn on_echo(&mut self, from: NodeId, tag: u32, peers: Peers<'_>, now: Time) -> Option<Duration> {
+    pub(super) fn on_echo(
+        &mut self,
+        from: NodeId,
+        tag: u32,
+        peers: Peers<'_>,
+        now: Time,
+    ) -> Option<Duration> {
         let peer = self.peers.get_mut(from)?;
         peer.path.seed_round_trip(|| peers.unloaded_round_trip(from));
 

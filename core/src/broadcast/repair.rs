@@ -337,7 +337,10 @@ impl Repairs {
                 *times = times.saturating_add(1);
             }
             to
-        } else if core::mem::take(&mut wanted.is_queued) && wanted.tries < QUEUED_TRIES && wanted.asked.is_some() {
+        } else if core::mem::take(&mut wanted.is_queued)
+            && wanted.tries < QUEUED_TRIES
+            && wanted.asked.is_some()
+        {
             // Only that member knows what it has queued. Another one would send a second copy (rule C17).
             wanted.asked
         } else {

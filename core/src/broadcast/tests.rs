@@ -217,8 +217,10 @@ fn long_payloads_go_in_pieces_and_only_what_is_missing_is_asked_for_again() {
     lan.wires.remove(&lost);
     lan.run(3_000);
     assert_eq!(lan.heard(2), [text]);
-    // 65 fragments, the offer after the time for an answer, and the fragment that was lost.
-    assert_eq!((lan.sent_of(Kind::Publish), lan.sent_of(Kind::Request)), (65 + 1 + 1, 0));
+
+    // The 65 fragments arrive once each, and the relay retransmits the lost one without a repair.
+    assert_eq!(lan.nodes[&2].stats().broadcasts_received, 65);
+    assert_eq!(lan.sent_of(Kind::Request), 0);
 }
 
 #[test]
@@ -724,7 +726,7 @@ fn a_member_that_sleeps_in_a_flood_is_spared_most_repetitions() {
     (0..200).for_each(|_| lan.say(1, "a"));
     lan.run(90);
     let sent = lan.sent_of(Kind::Publish);
-    assert!((400..700).contains(&sent), "200 messages were sent {sent} times");
+    assert!((200..250).contains(&sent), "200 messages were sent {sent} times");
     lan.deaf.clear();
     lan.run(5_000);
     assert_eq!(lan.heard(2).len(), 200);

@@ -167,9 +167,8 @@ pub struct BroadcastConfig {
     /// A burst may use an eighth of the limit, and responses to one member's repair requests may use a
     /// quarter. Messages above the limit wait, unless they fit into a datagram that is being sent anyway.
     ///
-    /// Default [`u32::MAX`], which adapts the rate to the receivers. The adaptive rate starts at 16 MiB per
-    /// second (untuned). While no member lags, bytes that have been delivered do not count against that rate.
-    /// Set a limit if the network has less capacity.
+    /// Default [`u32::MAX`]: only congestion control limits the rate. Multicast has no feedback, and is then
+    /// limited to 16 MiB per second (untuned). Set a limit to reserve bandwidth, or for a metered link.
     pub rate_bytes_max: u32,
     /// **Shared.** The maximum size of a broadcast payload in bytes. 1 to 73,600, which is what the fragments
     /// of one message can carry in addition to a topic.
@@ -398,12 +397,12 @@ impl BroadcastConfig {
         self.cache_bytes_max < 256 << 10
     }
 
-    /// Whether what arrives may be followed by as much at once.
+    /// Whether only congestion control limits the unicast rate.
     pub(crate) const fn follows_receivers(&self) -> bool {
         self.rate_bytes_max == u32::MAX
     }
 
-    /// How many bytes a second this node sends whether they arrive or not.
+    /// Returns the rate of the token bucket, in bytes per second.
     pub(crate) const fn steady_rate(&self) -> u32 {
         if self.follows_receivers() { 16 << 20 } else { self.rate_bytes_max }
     }

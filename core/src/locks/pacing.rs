@@ -146,3 +146,30 @@ impl Locks {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // Rule E31.
+    #[test]
+    fn unanswered_requests_back_off_and_a_late_response_opens_the_window() {
+        let ttl = Duration::from_secs(30);
+        let mut pacer = Pacer::default();
+        let mut now = Time::ZERO;
+
+        for reopens_at in [1, 3, 7, 11] {
+            while pacer.blocked_until(WINDOW_SLOW, now).is_none() {
+                pacer.on_sent(ttl, WINDOW_SLOW, now);
+            }
+            now = pacer.blocked_until(WINDOW_SLOW, now).expect("the window is full");
+            assert_eq!(now, Time::from_secs(reopens_at));
+        }
+
+        pacer.on_response(Time::from_secs(3), Time::from_secs(9));
+        assert_eq!(pacer.round_trip, Duration::from_secs(6));
+
+        pacer.on_response(Time::from_secs(7), Time::from_secs(10));
+        assert_eq!(pacer.blocked_until(WINDOW_SLOW, Time::from_secs(10)), None);
+    }
+}

@@ -60,6 +60,7 @@ impl Relay {
         let is_far_behind = !task.is_addressed && waited >= limit && (is_straggler || task.giver.is_some());
 
         let offset = task.offset;
+        let is_last = task.open == 1;
         self.children.update(tag, |child| child.was_delayed = true);
         self.set_due(tag, now + timeout.max(waited / 4), tools);
         if is_straggler {
@@ -70,6 +71,10 @@ impl Relay {
         } else {
             // A flood must not evict the message from the cache while the member is catching up.
             self.window.prolong(offset, now);
+        }
+        if is_silent && is_last && silence >= AWAITED_FOR {
+            // A flood waits once for a paused member, and not again for each message.
+            self.window.on_ended(offset);
         }
 
         // The other members of its part must not wait for a slow delegate.

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::base::time::Time;
 
 const SIZE_FIRST: usize = 64 << 10;
-const SIZE_MIN: usize = 4 << 10;
+/// With less, the send queues run empty while they wait for the slowest path.
+const SIZE_MIN: usize = 20 << 10;
 /// The window shrinks while messages take this much longer than the round trips explain.
 const BACKLOG_MAX: Duration = Duration::from_millis(400);
 /// What a message costs beside its bytes: about what a small datagram costs in a receiver's buffer.
