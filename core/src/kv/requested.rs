@@ -3,20 +3,16 @@
 use alloc::vec::Vec;
 use core::cell::{Cell, RefCell};
 
-use super::entry::{Entry, State};
-use super::send::SERVED_BYTES;
+use super::entry::State;
+use super::send::{Requested, SERVED_BYTES};
 use super::table::Table;
 use crate::base::id::NodeId;
-use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::link::DatagramWriter;
 use crate::reconcile::{self, ItemFate};
 
 /// The fewest bytes that an encoded entry has besides its key and its value.
 const HEADER_BYTES_MIN: usize = 4;
-
-/// A requested entry, with its id in the comparison.
-pub(super) type Requested<'a> = (NodeId, (&'a Key, &'a Entry));
 
 /// The entries to transfer. They do not fit in datagrams and are sent as store payloads.
 pub(super) struct RequestedKeys<'a, F> {
@@ -64,9 +60,11 @@ impl<F: Fn(NodeId) -> bool> reconcile::Table for RequestedKeys<'_, F> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::entry::Entry;
     use super::super::send::pack;
     use super::super::table::id_of;
     use super::*;
+    use crate::base::key::Key;
     use crate::wire::{KvEntries, KvPurpose};
 
     #[test]

@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::entry::Entry;
-use super::requested::Requested;
 use super::{Kv, Timer};
 use crate::base::id::NodeId;
 use crate::base::key::Key;
@@ -21,6 +20,9 @@ const FRESH_BYTES: usize = 16 * 1_024;
 const REPAIR_BYTES: usize = 32 * 1_024;
 /// The most bytes that one message of an exchange brings. If there is more, the receiver compares again.
 pub(super) const SERVED_BYTES: usize = 256 * 1_024;
+
+/// A requested entry, with its id in the comparison.
+pub(super) type Requested<'a> = (NodeId, (&'a Key, &'a Entry));
 
 /// Keys that were written locally and have not been sent. Only the last write of each key is sent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
