@@ -54,7 +54,7 @@ use crate::base::key::Key;
 use crate::base::limits::KV_RETURNS_TOLD_MAX;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::{Time, nanos};
-use crate::broadcast::StorePayload;
+use crate::broadcast::{Flow, StorePayload};
 use crate::config::Config;
 use crate::context::Ctx;
 use crate::error::{ConfigError, Misbehavior};
@@ -329,9 +329,9 @@ impl Kv {
     }
 
     /// Updates the reasons to postpone anti-entropy. Call it before each event that can start an exchange.
-    pub(crate) fn follow_transfers(&mut self, is_being_repaired: bool, now: Time) {
+    pub(crate) fn follow_transfers(&mut self, is_being_repaired: bool, flow: Flow, now: Time) {
         self.for_repair.update(is_being_repaired, now);
-        self.for_backlog.update(self.is_backlogged(), now);
+        self.for_backlog.update(self.is_backlogged(flow), now);
     }
 
     fn is_postponed(&self, now: Time) -> bool {

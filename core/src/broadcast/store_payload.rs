@@ -39,7 +39,14 @@ pub(crate) struct Flow {
     pub(super) took: Duration,
 }
 
+/// With several payloads in flight for this long, the relay has a backlog.
+const SLOW_RELAY: Duration = Duration::from_millis(500);
+
 impl Flow {
+    pub(crate) fn is_backlogged(self) -> bool {
+        self.under_way > 1 && self.took >= SLOW_RELAY
+    }
+
     /// The time between two parcels. Where the group is slow, about four are under way, and not ever more.
     fn pause(self) -> Duration {
         if self.under_way < UNDER_WAY { PAUSE } else { PAUSE.max(self.took / UNDER_WAY) }

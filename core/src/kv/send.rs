@@ -51,9 +51,10 @@ impl Kv {
         !self.fresh.keys.is_empty() || !self.parcels.is_empty()
     }
 
-    /// Whether the oldest unsent write has waited for so long that anti-entropy would send it too.
-    pub(super) fn is_backlogged(&self) -> bool {
-        self.fresh.order.front().is_some_and(|key| !self.comparison.busy().has(super::table::id_of(key)))
+    /// Whether local writes wait for so long, here or in the relay, that anti-entropy would send them too.
+    pub(super) fn is_backlogged(&self, flow: Flow) -> bool {
+        let is_compared = |key| !self.comparison.busy().has(super::table::id_of(key));
+        self.fresh.order.front().is_some_and(is_compared) || flow.is_backlogged()
     }
 
     /// Removes and returns the next parcel that the broadcast is to send.

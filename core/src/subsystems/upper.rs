@@ -220,7 +220,7 @@ impl UpperLayers {
 
     /// Returns the KV store for an event that can start an exchange, which transfers postpone (rule C17).
     fn kv_mut(&mut self, now: Time) -> &mut Kv {
-        self.kv.follow_transfers(self.broadcast.is_being_repaired(now), now);
+        self.kv.follow_transfers(self.broadcast.is_being_repaired(now), self.broadcast.flow(now), now);
         &mut self.kv
     }
 
