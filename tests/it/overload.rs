@@ -11,7 +11,9 @@ use bruit_core::locks::LockState;
 use bruit_core::shards::ShardChange;
 use bruit_core::{Command, ElectionMode, Node, Notice, Time};
 use bruit_sim::checks::Checks;
-use bruit_sim::{Check, Cluster, Delay, Happening, Index, Link, NetworkConfig, Op, Sim, Spawn, Violation};
+use bruit_sim::{
+    Check, Cluster, Delay, Happening, Index, Link, NetworkConfig, Op, Partition, Sim, Spawn, Violation,
+};
 
 use crate::support::{Checked, ROUND_TRIP, lan, millis, secs};
 
@@ -338,5 +340,22 @@ fn many_shards_survive_on_half_their_bandwidth_and_return_after_a_tenth() -> Che
         voters.run_for(secs(1))?;
     }
     println!("4,096 shards return {:?} after a dip to 50 kbit/s", voters.sim.now().since(restored));
+    Ok(())
+}
+
+// Rule E31.
+#[test]
+#[ignore = "long"]
+fn slow_members_keep_their_shards_across_a_broken_link() -> Checked {
+    for seconds in 20..40 {
+        let mut voters = Voters::new(64)?;
+        voters.sim.set_network(network(millis(1_300)))?;
+        voters.run_for(secs(seconds))?;
+
+        let follower = Index((voters.leader.0 + 1) % MEMBERS);
+        voters.sim.partition(&Partition::OneWay { from: vec![voters.leader], to: vec![follower] })?;
+        voters.run_for(secs(30))?;
+        voters.assert_no_outage(&format!("a link that breaks after {seconds} s"));
+    }
     Ok(())
 }

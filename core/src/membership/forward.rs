@@ -39,6 +39,8 @@ impl Forwarders {
 pub(crate) enum Attempt {
     First,
     Retry,
+    /// A retry near a deadline, which is forwarded even while acks arrive late.
+    Urgent,
 }
 
 impl Attempt {
@@ -66,8 +68,8 @@ impl Peers<'_> {
         // While acks arrive late, the response is probably late too, and more copies would delay it (rule B27).
         let is_spared = attempt == Attempt::Retry && cx.backoff > 1 && rng.below(cx.backoff as usize) > 0;
         let forwarders = match attempt {
-            Attempt::Retry if !is_spared => self.retry_forwarders(to.id, rng),
-            Attempt::First | Attempt::Retry => self.bridge_to(to.id).into_iter().collect(),
+            Attempt::Retry | Attempt::Urgent if !is_spared => self.retry_forwarders(to.id, rng),
+            Attempt::First | Attempt::Retry | Attempt::Urgent => self.bridge_to(to.id).into_iter().collect(),
         };
         for id in forwarders {
             if let Some(addr) = self.receiver(id) {

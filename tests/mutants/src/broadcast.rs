@@ -6,6 +6,7 @@ const DELIVERY: &str = "core/src/broadcast/delivery.rs";
 const LINKS: &str = "core/src/broadcast/relay/links.rs";
 const LOG: &str = "core/src/broadcast/log.rs";
 const RELAY: &str = "core/src/broadcast/relay.rs";
+const RETRY: &str = "core/src/broadcast/relay/retry.rs";
 const REPAIR: &str = "core/src/broadcast/repair.rs";
 const SEEN: &str = "core/src/broadcast/log/seen.rs";
 
@@ -13,11 +14,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-sleeper-that-is-heard-is-given-up",
         checks: &["C13"],
-        patches: &[(
-            RELAY,
-            "if !gone && tools.peers.is_heard_since(",
-            "if false && tools.peers.is_heard_since(",
-        )],
+        patches: &[
+            (RETRY, "if is_catching_up &&", "if false && is_catching_up &&"),
+            (RETRY, "self.window.prolong(offset, now);", "let _ = offset;"),
+        ],
         by: By::Scenario("broadcast::floods::a_member_that_sleeps_through_most_of_a_flood_loses_nothing"),
     },
     Mutant {
@@ -203,9 +203,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "everybody-is-counted",
         checks: &["CB11"],
         patches: &[(
-            RELAY,
+            RETRY,
             "if self.go_round(tag, tools) { AckCount::default() } else { AckCount::missing(to) }",
-            "AckCount::one(member_hash(to))",
+            "AckCount::one(crate::broadcast::queue::member_hash(to))",
         )],
         by: By::Sweep,
     },
