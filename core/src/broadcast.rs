@@ -342,7 +342,10 @@ impl Broadcast {
             }
 
             match tools.queue.on_echo(from, tag, peers, tools.cx.now) {
-                Some(round_trip) => tools.links.on_answer(from, Some(round_trip)),
+                Some(round_trip) => {
+                    let timeout = tools.timeout(from);
+                    tools.links.on_echo(from, round_trip, timeout, tools.cx.now);
+                }
                 None => tools.cx.stats.ignored_stale += 1,
             }
         }

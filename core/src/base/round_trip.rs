@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::NodeId;
 use crate::base::time::nanos;
 
+const LONG_DELAY: Duration = Duration::from_millis(100);
+
 /// The smoothed round trip, and how much it varies; both zero before the first measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RoundTrip {
@@ -26,6 +28,15 @@ impl RoundTrip {
         }
         self.deviation = self.deviation - self.deviation / 4 + took.abs_diff(self.mean) / 4;
         self.mean = self.mean - self.mean / 8 + took / 8;
+    }
+
+    /// Takes a measurement of a single path. If a long delay has ended, the estimate restarts, because it would
+    /// take dozens of samples to decay.
+    pub(crate) fn measure_path(&mut self, took: Duration) {
+        if self.mean > nanos(took).saturating_mul(8).max(nanos(LONG_DELAY)) {
+            *self = Self::default();
+        }
+        self.measure(took);
     }
 
     /// The time after which an answer is late; `None` before the first measurement.

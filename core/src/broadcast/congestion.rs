@@ -77,7 +77,7 @@ struct Delay {
 
 impl Delay {
     fn measure(&mut self, sample: Duration) {
-        self.smoothed.measure(sample);
+        self.smoothed.measure_path(sample);
         self.base = Some(self.base.map_or(sample, |base| base.min(sample)));
         self.recent.rotate_right(1);
         self.recent[0] = sample;
@@ -181,7 +181,7 @@ impl Path {
     }
 
     pub(super) fn is_unreachable(&self, now: Time) -> bool {
-        self.polls >= 3 && self.silence(now) >= SILENCE_MAX.max(self.delay.timeout() * 3)
+        self.polls >= 3 && self.silence(now) >= (self.delay.timeout() * 3).clamp(SILENCE_MAX, SILENCE_MAX * 2)
     }
 
     /// Returns when the sender must act if it has data or needs an echo, and no echo arrives.
@@ -197,7 +197,7 @@ impl Path {
 
         let timeout = self.delay.timeout();
         let interval = timeout * (1 << (self.polls / 2).min(8));
-        last.sent.max(self.progress_at) + interval.min(POLL_MAX.max(timeout))
+        last.sent.max(self.progress_at) + interval.min(POLL_MAX)
     }
 
     /// Counts bytes of a transmission.

@@ -189,6 +189,11 @@ impl Queue {
         self.peer(to, at, |_| (Time::ZERO, Duration::ZERO))
     }
 
+    /// Returns the number of transmissions that wait for a member.
+    pub(super) fn backlog(&self, to: NodeId) -> usize {
+        self.peers.get(to).map_or(0, |peer| peer.transmissions.len())
+    }
+
     /// Returns the number of the last transmission that was queued for a member.
     pub(super) fn last(&mut self, to: NodeId) -> u64 {
         self.peers.get_mut(to).map_or(0, |peer| peer.last())

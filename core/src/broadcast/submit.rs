@@ -12,6 +12,7 @@ use crate::context::Ctx;
 use crate::error::{Field, Rejected};
 use crate::membership::Peers;
 use crate::wire::{ForwardTask, Payload, encode_item};
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -137,9 +138,24 @@ fn multicast(handle: Handle, tools: &mut BroadcastCtx<'_, '_>) {
         tools.queue.send(NodeId::NOBODY, transmission, due, &mut tools.log.cache);
         return;
     }
+
+    // A queued copy keeps the message pending, so a member that is far behind is left to the repair (rule C13).
+    let backlog_max = backlog_max(handle, tools);
     for to in tools.peers.receivers() {
-        tools.queue.send(to, transmission, due, &mut tools.log.cache);
+        if tools.queue.backlog(to) <= backlog_max {
+            tools.queue.send(to, transmission, due, &mut tools.log.cache);
+        }
     }
+}
+
+/// Returns the median backlog, plus as many messages of this size as make an eighth of `pending_bytes_max`.
+fn backlog_max(handle: Handle, tools: &BroadcastCtx<'_, '_>) -> usize {
+    let mut backlogs: Vec<usize> = tools.peers.receivers().map(|to| tools.queue.backlog(to)).collect();
+    backlogs.sort_unstable();
+    let median = backlogs.get(backlogs.len().saturating_sub(1) / 2).copied().unwrap_or(0);
+
+    let len = tools.log.cache.get(handle).map_or(0, Cached::len) + ENTRY_BYTES;
+    median + tools.settings().pending_bytes_max as usize / 8 / len
 }
 
 const fn at_most(what: Field, len: usize, max: usize) -> Result<(), Rejected> {

@@ -32,6 +32,8 @@ struct Link {
     trip: RoundTrip,
     /// The share of publishes that had to be repeated lately, of 65 536.
     lost: u16,
+    /// When the latest silence ended; [`Time::MAX`] until its first echo.
+    resumed: Time,
     /// The bytes that it may still be sent at its request, and the time at which they were counted.
     credit: i64,
     counted: Option<Time>,
@@ -49,8 +51,21 @@ impl Links {
         let link = self.links.of(id);
         link.lost -= link.lost.div_ceil(MEASURED);
         if let Some(took) = took {
-            link.trip.measure(took);
+            link.trip.measure_path(took);
         }
+    }
+
+    /// Measures the echo of a marker. One that spans a silence has probably measured a pause of the member, so
+    /// it only doubles the current `timeout`, once.
+    pub(in crate::broadcast) fn on_echo(&mut self, id: NodeId, took: Duration, timeout: Duration, now: Time) {
+        let link = self.links.of(id);
+        let sample = if link.resumed == Time::MAX {
+            link.resumed = now;
+            Some(took.min(timeout * 2))
+        } else {
+            (now - took >= link.resumed).then_some(took)
+        };
+        self.on_answer(id, sample);
     }
 
     /// Notes that a publish is to be repeated.
@@ -65,6 +80,7 @@ impl Links {
 
     /// Notes that a member does not answer (rule C11).
     pub(in crate::broadcast) fn silence(&mut self, id: NodeId) {
+        self.links.of(id).resumed = Time::MAX;
         self.silent.insert(id);
     }
 

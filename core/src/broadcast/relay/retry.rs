@@ -45,6 +45,12 @@ impl Relay {
         let is_silent = silence >= timeout * SPLIT_AFTER.into();
         let has_reached_others = task.open < task.parts;
 
+        // A paused member must get no more arcs, and must not keep the tasks above it open. Its copy stays queued.
+        let is_paused = silence >= AWAITED_FOR.max(timeout * TRIES.into()) || tools.links.is_silent(child.to);
+        if is_paused && (has_reached_others || task.giver.is_some()) && !is_heard(child, tools) {
+            return self.give_up(tag, child, tools);
+        }
+
         // If the local link is the bottleneck, every path waits and one of them is always last.
         let is_outlier = task.has_only_stragglers() && waited >= task.others_took * STRAGGLER_FACTOR;
         let is_straggler = child.late || is_outlier || is_silent && has_reached_others;
@@ -60,7 +66,6 @@ impl Relay {
         let is_far_behind = !task.is_addressed && waited >= limit && (is_straggler || task.giver.is_some());
 
         let offset = task.offset;
-        let is_last = task.open == 1;
         self.children.update(tag, |child| child.was_delayed = true);
         self.set_due(tag, now + timeout.max(waited / 4), tools);
         if is_straggler {
@@ -71,10 +76,6 @@ impl Relay {
         } else {
             // A flood must not evict the message from the cache while the member is catching up.
             self.window.prolong(offset, now);
-        }
-        if is_silent && is_last && silence >= AWAITED_FOR {
-            // A flood waits once for a paused member, and not again for each message.
-            self.window.on_ended(offset);
         }
 
         // The other members of its part must not wait for a slow delegate.
@@ -97,7 +98,7 @@ impl Relay {
             self.split_around(tag, tools);
         }
 
-        let is_catching_up = tools.peers.is_heard_since(to, now - AWAITED_FOR);
+        let is_catching_up = is_heard(child, tools);
         if is_catching_up && self.window.prolong(offset, now) {
             // It keeps attempts for a retransmission, and for the fragments that it requests then.
             self.children.update(tag, |child| child.sends = sends.min(TRIES - 2));
@@ -155,4 +156,8 @@ impl Relay {
         add_child(behind, task, &mut self.children, tools);
         true
     }
+}
+
+fn is_heard(child: &Child, tools: &BroadcastCtx<'_, '_>) -> bool {
+    tools.peers.is_heard_since(child.to, tools.cx.now - AWAITED_FOR)
 }

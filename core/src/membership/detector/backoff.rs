@@ -29,6 +29,8 @@ struct Overdue {
 pub(in crate::membership) struct Backoff {
     overdue: VecDeque<Overdue>,
     factor: u32,
+    /// When the latest ping with a prompt ack was sent.
+    prompt: Time,
 }
 
 impl Backoff {
@@ -63,6 +65,12 @@ impl Backoff {
         let current = self.factor();
         if round_trip < settings.probe_timeout {
             self.factor = current * 3 / 4;
+            self.prompt = sent;
+            return;
+        }
+
+        // If a later ping was acknowledged promptly, only that one member was slow or paused.
+        if sent < self.prompt {
             return;
         }
 
@@ -95,5 +103,8 @@ mod tests {
             backoff.measure(late, &settings, late);
             assert_eq!(backoff.factor(), factor);
         }
+
+        backoff.measure(Time::ZERO, &settings, late);
+        assert_eq!(backoff.factor(), 1, "other members have responded promptly since");
     }
 }
