@@ -351,6 +351,9 @@ impl Relay {
 
         let is_sample = child.sends == 1 && !child.held && !child.was_delayed;
         tools.links.on_answer(from, is_sample.then(|| tools.cx.now.since(child.sent)));
+        if let Some(task) = self.tasks.get_mut(child.task).filter(|_| !child.held && !child.late) {
+            task.others_took = task.others_took.max(tools.cx.now.since(child.sent));
+        }
 
         let alone = child.alone;
         match progress {
@@ -420,7 +423,6 @@ impl Relay {
     fn count(&mut self, child: &Child, tally: AckCount, tools: &mut BroadcastCtx<'_, '_>) {
         let Some(task) = self.tasks.get_mut(child.task) else { return };
         task.open -= 1;
-        task.others_took = task.others_took.max(tools.cx.now.since(child.sent));
         task.prompt -= u32::from(!child.late);
         task.tally.add(&tally);
         let (prompt, open) = (task.prompt, task.open);

@@ -4,6 +4,7 @@ use super::TRIES;
 use super::children::{Child, Children};
 use super::ring::{Part, Ring, position};
 use super::task::Task;
+use super::window::AWAITED_FOR;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 use crate::broadcast::log::cache::Cached;
@@ -95,6 +96,8 @@ pub(super) fn send(
 fn await_answer(child: &mut Child, start: Time, tools: &mut BroadcastCtx<'_, '_>) {
     let timeout = tools.timeout(child.to);
     let timeout = match child.sends {
+        // The first check may come early, and then does not retransmit.
+        0 if !child.held => timeout.min(AWAITED_FOR),
         0..=2 => timeout,
         3 => timeout * 3 / 2,
         4 => timeout * 2,

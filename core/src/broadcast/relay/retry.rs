@@ -8,6 +8,7 @@ use super::ring::position;
 use super::task::Task;
 use super::window::{AWAITED_FOR, AWAITED_MAX};
 use super::{KEPT, OPEN_MAX, PAUSE_MAX, Relay, TRIES};
+use crate::base::time::Time;
 use crate::broadcast::BroadcastCtx;
 use crate::broadcast::queue::Fate;
 use crate::context::Signal;
@@ -18,8 +19,6 @@ const SPLIT_AFTER: u8 = 3;
 /// The number of status requests after which an unfinished part is split again, if its delegate has the
 /// message.
 const SPLIT_HELD_AFTER: u8 = 6;
-/// A member is slow if it takes this many times as long as the others.
-const STRAGGLER_FACTOR: u32 = 8;
 
 impl Relay {
     pub(super) fn on_late(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) {
@@ -28,10 +27,27 @@ impl Relay {
             return self.give_up(tag, &child, tools);
         }
 
+        let overdue_at = child.sent + tools.timeout(child.to);
+        if child.sends == 1 && !child.held && tools.cx.now < overdue_at {
+            return self.check_early(tag, &child, overdue_at, tools);
+        }
+
         match tools.queue.inquire(child.to, child.transmission, tools.cx.now) {
             Fate::Delayed { silence } => self.wait_for(tag, &child, silence, tools),
             Fate::Lost => self.retry(tag, &child, tools),
             Fate::Abandoned => self.give_up(tag, &child, tools),
+        }
+    }
+
+    /// Bypasses a delegate that is far behind before its timeout ends, which an earlier pause may have inflated.
+    fn check_early(&mut self, tag: u32, child: &Child, overdue_at: Time, tools: &mut BroadcastCtx<'_, '_>) {
+        let now = tools.cx.now;
+        let waited = now.since(child.sent);
+        self.set_due(tag, overdue_at.min(now + AWAITED_FOR), tools);
+
+        if waited >= AWAITED_FOR && self.tasks.get(child.task).is_some_and(|task| task.is_outlier(waited)) {
+            self.mark_late(tag, tools);
+            self.split_around(tag, tools);
         }
     }
 
@@ -51,9 +67,7 @@ impl Relay {
             return self.give_up(tag, child, tools);
         }
 
-        // If the local link is the bottleneck, every path waits and one of them is always last.
-        let is_outlier = task.has_only_stragglers() && waited >= task.others_took * STRAGGLER_FACTOR;
-        let is_straggler = child.late || is_outlier || is_silent && has_reached_others;
+        let is_straggler = child.late || task.is_outlier(waited) || is_silent && has_reached_others;
 
         // The backlog of a slow member is bounded. Repair delivers the rest at that member's pace.
         let limit = if self.len() >= OPEN_MAX * 3 / 4 {

@@ -10,6 +10,9 @@ use crate::base::time::Time;
 use crate::broadcast::log::cache::Handle;
 use crate::wire::{AckCount, Payload, Progress};
 
+/// A member is slow if it takes this many times as long as the others.
+const STRAGGLER_FACTOR: u32 = 8;
+
 /// The obligation to bring one message to an arc.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Task {
@@ -22,7 +25,7 @@ pub(super) struct Task {
     pub(super) prompt: u32,
     /// The number of children that it has had.
     pub(super) parts: u32,
-    /// The longest time that a completed child has taken.
+    /// The longest time that a prompt child has taken for its first acknowledgement.
     pub(super) others_took: Duration,
     /// Whether the message must be durable here before the task can end.
     pub(super) awaits_disk: bool,
@@ -72,9 +75,11 @@ impl Task {
         }
     }
 
-    /// Whether so few children remain that later messages need not wait for them (rule C13).
-    pub(super) fn has_only_stragglers(&self) -> bool {
-        self.prompt < self.parts && self.prompt <= (self.parts / 3).max(1)
+    /// Whether a child that has `waited` is so far behind the others that later messages need not wait for it
+    /// (rule C13). If the local link is the bottleneck, every path waits and one of them is always last.
+    pub(super) fn is_outlier(&self, waited: Duration) -> bool {
+        let is_among_last = self.prompt < self.parts && self.prompt <= (self.parts / 3).max(1);
+        is_among_last && waited >= self.others_took * STRAGGLER_FACTOR
     }
 
     pub(super) fn progress(&self) -> Progress {
