@@ -374,3 +374,15 @@ fn a_record_names_the_roster_also_while_that_sleeps() {
     let held = HeldRoster { life: life.0, version: version.bits(), since: 0 };
     assert_eq!((join.record.roster(), join.record.held()), (0, Some(held)));
 }
+
+#[test]
+fn only_the_voter_whose_leave_ends_the_quorum_warns() {
+    let mut lan = group(5, &voters([1, 2, 3]), 0);
+    for id in [1, 4, 2, 3] {
+        lan.command(id, Command::Leave { within: core::time::Duration::from_secs(1) });
+        lan.run(2_000);
+    }
+
+    lan.notices.retain(|(_, notice)| matches!(notice, Notice::LeaveEndsQuorum { .. }));
+    assert_eq!(lan.notices, [(2, Notice::LeaveEndsQuorum { tally: Tally { up: 1, voters: 3 } })]);
+}

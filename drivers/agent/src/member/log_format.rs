@@ -284,6 +284,7 @@ fn quorum_fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) ->
         Notice::LeftAside { life, version, keys, to, .. } => {
             json!({ "life": life.to_string(), "version": version.to_string(), "keys": keys, "to": to.to_string() })
         }
+        Notice::LeaveEndsQuorum { tally } => json!({ "up": tally.up, "voters": tally.voters }),
         Notice::LivesMet { id, life, version } => {
             json!({ "id": id.to_string(), "life": life.to_string(), "version": version.to_string() })
         }

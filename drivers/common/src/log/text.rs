@@ -236,15 +236,34 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
                 1 => " and 1 key".to_owned(),
                 keys => format!(" and {keys} keys"),
             };
+            // Only a member that was running with a verified roster keeps its keys.
+            let merge = if *keys == 0 {
+                "; if both clusters were running, their KV stores merge (different cluster names or \
+                 encryption keys prevent that)"
+            } else {
+                ""
+            };
             format!(
                 "archived the stored roster{map} from an earlier generation or from another cluster with \
-                 this name, because {} has a different roster",
+                 this name, because {} has a different roster{merge}",
                 label(*to)
             )
         }
         Notice::LivesMet { id, .. } => {
-            format!("{} joined with a different roster, and adopts this member's roster", label(*id))
+            format!(
+                "two clusters with this name are merging: {} joined with a different roster, and adopts this \
+                 member's roster. The KV stores merge, and the later write of each key wins; to keep clusters \
+                 apart, give them different names or encryption keys",
+                label(*id)
+            )
         }
+        Notice::LeaveEndsQuorum { tally } => format!(
+            "this leave ends the quorum: {} of {} voters remain, and a quorum needs {}; there is no leader, \
+             and no lock or shard, until a voter returns under its name",
+            tally.up,
+            tally.voters,
+            tally.needed()
+        ),
         _ => return None,
     })
 }
