@@ -100,8 +100,8 @@ impl Node {
         if quorum.quorum_state() != QuorumState::Up {
             return Readiness::NotUp(quorum.reason());
         }
-        let others = || self.members().filter(|it| it.id != self.id() && it.state != MemberState::Left);
-        let heard = others().filter_map(|member| self.last_heard(member.id)).max();
+        let others = || self.expected_senders();
+        let heard = others().filter_map(|id| self.last_heard(id)).max();
         let silence = heard.map(|at| now.since(at));
         if others().next().is_some() && silence.is_none_or(|silence| silence > longest_silence(self.config()))
         {
@@ -120,6 +120,21 @@ impl Node {
             keys if keys.has_met_nobody() => Readiness::MetNobody,
             _ => Readiness::LacksKeys,
         }
+    }
+
+    /// Returns the members whose silence suggests that this member's network has failed.
+    ///
+    /// After a scale-down, the leave of the last peer explains the silence. A member is therefore omitted if it
+    /// was Down before the latest leave, while this member still received datagrams. The second condition keeps
+    /// a forced removal on an isolated member from counting as such a leave.
+    fn expected_senders(&self) -> impl Iterator<Item = NodeId> {
+        let left = self.members().filter(|it| it.state == MemberState::Left);
+        let since_leave = left.filter_map(|it| self.gone_for(it.id)).min().unwrap_or(Duration::MAX);
+        let silence = self.now().since(self.machines.membership.peers().last_received());
+        let failed_earlier = move |id| self.gone_for(id).is_some_and(|age| age > since_leave.max(silence));
+
+        let others = self.members().filter(|it| it.id != self.id() && it.state != MemberState::Left);
+        others.map(|it| it.id).filter(move |id| !failed_earlier(*id))
     }
 
     /// Checks that a voter could take part in an election now.
@@ -145,4 +160,36 @@ fn longest_silence(config: &Config) -> Duration {
         periods => periods,
     };
     config.membership.probe_interval * u32::from(periods)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::command::Command;
+    use crate::lan::Lan;
+
+    /// Crashes these members of three, runs a command once they are Down, and returns the readiness of member 1.
+    fn readiness_after(crashed: &[u64], on: u64, command: Command) -> Readiness {
+        let mut lan = Lan::new(3);
+        lan.run(10_000);
+        lan.nodes.retain(|id, _| !crashed.contains(id));
+        lan.run(120_000);
+
+        lan.command(on, command);
+        lan.run(20_000);
+        lan.nodes[&1].readiness(lan.now)
+    }
+
+    // Rule D15.
+    #[test]
+    fn an_earlier_crash_does_not_isolate_the_last_member_of_a_scale_down() {
+        let leave = Command::Leave { within: Duration::from_secs(5) };
+        assert_eq!(readiness_after(&[3], 2, leave), Readiness::Ready);
+    }
+
+    #[test]
+    fn removing_one_of_two_silent_members_does_not_end_the_isolation() {
+        let readiness = readiness_after(&[2, 3], 1, Command::RemovePeer(NodeId(2)));
+        assert!(matches!(readiness, Readiness::Isolated { .. }), "{readiness:?}");
+    }
 }

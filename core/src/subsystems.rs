@@ -617,6 +617,7 @@ impl Subsystems {
                 Signal::MemberExpired(id) => {
                     broadcast.on_member_expired(id, membership.peers(), cx);
                     store.on_member_expired(id);
+                    queries.on_member_expired(id);
                 }
                 Signal::MemberSilent(id) => membership.on_silent(id),
                 Signal::Duplicate => broadcast.on_duplicate(),

@@ -38,6 +38,23 @@ pub(super) struct SlotTable {
     latest: [(u64, u64); SLOTS],
     /// The latest deadline of these queries.
     until: Time,
+    /// The boot of the process that sent the latest query.
+    boot: u64,
+    /// Whether the requester was forgotten since. Its next process may then reuse an epoch.
+    was_forgotten: bool,
+}
+
+impl SlotTable {
+    /// Handles a query of the requester's current process. If that process follows a forgotten one, the ids of
+    /// its predecessor must not make its queries look like duplicates (rule C15).
+    fn on_current_process(&mut self, epoch: u64, boot: u64) {
+        if self.was_forgotten && self.boot != boot {
+            for latest in self.latest.iter_mut().filter(|latest| latest.0 >= epoch) {
+                *latest = (epoch, 0);
+            }
+        }
+        self.was_forgotten = false;
+    }
 }
 
 fn slot(id: MessageId) -> usize {
@@ -150,6 +167,13 @@ impl Queries {
     /// Passes a direct query to the application, unless it is a duplicate. A query that exceeds a limit is not
     /// recorded, so a retransmission can succeed.
     fn accept_direct(&mut self, id: MessageId, query: &DirectQuery<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if let Some(table) = self.seen.get_mut(&id.origin)
+            && let Some((epoch, boot)) = peers.process(id.origin)
+            && epoch == id.epoch
+        {
+            table.on_current_process(epoch, boot);
+        }
+
         if self.seen.get(&id.origin).is_some_and(|table| (id.epoch, id.seq) <= table.latest[slot(id)]) {
             self.open.iter_mut().filter(|open| open.id == id).for_each(IncomingQuery::resend);
             return;
@@ -164,11 +188,19 @@ impl Queries {
         let within = Duration::from_millis(query.within.into()).min(QUERY_TIME_MAX);
         let table = self.seen.entry(id.origin).or_default();
         table.latest[slot(id)] = (id.epoch, id.seq);
+        table.boot = peers.boot_of(id.origin).unwrap_or_default();
         table.until = table.until.max(cx.now + within);
         let spread = RESPONSE_EVERY.saturating_mul(query.others.into()).min(within / 2);
         self.open.push(IncomingQuery::new(id, cx.now + self.rng.jitter(spread), cx.now + within));
         let (name, payload) = (query.name.to_string(), query.payload.to_vec());
         cx.out.notify(Notice::Query { id, name: name.into(), payload: payload.into(), within });
+    }
+
+    /// Notes that a member is forgotten. Its table stays, because the same process may return from a partition.
+    pub(crate) fn on_member_expired(&mut self, id: NodeId) {
+        if let Some(table) = self.seen.get_mut(&id) {
+            table.was_forgotten = true;
+        }
     }
 
     /// Returns whether a requester has a slot table or can get one. A table is kept while its member is known,

@@ -87,6 +87,11 @@ impl Health {
         now.since(last) > self.isolation
     }
 
+    /// The time at which this node last received a datagram from any member.
+    pub(in crate::membership) const fn last_received(&self) -> Time {
+        self.heard
+    }
+
     /// Whether this node has heard no member for so long that its own link may be at fault (rule B6).
     pub(in crate::membership) fn is_isolated(&self, now: Time) -> bool {
         now.since(self.heard) > self.isolation

@@ -183,3 +183,26 @@ fn a_direct_query_that_a_full_member_ignored_runs_when_there_is_room() {
     lan.run(300);
     assert_eq!(runs(&lan).len(), QUESTIONS_MAX + 1);
 }
+
+// Rule C15.
+#[test]
+fn a_forgotten_member_that_returns_in_the_same_or_a_lower_epoch_can_query() {
+    let mut config = Config::lan("test");
+    config.membership.forget_after = Duration::from_secs(3_600);
+
+    for epoch in [5, 1] {
+        let mut lan = Lan::with(1, &config);
+        lan.start(boot(2, 5), &config);
+        lan.run(5_000);
+        ask_to(&mut lan, 2, &[1]);
+        lan.run(100);
+        lan.nodes.remove(&2);
+        lan.run(4_000_000);
+
+        lan.start(crate::Boot { seed: [9; 32], ..boot(2, epoch) }, &config);
+        lan.run(5_000);
+        ask_to(&mut lan, 2, &[1]);
+        lan.run(10_000);
+        assert_eq!(runs(&lan), [1, 1], "epoch {epoch}: each query runs once, despite retransmissions");
+    }
+}
