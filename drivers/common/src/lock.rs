@@ -12,13 +12,26 @@ const PRIVATE: u32 = 0o600;
 /// The name of the lock file. The file is never removed; only the lock on it counts.
 pub(crate) const LOCK_FILE: &str = "lock";
 
+/// The lock of a directory. Dropping it releases the lock.
+#[derive(Debug)]
+pub(crate) struct DirLock(
+    #[cfg_attr(not(unix), expect(dead_code, reason = "the open file is the lock"))] File,
+);
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is spawning shares the file until its `exec`.
+        unlock(self);
+    }
+}
+
 /// Takes the lock of `dir`; `Ok(None)` while another process holds it.
 #[cfg(unix)]
-pub(crate) fn try_lock(dir: &Path) -> io::Result<Option<File>> {
+pub(crate) fn try_lock(dir: &Path) -> io::Result<Option<DirLock>> {
     use rustix::fs::{FlockOperation, flock};
     let file = open_lock(dir)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(Some(file)),
+        Ok(()) => Ok(Some(DirLock(file))),
         Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
         Err(error) => Err(error.into()),
     }
@@ -42,9 +55,9 @@ fn open_lock(dir: &Path) -> io::Result<File> {
 
 /// Whether `lock` still is the lock of `dir`. It is not if somebody has removed the file or the directory.
 #[cfg(unix)]
-pub(crate) fn is_locked_by(dir: &Path, lock: &File) -> bool {
+pub(crate) fn is_locked_by(dir: &Path, lock: &DirLock) -> bool {
     use std::os::unix::fs::MetadataExt;
-    let Ok(held) = lock.metadata() else { return false };
+    let Ok(held) = lock.0.metadata() else { return false };
     let is_held = |path: &Path| {
         std::fs::metadata(path).is_ok_and(|there| (there.dev(), there.ino()) == (held.dev(), held.ino()))
     };
@@ -54,28 +67,28 @@ pub(crate) fn is_locked_by(dir: &Path, lock: &File) -> bool {
 /// Releases a lock whose file seems to be gone. If the file system has only renumbered its inodes, the
 /// file still exists, and this lock would block the next one.
 #[cfg(unix)]
-pub(crate) fn unlock(lock: &File) {
-    let _ = rustix::fs::flock(lock, rustix::fs::FlockOperation::Unlock);
+pub(crate) fn unlock(lock: &DirLock) {
+    let _ = rustix::fs::flock(&lock.0, rustix::fs::FlockOperation::Unlock);
 }
 
 #[cfg(not(unix))]
-pub(crate) fn unlock(_: &File) {}
+pub(crate) fn unlock(_: &DirLock) {}
 
 /// An open file cannot be removed there.
 #[cfg(not(unix))]
-pub(crate) fn is_locked_by(_: &Path, _: &File) -> bool {
+pub(crate) fn is_locked_by(_: &Path, _: &DirLock) -> bool {
     true
 }
 
 /// Takes the lock of `dir` by opening its lock file without sharing; `Ok(None)` while another process holds
 /// it.
 #[cfg(windows)]
-pub(crate) fn try_lock(dir: &Path) -> io::Result<Option<File>> {
+pub(crate) fn try_lock(dir: &Path) -> io::Result<Option<DirLock>> {
     use std::os::windows::fs::OpenOptionsExt;
     const SHARING_VIOLATION: i32 = 32;
     let opened = private_file().create(true).truncate(false).share_mode(0).open(dir.join(LOCK_FILE));
     match opened {
-        Ok(file) => Ok(Some(file)),
+        Ok(file) => Ok(Some(DirLock(file))),
         Err(error) if error.raw_os_error() == Some(SHARING_VIOLATION) => Ok(None),
         Err(error) => Err(error),
     }
@@ -116,11 +129,21 @@ mod tests {
         std::fs::write(&path, b"").expect("written");
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).expect("changed");
         let lock = try_lock(dir.path()).expect("opened").expect("free");
-        let mode = lock.metadata().expect("readable").permissions().mode();
+        let mode = lock.0.metadata().expect("readable").permissions().mode();
         assert_eq!(mode & 0o777, PRIVATE);
         assert!(try_lock(dir.path()).expect("opened").is_none(), "it is held");
         assert!(is_locked_by(dir.path(), &lock));
         unlock(&lock);
         assert!(try_lock(dir.path()).expect("opened").is_some(), "it is free, although its file is open");
+    }
+
+    #[test]
+    fn a_dropped_lock_is_free_although_its_descriptor_was_inherited() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let lock = try_lock(dir.path()).expect("opened").expect("free");
+        let _inherited = lock.0.try_clone().expect("duplicated");
+
+        drop(lock);
+        assert!(try_lock(dir.path()).expect("opened").is_some());
     }
 }

@@ -7,7 +7,7 @@
 //! it, and a member that finds it at startup renames it.
 
 use std::fmt;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use bruit_core::state_file::{self, Damage};
 use bruit_core::{NodeId, Slot};
 use crc::{CRC_32_ISCSI, Crc};
 
-use crate::lock::{create_private_dir, try_lock};
+use crate::lock::{DirLock, create_private_dir, try_lock};
 
 mod archive_names;
 mod aside;
@@ -188,7 +188,7 @@ pub struct StateDir {
     unwritten: Vec<(Slot, Vec<u8>)>,
     /// The slots with damaged files that the disk has not let go. They count as missing.
     ignored: Vec<Slot>,
-    lock: File,
+    lock: DirLock,
 }
 
 impl StateDir {

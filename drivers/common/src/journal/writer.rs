@@ -10,7 +10,7 @@ use bruit_core::{Action, Boot, Config, Event, Node, Time};
 use super::error::JournalError;
 use super::record::{EventRecord, Head, RunningHash};
 use super::{CRATE_VERSION, FORMAT, FRAME_BYTES, MAGIC, file_name, segments};
-use crate::lock::{create_private_dir, private_file, try_lock};
+use crate::lock::{DirLock, create_private_dir, private_file, try_lock};
 use crate::state::{self, CRC, SpaceBudget, must_fit};
 
 /// The number of bytes after which a journal asks its disk again for its room, and for its file.
@@ -66,7 +66,7 @@ pub struct Journal {
     unasked: u64,
     /// Asks the disk for its room.
     pub(crate) ask: fn(&Path, u64, SpaceBudget) -> io::Result<()>,
-    _lock: File,
+    _lock: DirLock,
 }
 
 impl Journal {
