@@ -422,6 +422,15 @@ mod tests {
     }
 
     #[test]
+    fn a_direct_query_takes_a_set_or_a_list() {
+        for to in ["'n2'", "'n2..n3'", "['n2', 'n3']"] {
+            let step = format!("at = '1s'\nop = 'query-to'\nnode = 'n1'\nwithin = '1s'\nto = {to}");
+            let scenario = Scenario::parse(&format!("{HEAD}nodes = 3\n[[step]]\n{step}"));
+            assert!(scenario.is_ok(), "{to}: {scenario:?}");
+        }
+    }
+
+    #[test]
     fn an_error_in_a_step_names_its_line() {
         refused("nodes = 3\n[[step]]\nat = '1s'\nop = 'crash'\nnoode = 'n2'\n", "(line 8)");
         refused("nodes = 3\n[[step]]\nat = '1s'\nop = 'crsh'\nnode = 'n2'\n", "(line 7)");

@@ -107,6 +107,21 @@ pub(crate) mod group {
     }
 }
 
+/// Deserializes members from the set syntax, or from a list of names as in saved plans.
+pub(crate) fn set_or_list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Index>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected members, such as \"n2..n4, n7\" or [\"n2\", \"n7\"]")]
+    enum Members {
+        Set(String),
+        List(Vec<Index>),
+    }
+
+    match Members::deserialize(deserializer)? {
+        Members::Set(text) => group_of(&text),
+        Members::List(members) => Ok(members),
+    }
+}
+
 /// Serializes several groups as a list of texts.
 pub(crate) mod groups {
     use super::{Deserialize, Deserializer, Index, Serializer, group_of, print_group};

@@ -532,6 +532,7 @@ pub enum Op {
         /// The requester.
         node: Index,
         /// The named members.
+        #[serde(deserialize_with = "crate::base::names::set_or_list")]
         to: Vec<Index>,
         /// The length of the generated payload; at least 24 bytes, the size of its header.
         #[serde(default)]
