@@ -67,3 +67,24 @@ fn each_variable_in_the_packaging_files_exists() {
         assert_eq!(names.iter().find(|name| !known.contains(&(**name).to_owned())), None, "{file}");
     }
 }
+
+#[test]
+fn the_voters_of_all_pods_are_the_pods_of_the_stateful_set() {
+    let manifest = include_str!("../packaging/kubernetes/bruit.yaml");
+    let field = |kind: &str, start: &str| {
+        let object = manifest.split("---").find(|it| it.contains(&format!("kind: {kind}\n"))).expect(kind);
+        object.lines().find_map(|line| line.trim().strip_prefix(start)).expect(start)
+    };
+    let replicas: u32 = field("StatefulSet", "replicas: ").parse().expect("a number");
+    let pods: Vec<_> =
+        (0..replicas).map(|index| format!("{}-{index}", field("StatefulSet", "name: "))).collect();
+
+    for kind in ["StatefulSet", "Deployment"] {
+        assert_eq!(field(kind, "- { name: BRUIT_VOTERS, value: "), format!("\"{}\" }}", pods.join(",")));
+    }
+    assert_eq!(field("StatefulSet", "podManagementPolicy: "), "Parallel");
+
+    let budget = field("PodDisruptionBudget", "matchLabels: ");
+    assert_eq!(budget, field("StatefulSet", "matchLabels: "));
+    assert_ne!(budget, field("Deployment", "matchLabels: "));
+}
