@@ -23,6 +23,7 @@ documents! {
     PageShards: "../docs/shards.md",
     PageAgent: "../docs/agent.md",
     PageAgentReference: "../docs/agent-reference.md",
+    PageControlProtocol: "../docs/control-protocol.md",
     PageSettings: "../docs/settings.md",
     PageEncryption: "../docs/encryption.md",
     PageOperations: "../docs/operations.md",

@@ -124,9 +124,9 @@ impl Node {
 
     /// Returns the members whose silence suggests that this member's network has failed.
     ///
-    /// After a scale-down, the leave of the last peer explains the silence. A member is therefore omitted if it
-    /// was Down before the latest leave, while this member still received datagrams. The second condition keeps
-    /// a forced removal on an isolated member from counting as such a leave.
+    /// After a scale-down, the leave of the last peer explains the silence. A member is therefore omitted if
+    /// it was Down before the latest leave, while this member still received datagrams. The second condition
+    /// keeps a forced removal on an isolated member from counting as such a leave.
     fn expected_senders(&self) -> impl Iterator<Item = NodeId> {
         let left = self.members().filter(|it| it.state == MemberState::Left);
         let since_leave = left.filter_map(|it| self.gone_for(it.id)).min().unwrap_or(Duration::MAX);
@@ -168,7 +168,8 @@ mod tests {
     use crate::api::command::Command;
     use crate::lan::Lan;
 
-    /// Crashes these members of three, runs a command once they are Down, and returns the readiness of member 1.
+    /// Crashes these members of three, runs a command once they are Down, and returns the readiness of member
+    /// 1.
     fn readiness_after(crashed: &[u64], on: u64, command: Command) -> Readiness {
         let mut lan = Lan::new(3);
         lan.run(10_000);

@@ -45,8 +45,8 @@ pub(super) struct SlotTable {
 }
 
 impl SlotTable {
-    /// Handles a query of the requester's current process. If that process follows a forgotten one, the ids of
-    /// its predecessor must not make its queries look like duplicates (rule C15).
+    /// Handles a query of the requester's current process. If that process follows a forgotten one, the ids
+    /// of its predecessor must not make its queries look like duplicates (rule C15).
     fn on_current_process(&mut self, epoch: u64, boot: u64) {
         if self.was_forgotten && self.boot != boot {
             for latest in self.latest.iter_mut().filter(|latest| latest.0 >= epoch) {
@@ -196,7 +196,8 @@ impl Queries {
         cx.out.notify(Notice::Query { id, name: name.into(), payload: payload.into(), within });
     }
 
-    /// Notes that a member is forgotten. Its table stays, because the same process may return from a partition.
+    /// Notes that a member is forgotten. Its table stays, because the same process may return from a
+    /// partition.
     pub(crate) fn on_member_expired(&mut self, id: NodeId) {
         if let Some(table) = self.seen.get_mut(&id) {
             table.was_forgotten = true;

@@ -17,6 +17,7 @@ pub(crate) mod locks;
 pub(crate) mod log;
 pub(crate) mod log_format;
 pub(crate) mod log_line;
+mod metrics;
 pub(crate) mod own_tags;
 pub(crate) mod plan;
 pub(crate) mod queries;

@@ -1,5 +1,7 @@
 //! The protocol of the local socket: each request and each response is one line of JSON. A few requests have several
 //! responses. Ids, incarnations and tokens are texts, because many JSON readers round large numbers.
+//!
+//! The requests and responses in `docs/control-protocol.md` are stable.
 
 pub(crate) mod election;
 pub(crate) mod event;
@@ -15,6 +17,7 @@ pub(crate) mod probation;
 pub(crate) mod prometheus;
 pub(crate) mod queries;
 pub(crate) mod quorum;
+pub(crate) mod refusal;
 pub(crate) mod reload;
 pub(crate) mod rotation;
 pub(crate) mod shards;
@@ -46,12 +49,16 @@ use crate::protocol::messages::{LevelView, LostView, MessageView};
 use crate::protocol::probation::ListedView;
 use crate::protocol::queries::{AnsweredView, AskView, EndView, QueriedView, ReplyView};
 use crate::protocol::quorum::{DomainView, StatusView};
+use crate::protocol::refusal::{Refusal, RefusalFormat};
 use crate::protocol::reload::ReloadView;
 use crate::protocol::rotation::RotatedView;
 use crate::protocol::shards::{ShardOwnerView, ShardSetView};
 use crate::protocol::top::TopView;
 use crate::protocol::unknown_senders::StrangerView;
 use crate::protocol::warnings::WarningView;
+
+/// The revision of the stable subset. It increases when requests or request fields are added.
+pub(crate) const REVISION: u32 = 1;
 
 /// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each character.
 pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024;
@@ -72,6 +79,8 @@ pub(crate) const LEAVES_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Request {
+    /// Enables error codes on this connection.
+    Hello {},
     Members {},
     Join {
         seeds: Vec<String>,
@@ -248,7 +257,23 @@ pub(crate) enum Request {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Response {
     Ok(Reply),
-    Refused(String),
+    Refused(Refusal),
+}
+
+impl Response {
+    /// Encodes the response, with its line break.
+    pub(crate) fn to_line(&self, format: RefusalFormat) -> Vec<u8> {
+        let encoded = match self {
+            Self::Refused(Refusal { code, text }) if format == RefusalFormat::WithCode => {
+                serde_json::to_vec(&serde_json::json!({ "refused": text, "code": code }))
+            }
+            Self::Ok(_) | Self::Refused(_) => serde_json::to_vec(self),
+        };
+
+        let mut line = encoded.expect("all maps of a response have strings as keys");
+        line.push(b'\n');
+        line
+    }
 }
 
 /// The content of a response to a request that was not refused.
@@ -256,6 +281,10 @@ pub(crate) enum Response {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reply {
     Done {},
+    Hello {
+        protocol: u32,
+        version: String,
+    },
     Members(Vec<ListedView>),
     Peers(Vec<PeerView>),
     Keyring(Vec<KeyView>),

@@ -92,6 +92,10 @@ pub(crate) struct AgentArgs {
     /// Record every event in a journal in this directory, for `bruit replay`.
     #[arg(long, value_name = "DIR")]
     pub(crate) journal: Option<PathBuf>,
+    /// Let the users of this Unix group, given by name or id, use the control socket. They get full control
+    /// of the agent. Requires --control with a path in a directory that the group can enter.
+    #[arg(long, value_name = "GROUP", value_parser = trimmed)]
+    pub(crate) control_group: Option<String>,
     /// Send each datagram separately, without UDP segmentation offload (GSO).
     #[arg(long)]
     pub(crate) no_gso: bool,

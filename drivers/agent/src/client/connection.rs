@@ -90,7 +90,7 @@ impl<'a> Agent<'a> {
         }
         match serde_json::from_str(&line) {
             Ok(Response::Ok(reply)) => Ok(reply),
-            Ok(Response::Refused(reason)) => Err(Failure::Refused(reason)),
+            Ok(Response::Refused(refusal)) => Err(Failure::Refused(refusal.text)),
             Err(error) => Err(Failure::Refused(format!("cannot read the agent's response ({error})"))),
         }
     }

@@ -29,7 +29,7 @@ pub(crate) fn text(reply: &Reply) -> String {
 
 fn unescaped_text(reply: &Reply) -> String {
     match reply {
-        Reply::Done {} => String::new(),
+        Reply::Done {} | Reply::Hello { .. } => String::new(),
         Reply::Members(members) => members_text(members),
         Reply::Peers(peers) => peers_text(peers),
         Reply::Pong { member, addr, round_trip_us } => {

@@ -129,7 +129,8 @@ impl AgentOption {
             };
         }
         let values = if self.is_divided() { pairs(text) } else { vec![text.to_owned()] };
-        values.iter().try_for_each(|value| self.check(value)).map_err(wrong)?;
+        let mut parser = Cli::command();
+        values.iter().try_for_each(|value| self.check(&mut parser, value)).map_err(wrong)?;
         Ok(Some(values))
     }
 
@@ -144,6 +145,7 @@ impl AgentOption {
             DeValue::String(text) if self.is_divided() => pairs(text),
             value => vec![scalar(key, value)?],
         };
+        let mut parser = Cli::command();
         for value in &values {
             if value.trim().is_empty() && !self.may_be_empty() {
                 return Err(format!("{key} is empty; set a value or remove the line"));
@@ -151,7 +153,7 @@ impl AgentOption {
             if self.is_path() && !value.starts_with('/') {
                 return Err(format!("{key} is {value:?}, but must be an absolute path"));
             }
-            self.check(value).map_err(|reason| format!("{key} is {value:?}: {reason}"))?;
+            self.check(&mut parser, value).map_err(|reason| format!("{key} is {value:?}: {reason}"))?;
         }
         // An empty list is one that is given, as an empty text is on the command line.
         Ok(if values.is_empty() && !self.is_pair() { vec![String::new()] } else { values })
@@ -177,10 +179,10 @@ impl AgentOption {
         table.iter().map(pair).collect()
     }
 
-    /// Checks a value as the command line does.
-    fn check(&self, value: &str) -> Result<(), String> {
+    /// Checks a value as the command line does. Building the parser is slow, so a list shares one.
+    fn check(&self, parser: &mut clap::Command, value: &str) -> Result<(), String> {
         let word = format!("--{}={value}", self.name());
-        let error = Cli::command().try_get_matches_from(["bruit", "agent", &word]).err();
+        let error = parser.try_get_matches_from_mut(["bruit", "agent", &word]).err();
         error.map_or(Ok(()), |error| Err(reason(&error)))
     }
 }

@@ -23,7 +23,7 @@ use crate::base::{command, paths};
 use crate::cli::{AgentArgs, Kinds, Preset};
 use crate::config;
 use crate::config::{ResolvedOptions, key_source};
-use crate::member::control::{Caller, Connection, Control, Handler, Resume};
+use crate::member::control::{Caller, Connection, Control, Handler, Resume, SocketGroup};
 use crate::member::handler::RequestHandler;
 use crate::member::hooks::{Answered, LAST_WITHIN};
 use crate::member::hub::Hub;
@@ -33,6 +33,7 @@ use crate::member::locks::Locks;
 use crate::member::log::Printer;
 use crate::member::log_format::{Known, Seen, line, reload_line};
 use crate::member::log_line::Line;
+use crate::member::metrics::EventCounters;
 use crate::member::own_tags::{OwnTags, Tags};
 use crate::member::plan::Plan;
 use crate::member::recent::Recent;
@@ -80,9 +81,13 @@ fn run_member(
     let Plan { config, multicast, identity, seeds, .. } = plan.clone();
     // With the random cluster name, every killed agent would leave another socket file behind.
     let cluster = if args.dev { dev::NAME } else { &config.cluster };
+    let group = SocketGroup::resolve(args.control_group.as_deref(), control.as_deref())?;
     let path = control.map_or_else(|| paths::default_socket(cluster, &identity.name), Ok)?;
     let keys = key_source::given(args.keyring.as_ref())?;
     let control = Control::bind(path)?;
+    if let Some(group) = group {
+        group.grant(control.path())?;
+    }
     let http = args.hooks.http.map(http::bind).transpose()?;
     let signals = Signals::register(given.file.is_some()).map_err(Failure::refused)?;
     let (tags, trouble) = OwnTags::at_start(args.state.as_deref(), args.tag.iter().cloned().collect());
@@ -97,6 +102,7 @@ fn run_member(
     trace(&bruit, &args.trace, printer.clone()).map_err(Failure::refused)?;
     let (ends, ended) = channel();
     let hub = Arc::new(Hub::default());
+    let counters = EventCounters::start(&hub).map_err(Failure::refused)?;
     let taken = format!("another process is using {}; {}", identity.label(), identity.origin());
     let chosen = vec![
         ("bind", bruit.local_addr().to_string()),
@@ -142,6 +148,7 @@ fn run_member(
         hub,
         answered,
         recent,
+        counters,
         strangers,
         running,
         locks: Arc::clone(&locks),
@@ -362,7 +369,7 @@ fn print_notices(
         Some(Notice::KvNotHandedOver { .. }) => !has_disk,
         _ => true,
     };
-    let notices = hub.read(is_news).expect("it is the first reader");
+    let notices = hub.read(is_news);
     let print = move || {
         let _printing = printing;
         let member = |id| bruit.read(|node| seen(node, id));

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, Seat};
-use bruit_udp::core::{Broadcast, Command, MemberState, Node, NodeId, Rejected};
+use bruit_udp::core::{Broadcast, Command, MemberState, Node, NodeId, Readiness, Rejected};
 use bruit_udp::{Bruit, ElectionMode, Leadership, Retire};
 
 use crate::base::failure::in_full;
@@ -21,6 +21,7 @@ use crate::member::hooks::Answered;
 use crate::member::hub::Hub;
 use crate::member::live_config::LiveConfig;
 use crate::member::locks::Locks;
+use crate::member::metrics::{self, EventCounters};
 use crate::member::recent::Recent;
 use crate::member::unknown_senders::UnknownSenders;
 use crate::member::{errors, rotation, vote};
@@ -32,11 +33,13 @@ use crate::protocol::member::MemberView;
 use crate::protocol::messages::levels;
 use crate::protocol::probation::ListedView;
 use crate::protocol::quorum::{DomainView, StatusView};
+use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::shards;
 use crate::protocol::top::TopView;
 use crate::protocol::warnings::WarningView;
 use crate::protocol::{
-    NumberView, PeerView, Reply, Request, Response, SETTLES_WITHIN, StatsView, WhyView, probation, warnings,
+    NumberView, PeerView, REVISION, Reply, Request, Response, SETTLES_WITHIN, StatsView, WhyView, probation,
+    warnings,
 };
 
 /// A change of the roster is answered once all members hold it, or after this time.
@@ -54,6 +57,7 @@ pub(crate) struct RequestHandler {
     pub(crate) running: Arc<LiveConfig>,
     pub(crate) answered: Arc<Answered>,
     pub(crate) recent: Arc<Recent>,
+    pub(crate) counters: Arc<EventCounters>,
     pub(crate) strangers: Arc<UnknownSenders>,
     pub(crate) locks: Arc<Locks>,
     /// The voters of `--voters`.
@@ -69,9 +73,13 @@ impl RequestHandler {
         }
     }
 
-    fn reply(&self, request: Request, caller: &Caller<'_>) -> Result<Reply, String> {
+    fn reply(&self, request: Request, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let bruit = &self.bruit;
         match request {
+            Request::Hello {} => {
+                caller.enable_codes();
+                Ok(Reply::Hello { protocol: REVISION, version: env!("CARGO_PKG_VERSION").to_owned() })
+            }
             Request::Members {} => Ok(Reply::Members(self.listed())),
             Request::Join { seeds } => {
                 bruit.join(&seeds).map_err(|error| in_full(&error))?;
@@ -90,21 +98,22 @@ impl RequestHandler {
             Request::Strangers {} => Ok(Reply::Strangers(bruit.read(|node| self.strangers.all(node)))),
             Request::RotateKeys { now, within_ms } => {
                 let retire = if now { Retire::Soon } else { Retire::Later };
-                rotation::rotate(bruit, retire, Duration::from_millis(within_ms)).map(Reply::Rotated)
+                Ok(Reply::Rotated(rotation::rotate(bruit, retire, Duration::from_millis(within_ms))?))
             }
             Request::Stats {} => Ok(Reply::Stats(self.stats())),
             Request::Leave { within_ms, for_good } => {
                 let within = Duration::from_millis(within_ms);
                 if for_good {
                     let left = self.leave_permanently(within);
-                    left.map_err(|rejected| bruit.read(|node| vote::refused(node, &rejected)))
+                    left.map_err(|rejected| bruit.read(|node| vote::refused(node, &rejected)).into())
                 } else {
                     self.leave(within).map_err(|rejected| self.refused(&rejected))
                 }
             }
             Request::Why { member } => self.why(&member),
             Request::Broadcast { topic, payload, report_ms } => {
-                let payload = payload.to_vec().ok_or("the payload is not hexadecimal")?;
+                let payload =
+                    payload.to_vec().ok_or_else(|| Refusal::invalid("the payload is not hexadecimal"))?;
                 let report = report_ms.map(Duration::from_millis);
                 self.broadcast(Broadcast { report, ..Broadcast::new(topic, payload) }, caller)
             }
@@ -129,12 +138,12 @@ impl RequestHandler {
             }
             Request::Monitor {} => self.monitor(caller),
             Request::Config {} => Ok(Reply::Config(self.running.settings(bruit))),
-            Request::Reload {} => self.running.reload(bruit).map(Reply::Reloaded),
+            Request::Reload {} => Ok(Reply::Reloaded(self.running.reload(bruit)?)),
             Request::Health {} => Ok(Reply::Health(self.health())),
             Request::Domains {} => Ok(Reply::Domains(bruit.read(DomainView::all))),
             Request::Lock(_) => unreachable!("the server passes these connections to the locks"),
             Request::AcceptLock {} | Request::ReleaseLock { .. } => {
-                Err("this connection has no lock".to_owned())
+                Err(Refusal::new(Code::NotFound, "this connection has no lock"))
             }
             Request::GuardLock { user, group } => {
                 self.locks.groups.register(user, group, caller.process())?;
@@ -142,11 +151,11 @@ impl RequestHandler {
             }
             Request::Locks { prefix } => self.locks(&prefix),
             Request::Shards { name, key } => {
-                self.bruit.read(|node| shards::read(node, name.as_deref(), key.as_deref()))
+                Ok(self.bruit.read(|node| shards::read(node, name.as_deref(), key.as_deref()))?)
             }
             Request::Roster {} => {
                 let roster = bruit.read(|node| node.quorum().roster().map(RosterFile::of));
-                roster.map(Reply::Roster).ok_or_else(|| "there is no roster".to_owned())
+                roster.map(Reply::Roster).ok_or_else(|| "there is no roster".into())
             }
             Request::SetRoster { roster, force: false } => {
                 self.change_roster(RosterChange::Replace(roster.roster()))
@@ -161,7 +170,7 @@ impl RequestHandler {
                 Ok(Reply::Token { token: token.to_string() })
             }
             Request::Elect { .. } | Request::Resign {} if self.takes_no_part() => {
-                Err("leader election is disabled on this agent; start it with --elect".to_owned())
+                Err("leader election is disabled on this agent; start it with --elect".into())
             }
             Request::Elect { priority } => {
                 let priority = priority.map(|priority| self.command(Command::SetPriority(priority)));
@@ -187,13 +196,13 @@ impl RequestHandler {
         }
     }
 
-    pub(super) fn command(&self, command: Command) -> Result<Reply, String> {
+    pub(super) fn command(&self, command: Command) -> Result<Reply, Refusal> {
         self.bruit.command(command).map(|_| Reply::Done {}).map_err(|rejected| self.refused(&rejected))
     }
 
     /// Explains to the user why a command was rejected.
-    pub(crate) fn refused(&self, rejected: &Rejected) -> String {
-        self.bruit.read(|node| errors::in_words(node, rejected))
+    pub(crate) fn refused(&self, rejected: &Rejected) -> Refusal {
+        Refusal::new(Code::of(rejected), self.bruit.read(|node| errors::in_words(node, rejected)))
     }
 
     fn leave(&self, within: Duration) -> Result<Reply, Rejected> {
@@ -222,13 +231,13 @@ impl RequestHandler {
 
     /// Changes the roster, with leases once the last change has settled. A new leader lets one settle with the first change it is
     /// asked for.
-    fn change_roster(&self, change: RosterChange) -> Result<Reply, String> {
+    fn change_roster(&self, change: RosterChange) -> Result<Reply, Refusal> {
         let until = Instant::now() + SETTLES_WITHIN;
         let version = loop {
             match self.bruit.change_roster(change.clone()) {
                 Err(Rejected::RosterUnsettled) if Instant::now() < until => thread::sleep(PAUSE),
                 Err(rejected) => {
-                    return Err(self.bruit.read(|node| errors::of_roster(node, &change, &rejected)));
+                    return Err(self.bruit.read(|node| errors::of_roster(node, &change, &rejected)).into());
                 }
                 Ok(version) => break version,
             }
@@ -280,6 +289,9 @@ impl RequestHandler {
         concerns.extend(self.bruit.read(|node| warnings::congestion(node, now)));
         concerns.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
         concerns.extend(self.recent.troubles());
+        if let Readiness::Unstored(slot) = self.bruit.read(|node| node.readiness(now)) {
+            concerns.extend(self.recent.overdue_write(slot));
+        }
         concerns.extend(self.recent.write_failure().filter(|_| !self.bruit.unwritten_slots().is_empty()));
         concerns
     }
@@ -289,7 +301,7 @@ impl RequestHandler {
     }
 
     /// Pings a member, without a line of the agent.
-    fn quiet_ping(&self, id: &str) -> Result<Reply, String> {
+    fn quiet_ping(&self, id: &str) -> Result<Reply, Refusal> {
         let id = self.find(id)?;
         let member = self.bruit.member(id).ok_or_else(|| format!("{id} is not a known member"))?;
         self.recent.begin_ping(id);
@@ -345,26 +357,26 @@ impl RequestHandler {
         self.members().into_iter().map(listed).collect()
     }
 
-    fn tags(&self, member: Option<&str>) -> Result<Reply, String> {
+    fn tags(&self, member: Option<&str>) -> Result<Reply, Refusal> {
         let id = member.map_or_else(|| Ok(self.bruit.id()), |member| self.find(member))?;
         let member = self.bruit.member(id).ok_or_else(|| format!("{id} is not a known member"))?;
         Ok(Reply::Tags(member.tags.to_map()))
     }
 
     /// Changes some of this member's tags. Callers are serialised, so that none undoes another's change.
-    fn change_tags(&self, set: BTreeMap<String, String>, unset: &[String]) -> Result<Reply, String> {
+    fn change_tags(&self, set: BTreeMap<String, String>, unset: &[String]) -> Result<Reply, Refusal> {
         let mut now = self.running.lock();
         let me = self.bruit.me().ok_or("this member has not started yet")?;
         let mut tags = me.tags.to_map();
         if let Some(key) = unset.iter().find(|key| !tags.contains_key(*key)) {
-            return Err(format!("this member has no tag {}", quoted(key)));
+            return Err(format!("this member has no tag {}", quoted(key)).into());
         }
         tags.retain(|key, _| !unset.contains(key));
         tags.extend(set);
         let tags = now.tags.with_tags(tags);
         match now.set_tags(tags, &self.bruit).map_err(|rejected| self.refused(&rejected))? {
             None => Ok(Reply::Done {}),
-            Some(trouble) => Err(format!("the tags were set, but {trouble}")),
+            Some(trouble) => Err(format!("the tags were set, but {trouble}").into()),
         }
     }
 
@@ -397,15 +409,15 @@ impl RequestHandler {
     }
 
     /// Finds a member by its name, or takes any id such as `n42` or `42`.
-    pub(crate) fn find(&self, text: &str) -> Result<NodeId, String> {
+    pub(crate) fn find(&self, text: &str) -> Result<NodeId, Refusal> {
         let named = self.bruit.read(|node| node.member_by_name(text).map(|member| member.id));
         let number = || text.strip_prefix('n').unwrap_or(text).parse().ok().map(NodeId);
         named
             .or_else(number)
-            .ok_or_else(|| format!("{} is neither a member name nor an id such as n42", quoted(text)))
+            .ok_or_else(|| format!("{} is neither a member name nor an id such as n42", quoted(text)).into())
     }
 
-    fn ping(&self, member: &str, addr: Option<SocketAddr>) -> Result<Reply, String> {
+    fn ping(&self, member: &str, addr: Option<SocketAddr>) -> Result<Reply, Refusal> {
         let id = self.find(member)?;
         let (label, known) = self.bruit.read(|node| {
             (
@@ -424,28 +436,37 @@ impl RequestHandler {
             None => {
                 let state = known
                     .map_or_else(String::new, |(_, state)| format!("; this member considers it {state}"));
-                Err(format!("{label} at {addr} did not respond to 3 pings{state}"))
+                Err(format!("{label} at {addr} did not respond to 3 pings{state}").into())
             }
         }
     }
 
     pub(crate) fn stats(&self) -> StatsView {
         let driver = self.bruit.driver_stats();
+        let concerns = self.concerns();
+        let now = self.bruit.clock().now();
+
         let stats = self.bruit.read(|node| {
             let number = |(name, value, help): (&str, u64, &str)| NumberView::new(name, value, help);
             StatsView {
                 name: node.member(node.id()).map(|me| me.name.into_owned()).unwrap_or_default(),
                 id: node.id().to_string(),
                 cluster: node.config().cluster.clone(),
-                counters: node.stats().iter().chain(driver.iter()).map(number).collect(),
-                gauges: gauges(node),
+                counters: node
+                    .stats()
+                    .iter()
+                    .chain(driver.iter())
+                    .map(number)
+                    .chain(self.counters.values())
+                    .collect(),
+                gauges: metrics::gauges(node, now, &concerns),
                 concerns: Vec::new(),
             }
         });
-        StatsView { concerns: self.concerns(), ..stats }
+        StatsView { concerns, ..stats }
     }
 
-    fn why(&self, member: &str) -> Result<Reply, String> {
+    fn why(&self, member: &str) -> Result<Reply, Refusal> {
         let id = self.find(member)?;
         let now = self.bruit.clock().now();
         let concerns = if id == self.bruit.id() { self.concerns() } else { Vec::new() };
@@ -454,51 +475,20 @@ impl RequestHandler {
             None => {
                 let label = node_label(node, id);
                 if let Some(left) = probation::left_ms(node, id, now) {
-                    return Err(format!("{label} is on probation: {}", probation::meaning(left)));
+                    return Err(format!("{label} is on probation: {}", probation::meaning(left)).into());
                 }
                 let others = warnings::clock_ahead(node, id).filter(|_| id != node.id());
                 let told = concerns.into_iter().map(|concern| concern.text).chain(others);
                 let told: String = told.map(|text| format!("; {text}")).collect();
-                Err(match node.member(id).map(|member| member.state) {
+                let text = match node.member(id).map(|member| member.state) {
                     Some(MemberState::Down) => {
                         format!("{label} is down, but the reason is no longer recorded")
                     }
                     Some(state) => format!("{label} is not down: its state is {}{told}", state_name(state)),
                     None => format!("{label} is not a known member"),
-                })
+                };
+                Err(text.into())
             }
         })
     }
-}
-
-fn gauges(node: &Node) -> Vec<NumberView> {
-    let count = |state| node.members().filter(|member| member.state == state).count() as u64;
-    let mut gauges = vec![
-        NumberView::new(
-            "members_alive",
-            count(MemberState::Alive),
-            "Members in the alive state, including this member.",
-        ),
-        NumberView::new("members_suspect", count(MemberState::Suspect), "Members in the suspect state."),
-        NumberView::new("members_down", count(MemberState::Down), "Members in the down state."),
-        NumberView::new("members_left", count(MemberState::Left), "Members in the left state."),
-        NumberView::new(
-            "health",
-            node.health().into(),
-            "Local health multiplier (Lifeguard): 1 while this member is healthy.",
-        ),
-        NumberView::new(
-            "joined",
-            node.is_joined().into(),
-            "1 after the first contact with another member, otherwise 0.",
-        ),
-        NumberView::new("epoch", node.incarnation().epoch, "The epoch of this boot."),
-        NumberView::new(
-            "epoch_seconds",
-            Duration::from_nanos(node.incarnation().epoch).as_secs(),
-            "The epoch of this boot as Unix time in seconds, which Prometheus stores without rounding.",
-        ),
-    ];
-    gauges.extend(levels(node).iter().map(|level| NumberView::new(&level.name, level.value, &level.help)));
-    gauges
 }

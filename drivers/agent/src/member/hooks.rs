@@ -87,7 +87,7 @@ pub(crate) fn start(
     let hooks = Hooks { bruit: bruit.clone(), printer: printer.clone(), recent: Arc::clone(recent), control };
     let commands: BTreeMap<String, String> = args.on_query.iter().cloned().collect();
     let is_query = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Query { .. }));
-    let (queries, answered) = (hub.read(is_query).ok_or_else(too_many)?, Arc::clone(answered));
+    let (queries, answered) = (hub.read(is_query), Arc::clone(answered));
     let of_queries = hooks.clone();
     let answer = move || {
         for notice in queries {
@@ -112,14 +112,10 @@ pub(crate) fn start(
                 Some(Notice::Member { .. } | Notice::Delivered { .. } | Notice::Leadership(_))
             )
         };
-        let events = hub.read(is_event).ok_or_else(too_many)?;
+        let events = hub.read(is_event);
         hooks.run_for(command, events, running.clone())?;
     }
     Ok(ended)
-}
-
-fn too_many() -> io::Error {
-    io::Error::other("too many --on-event options")
 }
 
 fn now_ms() -> u64 {

@@ -87,7 +87,7 @@ async fn accept(listener: tokio::net::TcpListener, answerer: Arc<RequestHandler>
             async move { Ok::<_, Infallible>(response) }
         });
         let mut server = http1::Builder::new();
-        server.timer(TokioTimer::new()).header_read_timeout(ASKS_WITHIN).keep_alive(false);
+        server.timer(TokioTimer::new()).header_read_timeout(ASKS_WITHIN).keep_alive(false).half_close(true);
         tokio::task::spawn_local(async move {
             // A client that goes away, or sends no HTTP, concerns nobody.
             let _ = timeout(READS_WITHIN, server.serve_connection(TokioIo::new(stream), answer)).await;

@@ -5,9 +5,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bruit_driver::{NOTICES_MAX, Readers};
 use bruit_udp::{DriverNotice, Notices};
 
-/// The most readers at one time. It is less than the number of callers, so that others can still ask.
-const READERS_MAX: usize = 24;
-
 /// The readers, for all threads of the agent.
 #[derive(Debug, Default)]
 pub(crate) struct Hub {
@@ -19,13 +16,13 @@ impl Hub {
         self.readers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a reader of the notices that `wants` accepts from now on. Returns `None` if there are too many readers.
-    pub(crate) fn read(
-        &self,
-        wants: impl Fn(&DriverNotice) -> bool + Send + Sync + 'static,
-    ) -> Option<Notices> {
+    /// Adds a reader of the notices that `wants` accepts from now on. The limits on connections bound the
+    /// number of readers.
+    pub(crate) fn read(&self, wants: impl Fn(&DriverNotice) -> bool + Send + Sync + 'static) -> Notices {
         let mut readers = self.lock();
-        (readers.count() < READERS_MAX).then(|| readers.add(NOTICES_MAX, wants))
+        // Counting removes the dropped readers, which would pile up while no notice arrives.
+        readers.count();
+        readers.add(NOTICES_MAX, wants)
     }
 
     /// Copies a notice to the readers that want it.
@@ -36,19 +33,5 @@ impl Hub {
     /// Ends all readers after the notices that they have not read yet.
     pub(crate) fn end(&self) {
         self.lock().end();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn readers_are_bounded_and_make_room_when_they_go() {
-        let hub = Hub::default();
-        let mut readers: Vec<_> = (0..READERS_MAX).map(|_| hub.read(|_| true).expect("room")).collect();
-        assert!(hub.read(|_| true).is_none());
-        readers.pop();
-        assert!(hub.read(|_| true).is_some());
     }
 }

@@ -1,26 +1,23 @@
 //! The agent's handlers for KV store requests.
 
 use std::iter;
-use std::time::Duration;
 
 use bruit_udp::core::{Answer, Command, Expect, Notice, Rejected, Write};
-use bruit_udp::{DriverNotice, KvFollower, KvUpdate, RecvError};
+use bruit_udp::{DriverNotice, KvFollower, KvUpdate};
 
 use crate::base::label::quoted;
 use crate::member::control::Caller;
 use crate::member::handler::RequestHandler;
 use crate::protocol::maps::{KvView, WatchStart, WriteView};
-use crate::protocol::{COMPLETE_WITHIN, Reply, Response};
-
-/// The interval at which the agent checks that a watcher without changes is still connected.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+use crate::protocol::refusal::{Code, Refusal};
+use crate::protocol::{COMPLETE_WITHIN, Reply};
 
 impl RequestHandler {
     /// Writes to the KV store. A conditional write first waits for the initial KV sync.
-    pub(crate) fn kv_write(&self, writes: Vec<WriteView>) -> Result<Reply, String> {
+    pub(crate) fn kv_write(&self, writes: Vec<WriteView>) -> Result<Reply, Refusal> {
         let if_changed = writes.iter().any(|write| write.if_changed);
         if if_changed && !writes.iter().all(|write| write.if_changed) {
-            return Err("if_changed must be set for all writes of a request, or for none".to_owned());
+            return Err(Refusal::invalid("if_changed must be set for all writes of a request, or for none"));
         }
         let writes = writes.into_iter().map(WriteView::write).collect::<Result<Vec<_>, _>>()?;
         if if_changed || writes.iter().any(|write| write.expect != Expect::Anything) {
@@ -33,16 +30,17 @@ impl RequestHandler {
                 let without = self.bruit.read(|node| node.kv().members_without());
                 Ok(Reply::KvWritten { version: version.to_string(), replaced, without })
             }
-            Ok(other) => Err(format!("unexpected result from the node: {other:?}")),
+            Ok(other) => Err(format!("unexpected result from the node: {other:?}").into()),
             Err(Rejected::Conflict { key, version: Some(version) }) if wants_none => {
-                Err(format!("{} already has a value, at version {version}", quoted(&key)))
+                let text = format!("{} already has a value, at version {version}", quoted(&key));
+                Err(Refusal::new(Code::Conflict, text))
             }
             Err(rejected) => Err(self.refused(&rejected)),
         }
     }
 
     /// Writes keys of a backup. Those that have a value, and were to be written only without one, are counted.
-    pub(crate) fn kv_import(&self, writes: Vec<WriteView>) -> Result<Reply, String> {
+    pub(crate) fn kv_import(&self, writes: Vec<WriteView>) -> Result<Reply, Refusal> {
         let writes = writes.into_iter().map(WriteView::write).collect::<Result<Vec<_>, _>>()?;
         self.bruit.kv().complete(COMPLETE_WITHIN);
         let count = writes.len();
@@ -58,7 +56,7 @@ impl RequestHandler {
         Ok(Reply::KvImported { kept })
     }
 
-    pub(crate) fn kv_get(&self, key: &str) -> Result<Reply, String> {
+    pub(crate) fn kv_get(&self, key: &str) -> Result<Reply, Refusal> {
         let kv = self.bruit.kv();
         // It may be on its way to an agent that has just started.
         let entry = kv.entry(key).or_else(|| {
@@ -67,13 +65,15 @@ impl RequestHandler {
         });
         let entry = entry.ok_or_else(|| {
             let lacks = self.lacks_keys().err();
-            lacks.unwrap_or_else(|| format!("key {} not found in the KV store", quoted(key)))
+            lacks.unwrap_or_else(|| {
+                Refusal::new(Code::NotFound, format!("key {} not found in the KV store", quoted(key)))
+            })
         })?;
         Ok(Reply::KvEntry(KvView::of(&entry)))
     }
 
     /// The keys that begin with `prefix`. Half of them are no answer: they may be meant for a backup.
-    pub(crate) fn kv_list(&self, prefix: &str) -> Result<Reply, String> {
+    pub(crate) fn kv_list(&self, prefix: &str) -> Result<Reply, Refusal> {
         self.bruit.kv().complete(COMPLETE_WITHIN);
         self.lacks_keys()?;
         let entries =
@@ -82,7 +82,7 @@ impl RequestHandler {
     }
 
     /// Refuses while this member may lack keys.
-    fn lacks_keys(&self) -> Result<(), String> {
+    fn lacks_keys(&self) -> Result<(), Refusal> {
         let is_complete = self.bruit.read(|node| node.kv().is_complete());
         if is_complete { Ok(()) } else { Err(self.refused(&Rejected::Incomplete)) }
     }
@@ -93,34 +93,30 @@ impl RequestHandler {
         prefix: &str,
         start: WatchStart,
         caller: &Caller<'_>,
-    ) -> Result<Reply, String> {
+    ) -> Result<Reply, Refusal> {
         if start == WatchStart::Values {
             // A mirror would take a missing key for a deleted one.
             self.bruit.kv().complete(COMPLETE_WITHIN);
             self.lacks_keys()?;
         }
         let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::KvChanged));
-        let mut notices = self.hub.read(is_change).ok_or("too many clients are subscribed to this agent")?;
-        caller.wait_without_limit().map_err(|error| error.to_string())?;
+        let mut notices = self.hub.read(is_change);
+        let subscription = caller.subscribe()?;
+        caller.wait_without_limit()?;
         let mut follower = KvFollower::new(prefix.to_owned());
         let current = self.bruit.read(|node| follower.next(node.kv()));
-        let send = |reply| caller.send(&Response::Ok(reply)).map_err(|error| error.to_string());
+        let send = |reply| caller.reply(reply);
         send(Reply::Listening {})?;
         if let (WatchStart::Values, Some(KvUpdate::All(entries))) = (start, current) {
             send(Reply::Initial { values: entries.len() })?;
             entries.iter().try_for_each(|entry| send(Reply::KvChanged(KvView::of(entry))))?;
         }
-        loop {
-            match notices.recv_timeout(LOOK_EVERY) {
-                Ok(_) => {
-                    let update = || self.bruit.read(|node| follower.next(node.kv()));
-                    iter::from_fn(update).flat_map(replies).try_for_each(&send)?;
-                }
-                Err(RecvError::Timeout) if caller.is_listening() => {}
-                Err(RecvError::Timeout) => return Err("the client has disconnected".to_owned()),
-                Err(RecvError::Ended) => return Ok(Reply::Ended {}),
-            }
+
+        while subscription.next(&mut notices)?.is_some() {
+            let update = || self.bruit.read(|node| follower.next(node.kv()));
+            iter::from_fn(update).flat_map(replies).try_for_each(&send)?;
         }
+        Ok(Reply::Ended {})
     }
 }
 

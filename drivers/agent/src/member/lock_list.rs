@@ -10,6 +10,7 @@ use crate::base::label::node_label;
 use crate::member::handler::RequestHandler;
 use crate::protocol::Reply;
 use crate::protocol::locks::LockView;
+use crate::protocol::refusal::{Code, Refusal};
 
 /// A page of the list is requested again after this time.
 const LISTS_WITHIN: Duration = Duration::from_millis(500);
@@ -17,7 +18,7 @@ const LIST_TRIES: u32 = 6;
 
 impl RequestHandler {
     /// All holders of locks whose names begin with `prefix`, and who waits for them.
-    pub(crate) fn locks(&self, prefix: &str) -> Result<Reply, String> {
+    pub(crate) fn locks(&self, prefix: &str) -> Result<Reply, Refusal> {
         let (mut lines, mut from, mut skip) = (Vec::<LockLine>::new(), prefix.to_owned(), 0);
         loop {
             let part = self.locks_from(&from, skip)?;
@@ -39,9 +40,9 @@ impl RequestHandler {
     }
 
     /// Asks the leader for a part of the list, again if no answer comes.
-    fn locks_from(&self, from: &str, skip: u32) -> Result<Vec<LockLine>, String> {
+    fn locks_from(&self, from: &str, skip: u32) -> Result<Vec<LockLine>, Refusal> {
         let is_list = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::LockList { .. }));
-        let mut notices = self.hub.read(is_list).ok_or(super::streams::TOO_MANY)?;
+        let mut notices = self.hub.read(is_list);
         for _ in 0..LIST_TRIES {
             self.command(Command::ListLocks { from: from.to_owned(), skip })?;
             while let Ok(notice) = notices.recv_timeout(LISTS_WITHIN) {
@@ -52,7 +53,7 @@ impl RequestHandler {
                 }
             }
         }
-        Err(self.bruit.read(|node| match node.election().leadership() {
+        let text = self.bruit.read(|node| match node.election().leadership() {
             Leadership::Following { leader, .. } => {
                 format!(
                     "no response from the leader {}: it is unreachable, or runs a release without locks",
@@ -62,6 +63,7 @@ impl RequestHandler {
             nobody @ (Leadership::Leading { .. } | Leadership::Vacant | Leadership::NoQuorum | _) => {
                 nobody.to_string()
             }
-        }))
+        });
+        Err(Refusal::new(Code::NotReady, text))
     }
 }

@@ -15,6 +15,7 @@ mod wait;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 use std::{future, io, thread};
 
 use bruit_udp::core::{MemberState, Notice};
@@ -24,17 +25,19 @@ use tokio::runtime;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-use crate::member::control::{CALLERS_MAX, Connection, Resume};
+use crate::member::control::{CALLERS_MAX, Connection, Resume, SUBSCRIPTIONS_MAX};
 use crate::member::log::Printer;
+use crate::member::service;
 use crate::protocol::Response;
 use crate::protocol::locks::LockRequest;
+use crate::protocol::refusal::{Code, Refusal};
 use client::Client;
 use groups::Groups;
 
 /// The maximum number of holders and waiters, if there are enough file descriptors.
 const CLIENTS_MAX: u64 = 4_096;
 /// The file descriptors that are kept for other commands, hooks, HTTP and files.
-const SPARE_DESCRIPTORS: u64 = CALLERS_MAX as u64 + 192;
+const SPARE_DESCRIPTORS: u64 = (CALLERS_MAX + SUBSCRIPTIONS_MAX) as u64 + 192;
 
 /// The locks of the agent's clients.
 #[derive(Debug)]
@@ -44,6 +47,8 @@ pub(crate) struct Locks {
     voters: Vec<String>,
     /// When the agent started.
     started: Instant,
+    /// The longest time that a job gets to stop: a third of the longest TTL.
+    time_to_stop_max: Duration,
     printer: Printer,
     runtime: runtime::Handle,
     clients: Arc<Semaphore>,
@@ -79,6 +84,7 @@ impl Locks {
         let clients_max = reserve_descriptors();
         let locks = Self {
             started: Instant::now(),
+            time_to_stop_max: bruit.read(|node| node.config().election.lease),
             bruit,
             voters,
             printer,
@@ -138,6 +144,12 @@ impl Locks {
     pub(crate) fn stop_jobs(&self) {
         self.is_leaving.store(true, Ordering::SeqCst);
         self.wake_all();
+
+        let has_jobs = *locked(&self.grants) > 0;
+        if has_jobs {
+            service::delay_stop(self.time_to_stop_max);
+        }
+
         let grants = locked(&self.grants);
         drop(self.grant_ended.wait_while(grants, |grants| *grants > 0));
     }
@@ -187,7 +199,7 @@ impl Task<'_> {
         if self.client.permit.is_none() {
             let max = self.locks.clients_max;
             let text = format!("too many lock clients: this agent serves at most {max} holders and waiters");
-            return self.client.send(&Response::Refused(text));
+            return self.client.send(&Response::Refused(Refusal::new(Code::Overloaded, text)));
         }
         match self.acquire().await {
             Ok(grant) => self.hold(grant).await,

@@ -49,7 +49,7 @@ impl Plan {
         if args.dev {
             config.election.mode = ElectionMode::Lease;
         }
-        elect(args, &mut config)?;
+        elect(args, &mut config);
         let multicast = multicast(args, &mut config)?;
         if args.dev && multicast.is_some() {
             return Err(dev::conflict("a multicast group in `broadcast.first`"));
@@ -60,23 +60,22 @@ impl Plan {
         let preset = args.config.preset.to_possible_value();
         let preset = preset.map_or_else(String::new, |it| it.get_name().to_owned());
         let voters = if args.dev { vec![identity.name.clone()] } else { voters(args, &mut config)? };
+        if args.priority.is_some() && config.election.mode == ElectionMode::Off {
+            return Err(Failure::Usage("--priority needs --elect or --voters".to_owned()));
+        }
         Ok(Self { config, extended, bind, multicast, identity, seeds, preset, voters })
     }
 }
 
 /// Takes over what the arguments say of the election.
-fn elect(args: &AgentArgs, config: &mut Config) -> Result<(), Failure> {
+fn elect(args: &AgentArgs, config: &mut Config) {
     match args.elect {
         Some(Elect::Bully) => config.election.mode = ElectionMode::Bully,
         Some(Elect::Lease) => config.election.mode = ElectionMode::Lease,
         None => {}
     }
-    if args.priority.is_some() && config.election.mode == ElectionMode::Off {
-        return Err(Failure::Usage("--priority needs --elect".to_owned()));
-    }
     config.election.priority = args.priority.unwrap_or(config.election.priority);
     config.election.durable |= args.state.is_some();
-    Ok(())
 }
 
 /// The names of the voters. They grant leases.

@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use bruit_udp::core::{Command, MessageId, NodeId, Notice, Query};
-use bruit_udp::{DriverNotice, RecvError, core};
+use bruit_udp::{DriverNotice, core};
 
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;
 use crate::base::label::{label, node_label};
-use crate::member::control::Caller;
+use crate::member::control::{Caller, DISCONNECTED, LOOK_EVERY};
 use crate::member::handler::RequestHandler;
-use crate::member::streams::{ENDED, LOOK_EVERY, TOO_MANY};
+use crate::member::streams::ENDED;
 use crate::protocol::Reply;
 use crate::protocol::queries::{AnsweredView, AskView, EndView, QueriedView, ReplyView};
+use crate::protocol::refusal::{Code, Refusal};
 
 impl RequestHandler {
     /// Asks the members. Sends each answer to the caller, and returns how it has ended.
@@ -21,9 +22,9 @@ impl RequestHandler {
         named: Option<&[String]>,
         ask: AskView,
         caller: &Caller<'_>,
-    ) -> Result<Reply, String> {
+    ) -> Result<Reply, Refusal> {
         let AskView { name, payload, zone, tags, within_ms } = ask;
-        let payload = payload.to_vec().ok_or("the payload is not hexadecimal")?;
+        let payload = payload.to_vec().ok_or_else(|| Refusal::invalid("the payload is not hexadecimal"))?;
         let within = Duration::from_millis(within_ms);
         let query = Query { name, payload, zone, tags, within };
         let responses = match named {
@@ -31,7 +32,7 @@ impl RequestHandler {
             None => self.bruit.query(query),
         };
         let mut responses = responses.map_err(|rejected| self.refused(&rejected))?;
-        self.send(caller, Reply::Asked { id: responses.query().to_string() })?;
+        caller.reply(Reply::Asked { id: responses.query().to_string() })?;
         let mut end = EndView::default();
         loop {
             let Some(response) = responses.next_within(LOOK_EVERY) else {
@@ -39,10 +40,10 @@ impl RequestHandler {
                     break;
                 }
                 if self.bruit.is_stopped() {
-                    return Err(ENDED.to_owned());
+                    return Err(Refusal::new(Code::Stopping, ENDED));
                 }
-                if !caller.is_listening() {
-                    return Err("the client has disconnected".to_owned());
+                if !caller.is_connected() {
+                    return Err(DISCONNECTED.into());
                 }
                 continue;
             };
@@ -53,7 +54,7 @@ impl RequestHandler {
                 core::Reply::Failed(_) => end.failed.push(label(&member, &id)),
             }
             let reply = ReplyView::of(&response.reply);
-            self.send(caller, Reply::Answered(AnsweredView { member, id, reply }))?;
+            caller.reply(Reply::Answered(AnsweredView { member, id, reply }))?;
         }
         if let Some(ended) = responses.end() {
             let labels =
@@ -66,7 +67,7 @@ impl RequestHandler {
     }
 
     /// Resolves the members that a query names. Their number is checked first, because each look-up takes time.
-    fn find_all(&self, names: &[String]) -> Result<Vec<NodeId>, String> {
+    fn find_all(&self, names: &[String]) -> Result<Vec<NodeId>, Refusal> {
         let (len, max) = (names.len(), core::limits::QUERY_MEMBERS_MAX);
         if len > max {
             return Err(self.refused(&core::Rejected::TooMany { what: core::Field::QueryMembers, len, max }));
@@ -75,31 +76,26 @@ impl RequestHandler {
     }
 
     /// Sends the queries of one name to a caller that answers them, until it goes.
-    pub(crate) fn queries(&self, name: &str, caller: &Caller<'_>) -> Result<Reply, String> {
+    pub(crate) fn queries(&self, name: &str, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let wanted = name.to_owned();
         let is_wanted = move |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Query { name, .. }) if *name == wanted);
-        let mut notices = self.hub.read(is_wanted).ok_or(TOO_MANY)?;
+        let mut notices = self.hub.read(is_wanted);
+        let subscription = caller.subscribe()?;
         let _answers = self.answered.enter(name);
-        self.send(caller, Reply::Listening {})?;
-        loop {
-            match notices.recv_timeout(LOOK_EVERY) {
-                Ok(DriverNotice::Node(Notice::Query { id, name, payload, within })) => {
-                    let from = self.bruit.read(|node| node_label(node, id.origin));
-                    let (name, payload) = (name.into_owned(), Bytes::of(&payload));
-                    let within_ms = millis(within);
-                    let view = QueriedView { id: id.to_string(), name, from, payload, within_ms };
-                    self.send(caller, Reply::Queried(view))?;
-                }
-                Ok(_) => {}
-                Err(RecvError::Timeout) if caller.is_listening() => {}
-                Err(RecvError::Timeout) => return Err("the client has disconnected".to_owned()),
-                Err(RecvError::Ended) => return Ok(Reply::Ended {}),
-            }
+        caller.reply(Reply::Listening {})?;
+
+        while let Some(notice) = subscription.next(&mut notices)? {
+            let DriverNotice::Node(Notice::Query { id, name, payload, within }) = notice else { continue };
+            let from = self.bruit.read(|node| node_label(node, id.origin));
+            let (name, payload) = (name.into_owned(), Bytes::of(&payload));
+            let view = QueriedView { id: id.to_string(), name, from, payload, within_ms: millis(within) };
+            caller.reply(Reply::Queried(view))?;
         }
+        Ok(Reply::Ended {})
     }
 
     /// Answers a query for a caller.
-    pub(crate) fn respond(&self, query: &str, reply: ReplyView) -> Result<Reply, String> {
+    pub(crate) fn respond(&self, query: &str, reply: ReplyView) -> Result<Reply, Refusal> {
         let query = message_id(query).ok_or("invalid query id")?;
         let responded = self.bruit.command(Command::Respond { query, response: reply.read()? });
         responded.map(|_| Reply::Done {}).map_err(|rejected| self.refused(&rejected))

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use bruit_udp::core::{NodeId, Notice};
+use bruit_udp::core::{NodeId, Notice, Slot};
 use bruit_udp::{DriverNotice, Trouble};
 
 use crate::base::duration::millis;
@@ -26,7 +26,6 @@ const TROUBLES_MAX: usize = 3;
 fn trouble(notice: &DriverNotice) -> Option<&'static str> {
     Some(match notice {
         DriverNotice::Node(Notice::SeedOfOtherCluster { .. }) => "cluster",
-        DriverNotice::Node(Notice::Unstored { .. }) => "disk",
         DriverNotice::Node(_) | DriverNotice::Lagged { .. } => return None,
         DriverNotice::Trouble(trouble) => match trouble {
             Trouble::Store { .. } | Trouble::Damaged { .. } | Trouble::LeftAside { .. } => "disk",
@@ -58,6 +57,8 @@ struct Kept {
     troubles: VecDeque<(Instant, WarningView)>,
     /// The latest failed write to the state directory.
     write_failure: Option<WarningView>,
+    /// The latest warning about an unconfirmed write, for each slot.
+    overdue_writes: BTreeMap<Slot, WarningView>,
     /// The members that `bruit top` pings now, each with the number of these pings.
     pings: BTreeMap<NodeId, usize>,
 }
@@ -75,6 +76,9 @@ impl Recent {
         }
         let time_ms = millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Notice::Unstored { slot, .. }) = notice.node() {
+            kept.overdue_writes.insert(*slot, WarningView::new("disk", line.text.clone()));
+        }
         if kept.events.len() >= EVENTS_MAX {
             kept.events.pop_front();
         }
@@ -131,6 +135,11 @@ impl Recent {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure.clone()
     }
 
+    /// Returns the warning about a slot's unconfirmed write. It applies only while the write is overdue.
+    pub(crate) fn overdue_write(&self, slot: Slot) -> Option<WarningView> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).overdue_writes.get(&slot).cloned()
+    }
+
     pub(crate) fn events(&self) -> Vec<EventView> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).events.iter().cloned().collect()
     }
@@ -179,5 +188,15 @@ mod tests {
         assert!(recent.is_quiet(&failed(2)) && !recent.is_quiet(&failed(3)));
         recent.begin_ping(NodeId(1));
         assert!(recent.end_ping(NodeId(1)) && !recent.is_quiet(&failed(4)), "it was refused");
+    }
+
+    #[test]
+    fn an_overdue_write_is_not_among_the_warnings_that_last_for_minutes() {
+        let recent = Recent::default();
+        let notice = DriverNotice::Node(Notice::Unstored { slot: Slot::Epoch, messages: 0 });
+        recent.note(&notice, &Line::new("unstored", "slow".to_owned(), json!({})));
+
+        assert!(recent.troubles().is_empty());
+        assert!(recent.overdue_write(Slot::Epoch).is_some_and(|warning| warning.text == "slow"));
     }
 }

@@ -2,11 +2,15 @@
 
 use std::ffi::OsStr;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
 use std::{env, io};
 
 use sd_notify::NotifyState;
 
 use crate::base::label::harmless;
+
+/// The time that the agent needs to exit once its jobs have stopped. It equals `TimeoutStopSec` in the unit.
+const EXITS_WITHIN: Duration = Duration::from_secs(15);
 
 /// The agent answers commands from now on.
 pub(crate) fn ready(about: &str) {
@@ -27,6 +31,12 @@ pub(crate) fn reloaded() {
 /// The agent leaves the cluster, and ends.
 pub(crate) fn stopping() {
     tell(&[NotifyState::Stopping]);
+}
+
+/// Extends the service manager's stop timeout, because the leave starts up to `delay` later.
+pub(crate) fn delay_stop(delay: Duration) {
+    let micros = delay.saturating_add(EXITS_WITHIN).as_micros();
+    tell(&[NotifyState::Custom(&format!("EXTEND_TIMEOUT_USEC={micros}"))]);
 }
 
 fn tell(state: &[NotifyState<'_>]) {

@@ -1,23 +1,19 @@
 //! The agent's side of the requests about the store.
 
-use std::time::Duration;
-
 use bruit_udp::core::store::Change;
 use bruit_udp::core::{Node, Notice, Rejected};
-use bruit_udp::{DriverNotice, Follower, RecvError, StoreUpdate};
+use bruit_udp::{DriverNotice, Follower, StoreUpdate};
 
 use crate::base::bytes::Bytes;
 use crate::base::label::{node_label, quoted};
 use crate::member::control::Caller;
 use crate::member::handler::RequestHandler;
+use crate::protocol::Reply;
 use crate::protocol::maps::{ValueView, WatchStart, WriteView};
-use crate::protocol::{Reply, Response};
-
-/// The interval at which the agent checks that a watcher without changes is still connected.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+use crate::protocol::refusal::{Code, Refusal};
 
 impl RequestHandler {
-    pub(crate) fn write(&self, write: WriteView) -> Result<Reply, String> {
+    pub(crate) fn write(&self, write: WriteView) -> Result<Reply, Refusal> {
         let (key, deletes) = (write.key.clone(), write.value.is_none());
         if deletes {
             self.bruit.read(|node| must_have(node, &key))?;
@@ -27,7 +23,8 @@ impl RequestHandler {
         let written = if if_changed { self.bruit.write_if_changed(writes) } else { self.bruit.write(writes) };
         let version = written.map_err(|rejected| {
             if wants_none && matches!(rejected, Rejected::Conflict { .. }) {
-                return format!("this member already has a value for {}", quoted(&key));
+                let text = format!("this member already has a value for {}", quoted(&key));
+                return Refusal::new(Code::Conflict, text);
             }
             self.refused(&rejected)
         })?;
@@ -39,7 +36,7 @@ impl RequestHandler {
     }
 
     /// The latest value of a key, or that of one member.
-    pub(crate) fn get(&self, key: &str, owner: Option<&str>) -> Result<Reply, String> {
+    pub(crate) fn get(&self, key: &str, owner: Option<&str>) -> Result<Reply, Refusal> {
         let owner = owner.map(|owner| self.find(owner)).transpose()?;
         self.bruit.read(|node| {
             let store = node.store();
@@ -47,7 +44,8 @@ impl RequestHandler {
             let value = value.ok_or_else(|| match owner {
                 Some(owner) => format!("{} has no value for {}", node_label(node, owner), quoted(key)),
                 None => format!("no member has a value for {}", quoted(key)),
-            })?;
+            });
+            let value = value.map_err(|text| Refusal::new(Code::NotFound, text))?;
             Ok(Reply::Value(ValueView::new(node, value.owner, key, Some(&value))))
         })
     }
@@ -84,10 +82,11 @@ impl RequestHandler {
         prefix: &str,
         start: WatchStart,
         caller: &Caller<'_>,
-    ) -> Result<Reply, String> {
+    ) -> Result<Reply, Refusal> {
         let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::StoreChanged));
-        let mut notices = self.hub.read(is_change).ok_or("too many clients are subscribed to this agent")?;
-        caller.wait_without_limit().map_err(|error| error.to_string())?;
+        let mut notices = self.hub.read(is_change);
+        let subscription = caller.subscribe()?;
+        caller.wait_without_limit()?;
         let mut follower = Follower::new(prefix.to_owned());
         let current: Vec<_> = self.bruit.read(|node| match follower.next(node.store()) {
             Some(StoreUpdate::All(values)) if start == WatchStart::Values => {
@@ -95,23 +94,18 @@ impl RequestHandler {
             }
             Some(_) | None => Vec::new(),
         });
-        let send = |reply| caller.send(&Response::Ok(reply)).map_err(|error| error.to_string());
+        let send = |reply| caller.reply(reply);
         send(Reply::Listening {})?;
         if start == WatchStart::Values {
             send(Reply::Initial { values: current.len() })?;
             current.into_iter().map(Reply::Changed).try_for_each(&send)?;
         }
-        loop {
-            match notices.recv_timeout(LOOK_EVERY) {
-                Ok(_) => {
-                    let changes = self.bruit.read(|node| changes(node, &mut follower));
-                    changes.into_iter().try_for_each(&send)?;
-                }
-                Err(RecvError::Timeout) if caller.is_listening() => {}
-                Err(RecvError::Timeout) => return Err("the client has disconnected".to_owned()),
-                Err(RecvError::Ended) => return Ok(Reply::Ended {}),
-            }
+
+        while subscription.next(&mut notices)?.is_some() {
+            let changes = self.bruit.read(|node| changes(node, &mut follower));
+            changes.into_iter().try_for_each(&send)?;
         }
+        Ok(Reply::Ended {})
     }
 }
 

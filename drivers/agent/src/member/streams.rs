@@ -1,28 +1,24 @@
 //! The agent's side of requests with several replies: reports on a broadcast, and deliveries to a listener.
 
 use std::sync::mpsc::RecvTimeoutError;
-use std::time::Duration;
 
 use bruit_udp::core::broadcast::Reached;
 use bruit_udp::core::{Broadcast, MessageId, Notice};
-use bruit_udp::{DriverNotice, Notices, RecvError};
+use bruit_udp::{DriverNotice, Notices};
 
 use crate::base::label::node_label;
-use crate::member::control::Caller;
+use crate::member::control::{Caller, DISCONNECTED, LOOK_EVERY};
 use crate::member::handler::RequestHandler;
 use crate::member::log;
+use crate::protocol::Reply;
 use crate::protocol::messages::{LostView, MessageView};
-use crate::protocol::{Reply, Response};
+use crate::protocol::refusal::{Code, Refusal};
 
-/// The interval at which the agent checks that a listener without deliveries is still connected.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(1);
-
-pub(crate) const TOO_MANY: &str = "too many clients are subscribed to this agent";
 pub(crate) const ENDED: &str = "this member has stopped";
 
 impl RequestHandler {
     /// Sends a broadcast. With a report, sends its replies to the caller and returns the last one.
-    pub(crate) fn broadcast(&self, message: Broadcast, caller: &Caller<'_>) -> Result<Reply, String> {
+    pub(crate) fn broadcast(&self, message: Broadcast, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let reported = message.report.is_some();
         let submit = || self.bruit.submit(message).map_err(|rejected| self.refused(&rejected));
         let alone = self.bruit.live_members().len() <= 1;
@@ -31,19 +27,19 @@ impl RequestHandler {
         }
         // It reads the reports before it sends the broadcast, because the report may end at once.
         let is_report = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::Report { .. }));
-        let notices = self.hub.read(is_report).ok_or(TOO_MANY)?;
+        let notices = self.hub.read(is_report);
         let id = submit()?;
-        self.send(caller, Reply::Sent { id: id.to_string(), alone })?;
+        caller.reply(Reply::Sent { id: id.to_string(), alone })?;
         self.report(id, notices, caller)
     }
 
     /// Sends the reports of a broadcast to the caller, and returns the last one.
-    fn report(&self, id: MessageId, notices: Notices, caller: &Caller<'_>) -> Result<Reply, String> {
+    fn report(&self, id: MessageId, notices: Notices, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         for notice in notices {
             let reached = match notice {
                 DriverNotice::Node(Notice::Report { id: of, reached }) if of == id => reached,
                 DriverNotice::Lagged { .. } if self.bruit.read(|node| node.report(id).is_none()) => {
-                    return Err("the delivery report was dropped because it was read too slowly".to_owned());
+                    return Err("the delivery report was dropped because it was read too slowly".into());
                 }
                 DriverNotice::Node(_) | DriverNotice::Trouble(_) | DriverNotice::Lagged { .. } => continue,
             };
@@ -51,17 +47,17 @@ impl RequestHandler {
             let labels =
                 |ids: Vec<_>| self.bruit.read(|node| ids.iter().map(|id| node_label(node, *id)).collect());
             match reached {
-                Reached::Majority => self.send(caller, Reply::Majority { id })?,
+                Reached::Majority => caller.reply(Reply::Majority { id })?,
                 Reached::All { without } => return Ok(Reply::All { id, without: labels(without) }),
                 Reached::TimedOut { missing } => return Ok(Reply::TimedOut { id, missing: labels(missing) }),
-                other => return Err(format!("unknown delivery report {other:?}")),
+                other => return Err(format!("unknown delivery report {other:?}").into()),
             }
         }
-        Err(ENDED.to_owned())
+        Err(Refusal::new(Code::Stopping, ENDED))
     }
 
     /// Sends deliveries to the caller until the caller goes or the node stops.
-    pub(crate) fn listen(&self, topic: Option<String>, caller: &Caller<'_>) -> Result<Reply, String> {
+    pub(crate) fn listen(&self, topic: Option<String>, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let wants = move |notice: &DriverNotice| match notice {
             DriverNotice::Node(Notice::Delivered { topic: of, .. }) => {
                 topic.as_ref().is_none_or(|topic| topic == of)
@@ -69,36 +65,34 @@ impl RequestHandler {
             DriverNotice::Node(Notice::Lost { .. }) => true,
             DriverNotice::Node(_) | DriverNotice::Trouble(_) | DriverNotice::Lagged { .. } => false,
         };
-        let mut notices = self.hub.read(wants).ok_or(TOO_MANY)?;
-        caller.wait_without_limit().map_err(|error| error.to_string())?;
-        self.send(caller, Reply::Listening {})?;
-        loop {
-            match notices.recv_timeout(LOOK_EVERY) {
-                Ok(notice) => {
-                    if let Some(reply) = self.reply_to_listener(&notice) {
-                        self.send(caller, reply)?;
-                    }
-                }
-                Err(RecvError::Timeout) if caller.is_listening() => {}
-                Err(RecvError::Timeout) => return Err("the client has disconnected".to_owned()),
-                Err(RecvError::Ended) => return Ok(Reply::Ended {}),
+        let mut notices = self.hub.read(wants);
+        let subscription = caller.subscribe()?;
+        caller.wait_without_limit()?;
+        caller.reply(Reply::Listening {})?;
+
+        while let Some(notice) = subscription.next(&mut notices)? {
+            if let Some(reply) = self.reply_to_listener(&notice) {
+                caller.reply(reply)?;
             }
         }
+        Ok(Reply::Ended {})
     }
 
     /// Sends the lines that the agent prints to the caller until the caller goes.
-    pub(crate) fn monitor(&self, caller: &Caller<'_>) -> Result<Reply, String> {
+    pub(crate) fn monitor(&self, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let lines = log::follow();
-        caller.wait_without_limit().map_err(|error| error.to_string())?;
-        self.send(caller, Reply::Listening {})?;
+        let subscription = caller.subscribe()?;
+        caller.wait_without_limit()?;
+        caller.reply(Reply::Listening {})?;
         loop {
+            subscription.refuse_requests()?;
             match lines.recv_timeout(LOOK_EVERY) {
-                Ok(line) => self.send(caller, Reply::Line(line))?,
-                Err(RecvTimeoutError::Timeout) if caller.is_listening() => {}
-                Err(_) => return Err("the client has disconnected".to_owned()),
+                Ok(line) => caller.reply(Reply::Line(line))?,
+                Err(RecvTimeoutError::Timeout) if caller.is_connected() => {}
+                Err(_) => return Err(DISCONNECTED.into()),
             }
             if let missed @ 1.. = lines.take_missed() {
-                self.send(caller, Reply::Missed { notices: missed })?;
+                caller.reply(Reply::Missed { notices: missed })?;
             }
         }
     }
@@ -127,9 +121,5 @@ impl RequestHandler {
                 .map(|(id, topic, payload)| MessageView::of(id, name(id.origin), topic, payload))
                 .collect()
         })
-    }
-
-    pub(crate) fn send(&self, caller: &Caller<'_>, reply: Reply) -> Result<(), String> {
-        caller.send(&Response::Ok(reply)).map_err(|error| error.to_string())
     }
 }

@@ -26,7 +26,7 @@ impl UnsavedKeys {
     /// Starts watching. The agent calls this before it accepts clients.
     pub(crate) fn watch(hub: &Hub, printer: Printer) -> Self {
         let wants = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::KvNotHandedOver { .. }));
-        Self { notices: hub.read(wants).expect("no client has taken a reader yet"), printer }
+        Self { notices: hub.read(wants), printer }
     }
 
     /// Logs and returns an error if keys may be lost. The node must have stopped.

@@ -8,7 +8,8 @@ use std::path::Path;
 use bruit_driver::{BadSeed, Seed};
 use bruit_udp::StartError;
 use bruit_udp::core::broadcast::PersistSeen;
-use bruit_udp::core::{Boot, Node, NodeId, Time};
+use bruit_udp::core::quorum::Voters;
+use bruit_udp::core::{Action, Boot, Command, Event, Node, NodeId, Time};
 use serde_json::json;
 
 use crate::base::failure::Failure;
@@ -38,8 +39,10 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     let plan = Plan::of(&args, &given).map_err(invalid)?;
     let keys = key_source::given(args.keyring.as_ref())?;
     let read = keys.map(|(keys, _)| keys.read()).transpose().map_err(StartError::from);
-    read.and_then(|_| start(&args, &plan))
+    let node = read
+        .and_then(|_| start(&args, &plan))
         .map_err(|error| invalid(given.blame(start_failure(&error, &args))))?;
+    check_voters(node, &plan.voters).map_err(|failure| given.blame(failure))?;
     let mut settings = config::in_force(&given, &plan.preset, &plan.config, &plan.extended, &[]);
     settings.retain(|setting| !setting.default);
     if json {
@@ -67,7 +70,7 @@ fn invalid(failure: Failure) -> Failure {
 }
 
 /// Finds what a start would refuse before it opens a socket or a directory.
-fn start(args: &AgentArgs, plan: &Plan) -> Result<(), StartError> {
+fn start(args: &AgentArgs, plan: &Plan) -> Result<Node, StartError> {
     if let Some(addr) = full_address(&plan.bind, plan.multicast.map(|(group, _)| group)) {
         let unusable = |source| StartError::Address { addr: addr.clone(), source };
         addr.to_socket_addrs().map_err(|error| match addr.parse::<Seed>() {
@@ -81,6 +84,20 @@ fn start(args: &AgentArgs, plan: &Plan) -> Result<(), StartError> {
     let mut boot = Boot::new(id, name.clone(), addr, 0, [0; 32]);
     (boot.zone, boot.meta) = (args.zone.clone(), args.meta.clone().into_bytes());
     boot.tags = args.tag.iter().cloned().collect();
-    Node::new_extended(boot, plan.config.clone(), plan.extended.clone(), Time::ZERO)?;
+    Ok(Node::new_extended(boot, plan.config.clone(), plan.extended.clone(), Time::ZERO)?)
+}
+
+/// Passes the voters to the node, which knows the limits of a roster.
+fn check_voters(mut node: Node, voters: &[String]) -> Result<(), Failure> {
+    if voters.is_empty() {
+        return Ok(());
+    }
+
+    for action in node.handle(Event::Command(Command::NameVoters(Voters::new(voters))), Time::ZERO) {
+        if let Action::Answer(Err(rejected)) = action {
+            let count = voters.len();
+            return Err(Failure::Usage(format!("--voters: invalid list of {count} names: {rejected}")));
+        }
+    }
     Ok(())
 }

@@ -11,6 +11,8 @@ use crate::base::failure::Failure;
 
 /// The minimum number of characters. An attacker who has recorded a datagram can guess passphrases offline.
 const CHARS_MIN: usize = 16;
+/// The bytes of a piped passphrase that count. Changing the limit would change existing keys.
+const PIPED_BYTES_MAX: u16 = 4_096;
 /// What a try costs: 64 MiB and three passes.
 const MEMORY_KIB: u32 = 64 * 1_024;
 const PASSES: u32 = 3;
@@ -19,8 +21,18 @@ const PASSES: u32 = 3;
 pub(crate) fn ask() -> Result<Zeroizing<String>, Failure> {
     let failed = |error: std::io::Error| Failure::Refused(format!("cannot read the passphrase: {error}"));
     if !stdin().is_terminal() {
-        let mut text = Zeroizing::new(String::with_capacity(4_096));
-        stdin().take(4_096).read_to_string(&mut text).map_err(failed)?;
+        let mut text = Zeroizing::new(String::with_capacity(PIPED_BYTES_MAX.into()));
+        stdin().take(PIPED_BYTES_MAX.into()).read_to_string(&mut text).map_err(failed)?;
+
+        let mut next = Zeroizing::new([b'\n']);
+        if !text.contains('\n')
+            && stdin().read(&mut *next).map_err(failed)? > 0
+            && !b"\r\n".contains(&next[0])
+        {
+            eprintln!(
+                "bruit: passphrase truncated: only its first {PIPED_BYTES_MAX} bytes determine the key"
+            );
+        }
         return Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()));
     }
     let read = |prompt| rpassword::prompt_password(prompt).map(Zeroizing::new).map_err(failed);

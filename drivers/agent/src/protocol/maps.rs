@@ -10,12 +10,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;
 use crate::base::duration::{millis, span};
-use crate::base::label::{harmless, label};
+use crate::base::label::{harmless, label, quoted};
 use crate::base::table::table;
 use crate::base::units::state_name;
 use crate::cli::version;
 use crate::protocol::messages::shortened;
 use crate::protocol::probation::ON_PROBATION;
+use crate::protocol::refusal::Refusal;
 
 /// One value of a member's map, for display.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -86,16 +87,25 @@ pub(crate) struct WriteView {
 }
 
 impl WriteView {
-    pub(crate) fn write(self) -> Result<Write, String> {
+    pub(crate) fn write(self) -> Result<Write, Refusal> {
+        // The client probably wants to renew the key, and would delete it.
+        if self.value.is_none() && self.ttl_ms.is_some() {
+            return Err(Refusal::invalid(format!(
+                "ttl_ms without a value for {}: send the value again to renew the key, or omit ttl_ms to \
+                 delete it",
+                quoted(&self.key)
+            )));
+        }
+
         let value = self.value.map(|value| value.to_vec().ok_or("the value is not hexadecimal"));
         let expect = match self.expect.as_deref() {
             None => Expect::Anything,
             Some("") => Expect::Nothing,
-            Some(text) => Expect::Version(version(text)?),
+            Some(text) => Expect::Version(version(text).map_err(Refusal::invalid)?),
         };
         Ok(Write {
             key: self.key,
-            value: value.transpose()?,
+            value: value.transpose().map_err(Refusal::invalid)?,
             ttl: self.ttl_ms.map(Duration::from_millis),
             expect,
         })

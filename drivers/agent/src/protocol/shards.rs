@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use bruit_udp::core::Node;
 use bruit_udp::core::shards::Participant;
+use bruit_udp::core::{MemberState, Node};
 use serde::{Deserialize, Serialize};
 
 use crate::base::label::{harmless, label, quoted};
@@ -58,13 +58,24 @@ pub(crate) fn read(node: &Node, name: Option<&str>, key: Option<&str>) -> Result
             let owner = serving().filter(|it| it.owned.contains(&shard)).max_by_key(|it| it.state.is_live());
             return Ok(Reply::ShardOwner(ShardOwnerView { shard, owner: owner.map(view) }));
         }
-        let owned: BTreeSet<_> = serving().filter(|it| it.state.is_live()).flat_map(|it| &it.owned).collect();
-        let unowned = (0..decider.count).filter(|shard| !owned.contains(shard)).collect();
+        let unowned = unowned(&all, decider.count);
         let mut participants: Vec<_> = all.iter().map(view).collect();
         participants.sort_by(|a, b| a.name.cmp(&b.name));
         sets.push(ShardSetView { name: name.to_owned(), count: decider.count, unowned, participants });
     }
     Ok(Reply::Shards(sets))
+}
+
+/// Counts the shards without a live owner, in all sets.
+pub(crate) fn count_unowned(node: &Node) -> usize {
+    let sets = node.shard_set_names().into_iter().map(|name| node.shard_participants(name));
+    sets.filter_map(|all| Some(unowned(&all, decider(&all)?.count).len())).sum()
+}
+
+fn unowned(participants: &[Participant], count: u16) -> Vec<u16> {
+    let serving = participants.iter().filter(|it| it.count == count && it.state.is_live());
+    let owned: BTreeSet<_> = serving.flat_map(|it| &it.owned).collect();
+    (0..count).filter(|shard| !owned.contains(shard)).collect()
 }
 
 /// The participant whose count is in use: the owner of the lowest shard, or the first one with a weight.
@@ -87,12 +98,18 @@ impl ParticipantView {
     }
 
     fn row(&self, count: u16) -> [String; 6] {
+        // A failed member cannot update its record, which still lists shards that others have taken over.
+        let is_live =
+            [MemberState::Alive, MemberState::Suspect].map(state_name).contains(&self.state.as_str());
+        let owned = if is_live { self.owned.len() } else { 0 };
+
         let note = match self.awaited.len() {
+            _ if !is_live => format!("last owned {}", self.owned.len()),
             _ if self.count != count => format!("different shard count: {}", self.count),
             0 => String::new(),
             awaited => format!("waiting for {awaited} more"),
         };
-        let (owned, weight) = (self.owned.len(), self.weight.to_string());
+        let weight = self.weight.to_string();
         let share = format!("{}%", owned * 100 / usize::from(self.count.max(1)));
         [label(&self.name, &self.id), self.state.clone(), weight, owned.to_string(), share, note]
     }
@@ -128,4 +145,23 @@ fn ranges(shards: &[u16]) -> String {
         _ => run[0].to_string(),
     });
     runs.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_member_has_no_share() {
+        let failed = ParticipantView {
+            id: "n1".to_owned(),
+            name: "a".to_owned(),
+            state: "down".to_owned(),
+            count: 4,
+            weight: 1,
+            owned: vec![0, 1],
+            awaited: vec![2],
+        };
+        assert_eq!(failed.row(4), ["a", "down", "1", "0", "0%", "last owned 2"]);
+    }
 }

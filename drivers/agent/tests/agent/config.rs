@@ -323,3 +323,17 @@ fn a_lease_term_reaches_the_node_and_its_journal() {
         .expect("it replays");
     assert_eq!(term, Some(std::time::Duration::from_secs(1)));
 }
+
+#[test]
+fn the_check_rejects_more_voters_than_a_roster_holds() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("bruit.toml");
+
+    for (count, code) in [(3, 0), (5_000, 3)] {
+        let names: Vec<_> = (0..count).map(|number| format!("voter-{number}")).collect();
+        std::fs::write(&file, format!("priority = 5\nvoters = '{}'", names.join(","))).expect("written");
+
+        let output = bruit().args(["config", "--check"]).arg(&file).output().expect("it runs");
+        assert_eq!(output.status.code(), Some(code), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+}

@@ -1,7 +1,7 @@
 //! The agent's answers by HTTP.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -83,4 +83,20 @@ fn clients_that_say_nothing_harm_nobody_for_long() {
     a.ask_ok(&["members"]);
     until("there is room again", || ask(addr, "GET /health").filter(|(status, ..)| *status == 200));
     drop(idle);
+}
+
+#[test]
+fn a_client_that_half_closes_gets_its_response() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let addr = spare_addr();
+    let agent = Agent::start_as(dir.path(), "a", &[], &["--dev", "--http", &addr.to_string()]);
+
+    // The pause makes the request and the end of the stream arrive together.
+    agent.signal("STOP");
+    let mut stream = TcpStream::connect(addr).expect("connected");
+    stream.write_all(b"GET / HTTP/1.1\r\nHost: here\r\n\r\n").expect("sent");
+    stream.shutdown(Shutdown::Write).expect("closed");
+    agent.signal("CONT");
+
+    assert!(std::io::read_to_string(stream).expect("read").starts_with("HTTP/1.1 200"));
 }

@@ -49,3 +49,19 @@ fn a_hook_responds_although_the_agent_inherits_an_ignored_sigchld() {
     let output = bruit().args(["query", "ping", "--control"]).arg(&control).output().expect("it runs");
     assert!(String::from_utf8_lossy(&output.stdout).contains("pong"), "{output:?}");
 }
+
+#[test]
+#[ignore = "long"]
+fn a_truncated_passphrase_gets_a_warning_and_keeps_its_key() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("passphrase");
+    let [fitting, long] = [4_096, 4_097].map(|len| {
+        std::fs::write(&path, "x".repeat(len) + "\n").expect("written");
+        let input = std::fs::File::open(&path).expect("opened");
+        bruit().args(["keygen", "--passphrase", "--cluster", "test"]).stdin(input).output().expect("it runs")
+    });
+
+    assert!(long.status.success() && long.stdout == fitting.stdout, "{long:?}");
+    assert!(String::from_utf8_lossy(&long.stderr).contains("passphrase truncated"));
+    assert!(!String::from_utf8_lossy(&fitting.stderr).contains("passphrase truncated"));
+}

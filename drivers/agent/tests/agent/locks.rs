@@ -150,3 +150,17 @@ fn dev_refuses_options_that_connect_it_to_another_cluster_from_every_source() {
     let group = refusal("broadcast.first = { multicast = { group = '239.1.2.3:7000' } }", None);
     assert!(group.contains("multicast group in `broadcast.first` cannot be used with --dev"), "{group}");
 }
+
+#[test]
+#[cfg(all(target_os = "linux", target_env = "gnu", not(target_feature = "crt-static")))]
+fn a_job_runs_if_the_client_was_started_through_the_dynamic_loader() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent = Agent::start_as(dir.path(), "one", &[], &["--dev"]);
+    let maps = std::fs::read_to_string("/proc/self/maps").expect("read");
+    let loader = maps.split_whitespace().find(|path| path.contains("/ld-") || path.contains("/ld64."));
+
+    let mut client = crate::support::command(loader.expect("this test is linked dynamically"));
+    client.args([env!("CARGO_BIN_EXE_bruit"), "lock", "job", "--", "sh", "-c", "exit 7", ""]);
+    let output = client.env("BRUIT_CONTROL", &agent.control).output().expect("it runs");
+    assert_eq!(output.status.code(), Some(7), "{output:?}");
+}

@@ -14,7 +14,9 @@ mod kv;
 #[cfg(target_os = "linux")]
 mod lock_client;
 mod locks;
+mod metrics;
 mod multicast;
+mod protocol;
 mod queries;
 mod quorum;
 mod rotation;

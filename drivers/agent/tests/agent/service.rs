@@ -4,6 +4,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
+use crate::protocol::{Client, LOCK};
 use crate::support::{Agent, Ended, Lines, bruit, signal, two, until};
 
 /// Starts a command that prints JSON until it is ended.
@@ -129,4 +130,29 @@ fn completions_and_manual_pages_know_all_commands() {
     run(&["man", "--into", dir.path().to_str().expect("a path of text")]);
     assert!(dir.path().join("bruit.1").exists() && dir.path().join("bruit-members.1").exists());
     assert_eq!(run(&["version"]), run(&["--version"]));
+}
+
+#[test]
+fn the_stop_timeout_is_extended_by_the_time_that_a_job_gets_to_stop() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("notify.sock");
+    let manager = UnixDatagram::bind(&path).expect("bound");
+    manager.set_read_timeout(Some(Duration::from_secs(30))).expect("a limit");
+    let await_message = |start: &str| {
+        let mut bytes = [0; 512];
+        while !bytes.starts_with(start.as_bytes()) {
+            manager.recv(&mut bytes).expect(start);
+        }
+    };
+
+    let control = dir.path().join("a.sock");
+    let mut command = bruit();
+    command.args(["agent", "--dev", "--preset", "wan", "--control"]).arg(&control);
+    let agent = Ended(command.env("NOTIFY_SOCKET", &path).stdout(Stdio::null()).spawn().expect("it starts"));
+    await_message("READY=1");
+
+    let mut holder = Client::connect(&control);
+    holder.ask(LOCK);
+    signal(&agent.0, "TERM");
+    await_message("EXTEND_TIMEOUT_USEC=30000000\n");
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bruit_udp::{Bruit, Config, ShardSet};
 use serde_json::{Value, json};
 
+use crate::metrics::await_metrics;
 use crate::support::{Agent, until};
 
 /// A member of the agent's cluster. The member `a` is the only voter.
@@ -38,6 +39,7 @@ fn the_agent_shows_shares_unowned_shards_other_counts_and_the_owner_of_a_key() {
     let all =
         until("the records arrive", || Some(agent.ask_ok(&["shards"])).filter(|it| it.ends_with(expected)));
     assert!(all.contains(": 4 shards, 4 without a live owner: 0-3\n") && !all.contains('\x1b'), "{all}");
+    await_metrics(&agent, &["shards_unowned"], 4);
 
     let owner = agent.ask_ok(&["shards", "orders", "--key", "beech"]);
     assert_eq!(owner, format!("shard {}: a (alive)\n", orders.shard_of("beech")));

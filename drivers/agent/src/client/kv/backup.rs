@@ -73,6 +73,13 @@ impl Backup {
         if line.trim().is_empty() {
             return Ok(());
         }
+        if line.trim_start().starts_with('[') {
+            return Err(format!(
+                "a JSON array is not a backup: write one object per line, such as {EXAMPLE}; convert text \
+                 values from Consul with jq -c '.[] | {{key, value: (.value | @base64d)}}'"
+            ));
+        }
+
         let Record { key, value, life_ms, others } = serde_json::from_str(line)
             .map_err(|error| format!("invalid backup entry: {error}; a valid line is {EXAMPLE}"))?;
         if key.is_empty() {
@@ -202,6 +209,7 @@ mod tests {
             ("\n{\"key\":\"k\"}", "line 2: the value is missing"),
             ("{\"key\":\"k\",\"value\":1}", "must be a string"),
             ("{", EXAMPLE),
+            ("[\n{}]", "line 1: a JSON array is not a backup"),
         ] {
             assert!(read(text).is_err_and(|error| error.contains(reason)), "{text}");
         }

@@ -2,9 +2,11 @@
 //! running code between `fork` and `exec` would need `unsafe`.
 
 use std::env;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::RawFd;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -22,7 +24,7 @@ pub(super) fn command(name: &str) -> Command {
     let mut command;
     if Path::new(OWN_EXECUTABLE).exists() {
         command = Command::new(OWN_EXECUTABLE);
-        command.arg0(name);
+        command.arg0(name).args(loader_arguments());
     } else {
         // Without `/proc`, Linux has only the first argument. The child keeps it, to start the next process.
         let first_argument = |_| env::args_os().next().unwrap_or_default().into();
@@ -30,6 +32,17 @@ pub(super) fn command(name: &str) -> Command {
     }
     command.args([MARKER, name]);
     command
+}
+
+/// Returns the arguments that the dynamic loader has consumed: its options and the path of this program.
+///
+/// There are none unless the program was started as `ld.so bruit`, where `/proc/self/exe` is the loader.
+fn loader_arguments() -> Vec<OsString> {
+    let line = fs::read("/proc/self/cmdline").unwrap_or_default();
+    let words = line.strip_suffix(&[0]).unwrap_or(&line).split(|byte| *byte == 0);
+
+    let consumed = words.clone().count().saturating_sub(env::args_os().len());
+    words.skip(1).take(consumed).map(|word| OsStr::from_bytes(word).to_owned()).collect()
 }
 
 /// Starts an internal process with exactly the signal dispositions of this one.

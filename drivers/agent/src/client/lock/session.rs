@@ -20,6 +20,7 @@ use crate::base::label::harmless;
 use crate::client::connection::{Agent, connect, send};
 use crate::client::query::earlier;
 use crate::protocol::locks::{LockRequest, LockedView};
+use crate::protocol::refusal::Refusal;
 use crate::protocol::{Reply, Request, Response};
 
 /// How long to wait for the agent to confirm a release or a process group.
@@ -112,7 +113,7 @@ impl Session {
         }
         Err(match session.state.last.clone() {
             Some(Response::Ok(Reply::LockBusy { text })) => Failure::Exit(BUSY, text),
-            Some(Response::Refused(text)) => Failure::Refused(text),
+            Some(Response::Refused(Refusal { text, .. })) => Failure::Refused(text),
             Some(Response::Ok(_)) | None => Failure::Exit(LOCK_REFUSED, session.release_unused()),
         })
     }
@@ -231,7 +232,7 @@ impl Session {
         // Other processes of `bruit lock` have copies of the socket.
         let _ = self.stream.shutdown(Shutdown::Both);
         let cause = match self.state.last {
-            Some(Response::Ok(Reply::LockLost { text }) | Response::Refused(text)) => {
+            Some(Response::Ok(Reply::LockLost { text }) | Response::Refused(Refusal { text, .. })) => {
                 return text.trim_end_matches("; ending the command").to_owned();
             }
             _ if was_closed => "the agent has closed the connection",

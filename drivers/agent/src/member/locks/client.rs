@@ -10,10 +10,13 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::member::control::{Connection, IDLE, Resume};
+use crate::protocol::refusal::{Refusal, RefusalFormat};
 use crate::protocol::{Reply, Request, Response};
 
 /// The maximum size of a request on a connection that has a lock. Valid ones have a few bytes.
 const REQUEST_BYTES_MAX: usize = 4_096;
+/// No request is read while this many bytes of responses are queued, which bounds the queue.
+const UNSENT_BYTES_MAX: usize = 16 * 1_024;
 
 /// What a task is woken by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +36,7 @@ pub(super) struct Client {
     open: Option<(UnixStream, Resume)>,
     unread: Vec<u8>,
     unsent: Vec<u8>,
+    format: RefusalFormat,
     changes: watch::Receiver<()>,
     /// Counts the connection against the limit on lock clients.
     pub(super) permit: Option<OwnedSemaphorePermit>,
@@ -44,12 +48,13 @@ impl Client {
         changes: watch::Receiver<()>,
         resume: Resume,
     ) -> io::Result<Self> {
-        let Connection { stream, unread } = connection;
+        let Connection { stream, unread, format } = connection;
         stream.set_nonblocking(true)?;
         Ok(Self {
             open: Some((UnixStream::from_std(stream)?, resume)),
             unread,
             unsent: Vec::new(),
+            format,
             changes,
             permit: None,
         })
@@ -62,8 +67,7 @@ impl Client {
     /// Sends a response, or queues it if the client does not read.
     pub(super) fn send(&mut self, response: &Response) {
         let Some((stream, _)) = &self.open else { return };
-        serde_json::to_writer(&mut self.unsent, response).expect("a response is JSON");
-        self.unsent.push(b'\n');
+        self.unsent.extend(response.to_line(self.format));
         // The runtime may not know yet that a new socket is writable.
         let written = rustix::io::write(stream, &self.unsent).unwrap_or(0);
         self.unsent.drain(..written);
@@ -74,6 +78,12 @@ impl Client {
         if self.unsent.is_empty() {
             self.send(&Response::Ok(reply));
         }
+    }
+
+    /// Responds to an `AcceptLock` for which there is no grant.
+    pub(super) fn refuse_accept(&mut self) {
+        let text = "no grant to accept: send accept_lock once after each `locked`";
+        self.send(&Response::Refused(Refusal::invalid(text)));
     }
 
     /// Waits for the next event, at most until `deadline`.
@@ -103,23 +113,39 @@ impl Client {
 
     fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
         while !self.is_closed() {
-            let _ = self.poll_flush(cx);
+            if self.poll_flush(cx).is_pending() && self.unsent.len() >= UNSENT_BYTES_MAX {
+                break;
+            }
+
             if let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.unread.drain(..=end).collect();
-                match serde_json::from_slice(&line) {
-                    Ok(Request::AcceptLock {}) => return Poll::Ready(Event::Accept),
-                    Ok(Request::ReleaseLock { unused: false }) => return Poll::Ready(Event::Release),
-                    Ok(Request::ReleaseLock { unused: true }) => return Poll::Ready(Event::ReleaseUnused),
-                    // Clients of release 0.1.1 may end their lock by sending any other request.
-                    Ok(_) | Err(_) => {}
-                }
-            } else if self.unread.len() < REQUEST_BYTES_MAX && ready!(self.poll_read(cx)) {
-                continue;
+                return Poll::Ready(self.on_request(&line));
             }
-            self.open = None;
-            return Poll::Ready(Event::Closed);
+
+            if self.unread.len() >= REQUEST_BYTES_MAX {
+                // The line stays invalid without taking memory, and is refused when it ends.
+                self.unread = b"!".to_vec();
+                return Poll::Ready(Event::Check);
+            }
+
+            if !ready!(self.poll_read(cx)) {
+                self.open = None;
+                return Poll::Ready(Event::Closed);
+            }
         }
         Poll::Pending
+    }
+
+    fn on_request(&mut self, line: &[u8]) -> Event {
+        match serde_json::from_slice(line) {
+            Ok(Request::AcceptLock {}) => Event::Accept,
+            Ok(Request::ReleaseLock { unused: false }) => Event::Release,
+            Ok(Request::ReleaseLock { unused: true }) => Event::ReleaseUnused,
+            Ok(_) | Err(_) => {
+                self.send(&Response::Refused(Refusal::connection_busy("a lock")));
+                Event::Check
+            }
+        }
     }
 
     /// Reads more bytes. Returns `false` at the end of the connection.
@@ -157,6 +183,7 @@ impl Client {
             open: self.open.take(),
             unread: std::mem::take(&mut self.unread),
             unsent: std::mem::take(&mut self.unsent),
+            format: self.format,
             changes: watch::channel(()).1,
             permit: self.permit.take(),
         };
@@ -169,7 +196,7 @@ impl Client {
                 && let Some((stream, resume)) = rest.open
                 && let Ok(stream) = stream.into_std()
             {
-                resume(Connection { stream, unread: rest.unread });
+                resume(Connection { stream, unread: rest.unread, format: rest.format });
             }
             drop(rest.permit);
         });

@@ -203,8 +203,10 @@ impl Task<'_> {
             }
             let check = Instant::now() + CHECKS_GROUP_EVERY.min(grant.time_to_stop() / 8);
             let timer = if job == Job::Unknown { deadline } else { check };
-            if matches!(self.client.next(Some(timer)).await, Event::Release | Event::ReleaseUnused) {
-                return true;
+            match self.client.next(Some(timer)).await {
+                Event::Release | Event::ReleaseUnused => return true,
+                Event::Accept => self.client.refuse_accept(),
+                Event::Closed | Event::Check => {}
             }
         }
         false

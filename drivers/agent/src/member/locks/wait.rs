@@ -14,6 +14,7 @@ use super::obstacle::{Kind, NO_LEASES, Obstacle, no_voters, unavailable};
 use super::{Task, locked};
 use crate::base::label::harmless;
 use crate::member::errors;
+use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::{Reply, Response};
 
 /// A free lock is granted within this time, so the client is not told earlier that it waits.
@@ -43,16 +44,17 @@ impl<'a> Task<'a> {
         let mut wait = Wait { started, deadline, unanswered: None, reported: None };
         loop {
             let (lock, token) = self.wait_for_grant(&mut wait).await?;
-            let grant =
-                Grant::new(self.locks, lock, token).ok_or_else(|| self.refusal(self.locks.stop_reason()))?;
+            let grant = Grant::new(self.locks, lock, token)
+                .ok_or_else(|| self.refusal(Code::Stopping, self.locks.stop_reason()))?;
             if let Some(grant) = self.offer(grant).await? {
                 return Ok(grant);
             }
         }
     }
 
-    fn refusal(&self, reason: &str) -> Response {
-        Response::Refused(format!("cannot take lock {}: {reason}", harmless(&self.request.name)))
+    fn refusal(&self, code: Code, reason: &str) -> Response {
+        let text = format!("cannot take lock {}: {reason}", harmless(&self.request.name));
+        Response::Refused(Refusal::new(code, text))
     }
 
     /// Refuses a client that runs under the lock that it requests.
@@ -60,7 +62,8 @@ impl<'a> Task<'a> {
         let bruit = &self.locks.bruit;
         let token = bruit.read(|node| node.locks().token(&self.request.name, bruit.clock().now()));
         if token.is_some_and(|token| self.request.inside.contains(&token.to_string())) {
-            return Err(self.refusal("this command already runs under it, and locks are not reentrant"));
+            return Err(self
+                .refusal(Code::Conflict, "this command already runs under it, and locks are not reentrant"));
         }
         Ok(())
     }
@@ -69,7 +72,7 @@ impl<'a> Task<'a> {
         let mut queued = None;
         loop {
             if self.locks.is_leaving() {
-                return Err(self.refusal(self.locks.stop_reason()));
+                return Err(self.refusal(Code::Stopping, self.locks.stop_reason()));
             }
             let obstacle = match queued.take().map_or_else(|| self.enqueue(), Ok) {
                 Ok(lock) => {
@@ -85,7 +88,8 @@ impl<'a> Task<'a> {
                 Event::Release | Event::ReleaseUnused | Event::Closed => {
                     return Err(Response::Ok(Reply::Done {}));
                 }
-                Event::Accept | Event::Check => {}
+                Event::Accept => self.client.refuse_accept(),
+                Event::Check => {}
             }
         }
     }
@@ -124,7 +128,11 @@ impl<'a> Task<'a> {
                 (passes, errors::in_words(node, other))
             }
         });
-        if is_temporary { Ok(Obstacle::new(Kind::Rejected, text)) } else { Err(self.refusal(&text)) }
+        if is_temporary {
+            Ok(Obstacle::new(Kind::Rejected, text))
+        } else {
+            Err(self.refusal(Code::of(rejected), &text))
+        }
     }
 
     /// Ends the wait or reports its reason. Returns when to check again without a notice.
@@ -141,8 +149,8 @@ impl<'a> Task<'a> {
                 (Kind::Held, _) | (Kind::NoResponse | Kind::Unknown, false) => {
                     Response::Ok(Reply::LockBusy { text: format!("{name}: {text}") })
                 }
-                (_, true) => self.refusal(&format!("{text}; use --wait to wait for it")),
-                (Kind::Rejected, false) => self.refusal(&text),
+                (_, true) => self.refusal(Code::NotReady, &format!("{text}; use --wait to wait for it")),
+                (Kind::Rejected, false) => self.refusal(Code::NotReady, &text),
             });
         }
         let retry = (obstacle.kind == Kind::Rejected).then(|| now + RETRY_AFTER);

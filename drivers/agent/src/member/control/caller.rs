@@ -1,0 +1,207 @@
+//! One connection to the control socket, served by its own thread. Every request on it gets a response.
+
+use std::cell::{Cell, RefCell};
+use std::io::{self, BufRead as _, Write as _};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use bruit_udp::{DriverNotice, Notices, RecvError};
+use rustix::io::{Errno, retry_on_intr};
+use rustix::net::{RecvFlags, recv};
+
+use super::capacity::{Capacity, SUBSCRIPTIONS_MAX};
+use crate::base::paths::unless_gone;
+use crate::protocol::refusal::{Code, Refusal, RefusalFormat};
+use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request, Response};
+
+/// A caller that sends no request for this time is disconnected.
+pub(crate) const IDLE: Duration = Duration::from_secs(30);
+/// The interval at which a waiting thread checks its connection.
+pub(crate) const LOOK_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const DISCONNECTED: &str = "the client has disconnected";
+
+const READ_BYTES: usize = 8 * 1_024;
+
+/// A connection between two requests, with the bytes that were read but not yet parsed.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(crate) stream: UnixStream,
+    pub(crate) unread: Vec<u8>,
+    pub(crate) format: RefusalFormat,
+}
+
+impl Connection {
+    pub(super) const fn new(stream: UnixStream) -> Self {
+        Self { stream, unread: Vec::new(), format: RefusalFormat::TextOnly }
+    }
+}
+
+/// The caller that sent a request.
+#[derive(Debug)]
+pub(crate) struct Caller<'a> {
+    stream: UnixStream,
+    unread: RefCell<Vec<u8>>,
+    format: Cell<RefusalFormat>,
+    capacity: &'a Capacity,
+}
+
+impl<'a> Caller<'a> {
+    pub(super) fn new(Connection { stream, unread, format }: Connection, capacity: &'a Capacity) -> Self {
+        Self { stream, unread: RefCell::new(unread), format: Cell::new(format), capacity }
+    }
+
+    pub(super) fn into_connection(self) -> Connection {
+        Connection { stream: self.stream, unread: self.unread.into_inner(), format: self.format.get() }
+    }
+
+    pub(super) fn set_timeouts(&self) -> io::Result<()> {
+        self.stream.set_nonblocking(false)?;
+        unless_gone(self.stream.set_read_timeout(Some(IDLE)))?;
+        unless_gone(self.stream.set_write_timeout(Some(IDLE)))
+    }
+
+    /// Reads more bytes, and returns their number, which is 0 at the end of the connection.
+    fn read(&self, flags: RecvFlags) -> io::Result<usize> {
+        let mut buffer = [0; READ_BYTES];
+        let (len, _) = retry_on_intr(|| recv(&self.stream, &mut buffer, flags))?;
+        self.unread.borrow_mut().extend_from_slice(&buffer[..len]);
+        Ok(len)
+    }
+
+    /// Removes the first complete line. The first `scanned` bytes are known to contain no line break.
+    fn take_line(&self, scanned: usize) -> Option<Vec<u8>> {
+        let mut unread = self.unread.borrow_mut();
+        let mut unscanned = &unread[scanned..unread.len().min(REQUEST_BYTES_MAX)];
+        let len = scanned + unscanned.skip_until(b'\n').ok()?;
+        if !unread[..len].ends_with(b"\n") {
+            return None;
+        }
+
+        let rest = unread.split_off(len);
+        Some(std::mem::replace(&mut unread, rest))
+    }
+
+    /// Waits for the next request. Returns `None` if the connection must be closed.
+    pub(super) fn next_request(&self) -> io::Result<Option<Vec<u8>>> {
+        let mut scanned = 0;
+        let refusal = loop {
+            if let Some(line) = self.take_line(scanned) {
+                return Ok(Some(line));
+            }
+
+            scanned = self.unread.borrow().len();
+            if scanned >= REQUEST_BYTES_MAX {
+                break Refusal::new(Code::TooLarge, REQUEST_TOO_LARGE);
+            }
+
+            match self.read(RecvFlags::empty()) {
+                Ok(1..) => {}
+                _ if scanned == 0 => return Ok(None),
+                _ => break Refusal::invalid("incomplete request: end each request with a line break"),
+            }
+        };
+
+        self.send(&Response::Refused(refusal))?;
+        Ok(None)
+    }
+
+    /// Refuses a connection for which there is no thread. Nothing is queued on it, so this does not block.
+    pub(super) fn turn_away(self, text: String) {
+        let _ = self.read(RecvFlags::DONTWAIT);
+        let first = self.take_line(0).unwrap_or_default();
+        if matches!(serde_json::from_slice(&first), Ok(Request::Hello {})) {
+            self.enable_codes();
+        }
+
+        let _ = self.send(&Response::Refused(Refusal::new(Code::Overloaded, text)));
+    }
+
+    /// Adds a code to every further refusal on this connection.
+    pub(crate) fn enable_codes(&self) {
+        self.format.set(RefusalFormat::WithCode);
+    }
+
+    pub(super) fn send(&self, response: &Response) -> io::Result<()> {
+        (&self.stream).write_all(&response.to_line(self.format.get()))
+    }
+
+    /// Sends a reply that is not the last one of its request.
+    pub(crate) fn reply(&self, reply: Reply) -> io::Result<()> {
+        self.send(&Response::Ok(reply))
+    }
+
+    /// Dedicates the connection to an endless stream of replies.
+    pub(crate) fn subscribe(&self) -> Result<Subscription<'_>, Refusal> {
+        if !self.capacity.try_add_subscription() {
+            let text =
+                format!("too many clients are subscribed to this agent: the limit is {SUBSCRIPTIONS_MAX}");
+            return Err(Refusal::new(Code::Overloaded, text));
+        }
+        Ok(Subscription { caller: self })
+    }
+
+    /// From now on, waits without limit for the caller to read. A slow subscriber is told what it misses.
+    pub(crate) fn wait_without_limit(&self) -> io::Result<()> {
+        self.stream.set_write_timeout(None)
+    }
+
+    /// The caller's process id, if the system reports it. A process in another PID namespace has none.
+    pub(crate) fn process(&self) -> Option<i32> {
+        #[cfg(target_os = "linux")]
+        return nix::sys::socket::getsockopt(&self.stream, nix::sys::socket::sockopt::PeerCredentials)
+            .ok()
+            .map(|peer| peer.pid())
+            .filter(|pid| *pid != 0);
+        #[cfg(not(target_os = "linux"))]
+        None
+    }
+
+    /// Returns whether the caller is still connected. A request that it has sent stays unread.
+    pub(crate) fn is_connected(&self) -> bool {
+        let peeked = recv(&self.stream, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT);
+        matches!(peeked, Ok((1.., _)) | Err(Errno::AGAIN | Errno::INTR))
+    }
+}
+
+/// Counts a connection as a subscription until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Subscription<'a> {
+    caller: &'a Caller<'a>,
+}
+
+impl Subscription<'_> {
+    /// Waits for the next notice. Returns `None` once the node has stopped, and fails if the caller is gone.
+    pub(crate) fn next(&self, notices: &mut Notices) -> Result<Option<DriverNotice>, Refusal> {
+        loop {
+            self.refuse_requests()?;
+            match notices.recv_timeout(LOOK_EVERY) {
+                Ok(notice) => return Ok(Some(notice)),
+                Err(RecvError::Timeout) if self.caller.is_connected() => {}
+                Err(RecvError::Timeout) => return Err(DISCONNECTED.into()),
+                Err(RecvError::Ended) => return Ok(None),
+            }
+        }
+    }
+
+    /// Refuses the requests that have arrived during the subscription.
+    pub(crate) fn refuse_requests(&self) -> io::Result<()> {
+        // The bound keeps a client that never stops sending from stalling its subscription.
+        for _ in 0..REQUEST_BYTES_MAX / READ_BYTES {
+            let has_more = matches!(self.caller.read(RecvFlags::DONTWAIT), Ok(READ_BYTES));
+            for _ in self.caller.unread.take().into_iter().filter(|byte| *byte == b'\n') {
+                self.caller.send(&Response::Refused(Refusal::connection_busy("a subscription")))?;
+            }
+
+            if !has_more {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Subscription<'_> {
+    fn drop(&mut self) {
+        self.caller.capacity.remove_subscription();
+    }
+}

@@ -1,0 +1,54 @@
+//! Access to the control socket for a Unix group.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt as _, lchown};
+use std::path::Path;
+
+use nix::unistd::Group;
+
+use crate::base::failure::Failure;
+use crate::base::label::quoted;
+
+/// The id of the group of `--control-group`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SocketGroup(u32);
+
+impl SocketGroup {
+    /// Resolves the option, which is a name or a number. `control` is the value of `--control`.
+    pub(crate) fn resolve(group: Option<&str>, control: Option<&Path>) -> Result<Option<Self>, Failure> {
+        let Some(group) = group.filter(|group| !group.is_empty()) else { return Ok(None) };
+        if control.is_none() {
+            let text = "--control-group needs --control PATH, because the default directory is private";
+            return Err(Failure::Usage(text.to_owned()));
+        }
+
+        // For `chown`, the largest id means "unchanged", which would admit the agent's primary group.
+        if let Ok(id) = group.parse()
+            && id != u32::MAX
+        {
+            return Ok(Some(Self(id)));
+        }
+
+        let name = quoted(group);
+        match Group::from_name(group) {
+            Ok(Some(found)) => Ok(Some(Self(found.gid.as_raw()))),
+            Ok(None) => Err(Failure::Usage(format!(
+                "--control-group: unknown group {name}; create it, or pass a numeric id"
+            ))),
+            Err(error) => Err(Failure::Refused(format!("--control-group: cannot resolve {name}: {error}"))),
+        }
+    }
+
+    /// Lets the group open a socket. The mode is widened last, so that no other group ever has access.
+    pub(crate) fn grant(self, socket: &Path) -> Result<(), Failure> {
+        lchown(socket, None, Some(self.0))
+            .and_then(|()| fs::set_permissions(socket, Permissions::from_mode(0o660)))
+            .map_err(|error| {
+                Failure::Usage(format!(
+                    "--control-group: cannot give {} to group {}: {error}; add the agent's user to the group",
+                    socket.display(),
+                    self.0
+                ))
+            })
+    }
+}

@@ -1,0 +1,151 @@
+//! The metrics that the agent adds to the counters of the node and the driver.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use std::{io, thread};
+
+use bruit_udp::core::{MemberState, Node, Notice, Readiness, Time};
+use bruit_udp::{Leadership, LockState};
+
+use crate::member::hub::Hub;
+use crate::protocol::messages::levels;
+use crate::protocol::quorum::StatusView;
+use crate::protocol::warnings::WarningView;
+use crate::protocol::{NumberView, shards};
+
+/// Counts the events that a gauge would miss between two scrapes.
+#[derive(Debug, Default)]
+pub(crate) struct EventCounters(Mutex<Counts>);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Counts {
+    /// The fencing token of the latest known leader.
+    token: Option<u64>,
+    leader_changes: u64,
+    locks_acquired: u64,
+    locks_lost: u64,
+}
+
+impl EventCounters {
+    /// Starts a thread that counts the hub's notices.
+    pub(crate) fn start(hub: &Hub) -> io::Result<Arc<Self>> {
+        let notices = hub.read(|it| matches!(it.node(), Some(Notice::Leadership(_) | Notice::Lock { .. })));
+        let counters = Arc::new(Self::default());
+
+        let shared = Arc::clone(&counters);
+        thread::Builder::new().name("bruit-metrics".to_owned()).spawn(move || {
+            for notice in notices {
+                shared.count(notice.node());
+            }
+        })?;
+        Ok(counters)
+    }
+
+    fn count(&self, notice: Option<&Notice<'_>>) {
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match notice {
+            Some(Notice::Leadership(Leadership::Leading { token } | Leadership::Following { token, .. })) => {
+                counts.leader_changes += u64::from(counts.token != Some(*token));
+                counts.token = Some(*token);
+            }
+            Some(Notice::Lock { state: LockState::Held { .. }, .. }) => counts.locks_acquired += 1,
+            Some(Notice::Lock { state: LockState::Lost { .. }, .. }) => counts.locks_lost += 1,
+            Some(_) | None => {}
+        }
+    }
+
+    pub(crate) fn values(&self) -> [NumberView; 3] {
+        let counts = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        [
+            NumberView::new("leader_changes", counts.leader_changes, "Elected leaders seen by this member."),
+            NumberView::new("locks_acquired", counts.locks_acquired, "Locks granted to this member."),
+            NumberView::new(
+                "locks_lost",
+                counts.locks_lost,
+                "Locks that this member lost while it held them.",
+            ),
+        ]
+    }
+}
+
+/// Returns all gauges. `warnings` are the active health warnings.
+pub(crate) fn gauges(node: &Node, now: Time, warnings: &[WarningView]) -> Vec<NumberView> {
+    let mut gauges = membership(node);
+    gauges.extend(levels(node).iter().map(|level| NumberView::new(&level.name, level.value, &level.help)));
+    gauges.extend(coordination(node, now, warnings));
+    gauges
+}
+
+fn coordination(node: &Node, now: Time, warnings: &[WarningView]) -> [NumberView; 7] {
+    let is_ready = node.readiness(now) == Readiness::Ready;
+    let has_quorum = StatusView::of(node, now).with(warnings.to_vec()).is_up();
+
+    // A lease or a lock may have expired since the node's latest event, which only its token shows.
+    let is_leader = node.election().token(now).is_some();
+    let has_leader = is_leader || matches!(node.election().leadership(), Leadership::Following { .. });
+    let locks = node.locks();
+    let held = locks.own().filter(|(name, _)| locks.token(name, now).is_some()).count();
+    let waiting = locks.own().filter(|(_, state)| matches!(state, LockState::Waiting { .. })).count();
+
+    [
+        ("ready", is_ready.into(), "1 if `bruit health` succeeds, otherwise 0."),
+        (
+            "has_quorum",
+            has_quorum.into(),
+            "1 if a majority of the voters is up or none is needed, otherwise 0.",
+        ),
+        ("has_leader", has_leader.into(), "1 if this member knows a leader, otherwise 0."),
+        ("is_leader", is_leader.into(), "1 if this member is the leader, otherwise 0."),
+        ("locks_held", held, "Locks that this member holds."),
+        ("locks_waiting", waiting, "Locks for which this member waits."),
+        ("shards_unowned", shards::count_unowned(node), "Shards of all known sets without a live owner."),
+    ]
+    .map(|(name, value, help)| NumberView::new(name, value as u64, help))
+}
+
+fn membership(node: &Node) -> Vec<NumberView> {
+    let count = |state| node.members().filter(|member| member.state == state).count() as u64;
+    vec![
+        NumberView::new(
+            "members_alive",
+            count(MemberState::Alive),
+            "Members in the alive state, including this member.",
+        ),
+        NumberView::new("members_suspect", count(MemberState::Suspect), "Members in the suspect state."),
+        NumberView::new("members_down", count(MemberState::Down), "Members in the down state."),
+        NumberView::new("members_left", count(MemberState::Left), "Members in the left state."),
+        NumberView::new(
+            "health",
+            node.health().into(),
+            "Local health multiplier (Lifeguard): 1 while this member is healthy.",
+        ),
+        NumberView::new(
+            "joined",
+            node.is_joined().into(),
+            "1 after the first contact with another member, otherwise 0.",
+        ),
+        NumberView::new("epoch", node.incarnation().epoch, "The epoch of this boot."),
+        NumberView::new(
+            "epoch_seconds",
+            Duration::from_nanos(node.incarnation().epoch).as_secs(),
+            "The epoch of this boot as Unix time in seconds, which Prometheus stores without rounding.",
+        ),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_counts_once_per_token_and_a_lost_lock_is_counted() {
+        let counters = EventCounters::default();
+        let leading = |token| Leadership::Leading { token };
+        for leadership in [leading(1), Leadership::Vacant, leading(1), leading(2)] {
+            counters.count(Some(&Notice::Leadership(leadership)));
+        }
+        counters.count(Some(&Notice::Lock { name: "job".into(), state: LockState::Lost { token: 3 } }));
+
+        assert_eq!(counters.values().map(|it| it.value), [2, 0, 1]);
+    }
+}

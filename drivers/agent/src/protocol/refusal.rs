@@ -1,0 +1,100 @@
+//! Refused requests: a text for people, and a code for applications.
+
+use std::io;
+
+use bruit_udp::core::Rejected;
+use serde::{Deserialize, Serialize};
+
+/// The class of a refusal. The names are stable, and `docs/control-protocol.md` defines them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Code {
+    InvalidRequest,
+    TooLarge,
+    NotFound,
+    Conflict,
+    OverQuota,
+    NotReady,
+    NoVoters,
+    Overloaded,
+    ConnectionBusy,
+    Stopping,
+    #[default]
+    Failed,
+}
+
+impl Code {
+    /// Classifies a command that the node has rejected.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no stable request causes the other rejections")]
+    pub(crate) const fn of(rejected: &Rejected) -> Self {
+        match rejected {
+            Rejected::InvalidTag { .. }
+            | Rejected::ReservedTopic
+            | Rejected::ReservedName(_)
+            | Rejected::LockTtl { .. } => Self::InvalidRequest,
+            Rejected::Oversized { .. } => Self::TooLarge,
+            Rejected::UnknownMember(_) => Self::NotFound,
+            Rejected::Conflict { .. } => Self::Conflict,
+            Rejected::OverQuota { .. } => Self::OverQuota,
+            Rejected::NotStarted | Rejected::NotJoined | Rejected::Incomplete | Rejected::RosterSleeps(_) => {
+                Self::NotReady
+            }
+            Rejected::NoRoster | Rejected::NoLeases | Rejected::NoElection => Self::NoVoters,
+            Rejected::Busy { .. } | Rejected::TooMany { .. } => Self::Overloaded,
+            Rejected::Leaving | Rejected::Stopped => Self::Stopping,
+            _ => Self::Failed,
+        }
+    }
+}
+
+/// Why a request was refused. It is serialised as its text alone.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Refusal {
+    #[serde(skip)]
+    pub(crate) code: Code,
+    pub(crate) text: String,
+}
+
+impl Refusal {
+    pub(crate) fn new(code: Code, text: impl Into<String>) -> Self {
+        Self { code, text: text.into() }
+    }
+
+    pub(crate) fn invalid(text: impl Into<String>) -> Self {
+        Self::new(Code::InvalidRequest, text)
+    }
+
+    /// Refuses a request on a connection that is dedicated to a lock or a subscription.
+    pub(crate) fn connection_busy(purpose: &str) -> Self {
+        let text = format!("connection busy: it serves {purpose}; send other requests on another connection");
+        Self::new(Code::ConnectionBusy, text)
+    }
+}
+
+impl From<String> for Refusal {
+    fn from(text: String) -> Self {
+        Self::new(Code::Failed, text)
+    }
+}
+
+impl From<&str> for Refusal {
+    fn from(text: &str) -> Self {
+        Self::new(Code::Failed, text)
+    }
+}
+
+impl From<io::Error> for Refusal {
+    fn from(error: io::Error) -> Self {
+        Self::new(Code::Failed, error.to_string())
+    }
+}
+
+/// The form in which a connection receives refusals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RefusalFormat {
+    /// Released clients reject any other field.
+    TextOnly,
+    /// The client has sent `hello`.
+    WithCode,
+}

@@ -1,0 +1,67 @@
+//! The metrics and warnings that show an operator whether coordination works.
+
+use std::collections::BTreeMap;
+
+use crate::protocol::{Client, LOCK};
+use crate::support::{Agent, DOCS, until};
+
+/// The Prometheus metrics, by their names without the common prefix.
+fn scrape(agent: &Agent) -> BTreeMap<String, u64> {
+    let sample = |line: &str| {
+        let (name, rest) = line.strip_prefix("bruit_")?.split_once('{')?;
+        Some((name.to_owned(), rest.rsplit(' ').next()?.parse().ok()?))
+    };
+    agent.ask_ok(&["stats", "--format", "prometheus"]).lines().filter_map(sample).collect()
+}
+
+#[track_caller]
+pub(crate) fn await_metrics(agent: &Agent, names: &[&str], value: u64) {
+    until(&format!("{names:?} are {value}"), || {
+        let metrics = scrape(agent);
+        names.iter().all(|name| metrics[*name] == value).then_some(())
+    });
+}
+
+#[test]
+fn a_leave_that_ends_the_quorum_shows_in_the_log_and_the_metrics() {
+    let gauges = ["ready", "has_quorum", "has_leader"];
+    let dir = tempfile::tempdir().expect("a directory");
+    let a = Agent::start_as(dir.path(), "a", &[], &["--voters", "a,b", "--priority", "5"]);
+    await_metrics(&a, &["has_quorum", "has_leader", "leader_changes_total"], 0);
+
+    let b = Agent::start_as(dir.path(), "b", &[&a.addr], &["--voters", "a,b"]);
+    b.wait("a leader", |line| line["event"] == "leader" && !line["token"].is_null());
+    await_metrics(&a, &gauges, 1);
+
+    b.signal("TERM");
+    let warning = b.wait("the warning", |line| line["event"] == "quorum-ends");
+    assert!(warning["level"] == "warn" && warning["up"] == 1 && warning["voters"] == 2, "{warning}");
+    a.wait("no leader", |line| line["event"] == "leader" && line["token"].is_null());
+    await_metrics(&a, &gauges, 0);
+}
+
+#[test]
+fn the_leader_and_its_locks_are_counted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent = Agent::start_as(dir.path(), "a", &[], &["--dev"]);
+    let mut holder = Client::connect(&agent.control);
+
+    holder.ask(LOCK);
+    await_metrics(&agent, &["is_leader", "leader_changes_total", "locks_held", "locks_acquired_total"], 1);
+
+    holder.ask(r#"{"do":"release_lock"}"#);
+    await_metrics(&agent, &["locks_held", "locks_waiting", "locks_lost_total"], 0);
+}
+
+#[test]
+fn the_alert_rules_use_metrics_that_exist() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let metrics = scrape(&Agent::start_as(dir.path(), "a", &[], &["--dev"]));
+    let page = std::fs::read_to_string(format!("{DOCS}/operations.md")).expect("read");
+
+    let words =
+        page.lines().filter(|line| line.contains("expr:")).flat_map(|it| it.split([' ', '(', ')', '[']));
+    let names: Vec<_> = words.filter_map(|word| word.strip_prefix("bruit_")).collect();
+    assert!(!names.is_empty());
+    assert_eq!(names.iter().find(|name| !metrics.contains_key(**name)), None);
+}

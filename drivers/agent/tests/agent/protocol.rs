@@ -1,0 +1,222 @@
+//! The stable control protocol, as an application in another language uses it.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::Shutdown;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::locks::lock;
+use crate::support::{Agent, DOCS, bruit, command, until};
+
+const MEMBERS: &str = r#"{"do":"members"}"#;
+const GET: &str = r#"{"do":"kv_get","key":"k"}"#;
+const WATCH: &str = r#"{"do":"kv_watch","prefix":""}"#;
+pub(crate) const LOCK: &str = r#"{"do":"lock","name":"job","try":false}"#;
+
+pub(crate) struct Client(BufReader<UnixStream>);
+
+impl Client {
+    pub(crate) fn connect(socket: &std::path::Path) -> Self {
+        let stream = UnixStream::connect(socket).expect("connected");
+        stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
+        Self(BufReader::new(stream))
+    }
+
+    fn with_codes(agent: &Agent) -> Self {
+        let mut client = Self::connect(&agent.control);
+        assert_eq!(client.ask(r#"{"do":"hello"}"#)["ok"]["hello"]["protocol"], 1);
+        client
+    }
+
+    fn send(&mut self, request: &str) {
+        writeln!(self.0.get_mut(), "{request}").expect("sent");
+    }
+
+    /// Reads the next response that is none of these replies.
+    fn read_except(&mut self, skipped: &[&str]) -> Value {
+        let lines = (&mut self.0).lines().map(|line| line.expect("a response in time"));
+        let mut responses = lines.map(|line| serde_json::from_str::<Value>(&line).expect("JSON"));
+        responses.find(|it| skipped.iter().all(|kind| it["ok"][kind].is_null())).expect("an open connection")
+    }
+
+    /// Reads the next response, without those whose number depends on timing.
+    fn read(&mut self) -> Value {
+        self.read_except(&["lock_waits", "lock_holds"])
+    }
+
+    pub(crate) fn ask(&mut self, request: &str) -> Value {
+        self.send(request);
+        self.read()
+    }
+}
+
+fn dev_agent() -> (TempDir, Agent) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent = Agent::start_as(dir.path(), "a", &[], &["--dev"]);
+    (dir, agent)
+}
+
+/// Whether `actual` has every field of `example`, with the same type.
+fn has_shape(actual: &Value, example: &Value) -> bool {
+    match (actual, example) {
+        (Value::Object(_), Value::Object(fields)) => {
+            fields.iter().all(|(name, it)| has_shape(&actual[name], it))
+        }
+        (Value::Array(_), Value::Array(items)) => items.iter().all(|it| has_shape(&actual[0], it)),
+        _ => std::mem::discriminant(actual) == std::mem::discriminant(example),
+    }
+}
+
+#[test]
+fn the_agent_responds_as_the_examples_of_the_page_show() {
+    let (_dir, agent) = dev_agent();
+    let page = fs::read_to_string(format!("{DOCS}/control-protocol.md")).expect("read");
+    let examples: Vec<_> = page.split("```").filter_map(|block| block.strip_prefix("text\n")).collect();
+    assert!(!examples.is_empty());
+
+    for example in examples {
+        let mut client = Client::connect(&agent.control);
+        for (direction, json) in example.lines().map(|line| line.split_at(2)) {
+            if direction == "> " {
+                client.send(json);
+                continue;
+            }
+            let actual = if json.contains("lock_holds") { client.read_except(&[]) } else { client.read() };
+            assert!(has_shape(&actual, &serde_json::from_str(json).expect("JSON")), "{actual} is not {json}");
+        }
+    }
+}
+
+#[test]
+fn a_refusal_has_a_code_only_after_hello() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent = Agent::start(dir.path(), "a", &[]);
+    let mut plain = Client::connect(&agent.control);
+    let mut coded = Client::with_codes(&agent);
+    let long_topic = json!({ "do": "broadcast", "topic": "t".repeat(65), "payload": { "text": "" } });
+
+    for (request, code) in [
+        (GET, "not_found"),
+        (LOCK, "no_voters"),
+        ("{", "invalid_request"),
+        (r#"{"do":"kv_write","writes":[{"key":"k","value":{"hex":"z"}}]}"#, "invalid_request"),
+        (r#"{"do":"kv_write","writes":[{"key":"k","expect":"1.1"}]}"#, "conflict"),
+        (&long_topic.to_string(), "too_large"),
+        (r#"{"do":"roster"}"#, "failed"),
+    ] {
+        let refusal = coded.ask(request);
+        assert_eq!(refusal["code"], code, "{refusal}");
+        assert_eq!(plain.ask(request), json!({ "refused": refusal["refused"] }));
+    }
+}
+
+#[test]
+fn a_write_without_a_value_deletes_only_without_a_ttl() {
+    let (_dir, agent) = dev_agent();
+    let mut client = Client::with_codes(&agent);
+    agent.ask_ok(&["kv", "put", "k", "v"]);
+
+    let renewal = client.ask(r#"{"do":"kv_write","writes":[{"key":"k","ttl_ms":1000}]}"#);
+    assert_eq!(renewal["code"], "invalid_request");
+    assert!(client.ask(GET)["ok"]["kv_entry"].is_object());
+
+    client.ask(r#"{"do":"kv_write","writes":[{"key":"k"}]}"#);
+    assert_eq!(client.ask(GET)["code"], "not_found");
+}
+
+#[test]
+fn a_lock_survives_other_requests_and_each_is_refused() {
+    let (_dir, agent) = dev_agent();
+    let mut client = Client::with_codes(&agent);
+    assert!(client.ask(LOCK)["ok"]["locked"].is_object());
+
+    for request in [GET, LOCK, "", &"x".repeat(20_000)] {
+        assert_eq!(client.ask(request)["code"], "connection_busy");
+    }
+    assert_eq!(lock(&agent, &["job", "--try", "--", "true"]).status.code(), Some(124));
+
+    assert!(client.ask(r#"{"do":"release_lock"}"#)["ok"]["done"].is_object());
+    assert_eq!(client.ask(GET)["code"], "not_found");
+}
+
+#[test]
+fn a_watch_survives_other_requests_and_each_is_refused() {
+    let (_dir, agent) = dev_agent();
+    let mut client = Client::with_codes(&agent);
+
+    assert!(client.ask(&format!("{WATCH}\n{GET}"))["ok"]["listening"].is_object());
+    assert_eq!(client.read()["code"], "connection_busy");
+    assert_eq!(client.ask(MEMBERS)["code"], "connection_busy");
+
+    agent.ask_ok(&["kv", "put", "k", "v"]);
+    assert_eq!(client.read()["ok"]["kv_changed"]["key"], "k");
+}
+
+#[test]
+fn a_request_without_a_line_break_gets_a_response() {
+    let (_dir, agent) = dev_agent();
+    for (request, code) in [(MEMBERS, "invalid_request"), (&" ".repeat(1 << 20), "too_large")] {
+        let mut client = Client::with_codes(&agent);
+        client.0.get_mut().write_all(request.as_bytes()).expect("sent");
+        let _ = client.0.get_ref().shutdown(Shutdown::Write);
+        assert_eq!(client.read()["code"], code);
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs more than 256 open files")]
+fn the_maximum_number_of_watchers_leaves_all_commands_working() {
+    let (_dir, agent) = dev_agent();
+    let watch = || {
+        let mut client = Client::with_codes(&agent);
+        client.ask(WATCH)["ok"]["listening"].is_object().then_some(client)
+    };
+    let mut watchers: Vec<_> = (0..256).map(|_| watch().expect("subscribed")).collect();
+    assert_eq!(Client::with_codes(&agent).ask(WATCH)["code"], "overloaded");
+
+    agent.ask_ok(&["locks"]);
+    agent.ask_ok(&["broadcast", "--report", "10s", "hello"]);
+    agent.ask_ok(&["kv", "put", "k", "v"]);
+    assert!(lock(&agent, &["job", "--", "true"]).status.success());
+    for watcher in &mut watchers {
+        assert_eq!(watcher.read()["ok"]["kv_changed"]["key"], "k");
+    }
+
+    watchers.pop();
+    until("a closed watch makes room", watch);
+    drop(watchers);
+
+    let _idle: Vec<_> = (0..256).map(|_| Client::with_codes(&agent)).collect();
+    assert_eq!(Client::connect(&agent.control).ask(r#"{"do":"hello"}"#)["code"], "overloaded");
+}
+
+#[test]
+fn the_socket_can_be_given_to_a_group() {
+    let dir = tempfile::tempdir().expect("a directory");
+    // Only root may choose a group that it is not in.
+    let group =
+        if rustix::process::geteuid().is_root() { 7_946 } else { rustix::process::getegid().as_raw() };
+    let agent = Agent::start_as(dir.path(), "a", &[], &["--dev", "--control-group", &group.to_string()]);
+    let socket = fs::metadata(&agent.control).expect("it exists");
+    assert_eq!((socket.gid(), socket.mode() & 0o777), (group, 0o660));
+
+    for (extra, reason) in [(&[][..], "needs --control"), (&["--control", "b.sock"], "unknown group")] {
+        let words = ["agent", "--dev", "--control-group", "no-such-group"];
+        let output = bruit().current_dir(&dir).args(words).args(extra).output().expect("it runs");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
+    }
+}
+
+#[test]
+fn the_python_example_passes_its_tests() {
+    let mut python = command("python3");
+    python.args(["-B", &format!("{DOCS}/examples/python/test_bruit_client.py")]);
+
+    let output = python.env("BRUIT", env!("CARGO_BIN_EXE_bruit")).output().expect("python3 is installed");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
