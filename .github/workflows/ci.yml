@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [format mutants_fit lints docs, tests tour weight, scenarios]
+        steps: [format python_lints mutants_fit lints docs, tests tour weight, scenarios]
     steps:
       - uses: actions/checkout@v4
       - uses: dtolnay/rust-toolchain@stable
