@@ -94,8 +94,6 @@ enum Timer {
     Entry,
     /// Another member must be asked whether it has more.
     Ask,
-    /// The leave waits no longer for the keys.
-    HandOver,
     /// The table is complete, if no member has shown that it lacks something.
     Complete,
     /// The table must be written to disk.
@@ -359,7 +357,6 @@ impl Kv {
                 Timer::Quiet => self.on_quiet_due(cx),
                 Timer::Entry => self.on_entries_due(cx),
                 Timer::Ask => self.ask(peers, cx),
-                Timer::HandOver => self.end_hand_over(false, cx),
                 Timer::Complete => self.on_complete_due(peers, cx),
                 Timer::Persist => self.persist(cx),
                 Timer::Compact => self.compact(cx),

@@ -285,6 +285,13 @@ impl Queries {
         }
     }
 
+    /// Ends a query before its timeout.
+    pub(crate) fn cancel(&mut self, query: MessageId, cx: &mut Ctx<'_>) -> Answer {
+        self.end_where(|asked| asked.id == query, cx.out);
+        self.arm(cx);
+        Answer::Done
+    }
+
     /// Ends all queries when the node stops.
     pub(crate) fn on_stopped(&mut self, cx: &mut Ctx<'_>) {
         self.end_where(|_| true, cx.out);

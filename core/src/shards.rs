@@ -104,6 +104,20 @@ impl Shards {
         Ok(Answer::Done)
     }
 
+    /// Sets all weights to 0 for a leave. The review is immediate, so that no waiting request is granted.
+    pub(crate) fn drain(&mut self, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
+        for set in self.sets.values_mut() {
+            set.options.weight = 0;
+            set.next_review = Some(cx.now);
+        }
+        self.on_tick(with, cx);
+    }
+
+    /// Whether this member can leave without causing a gap in any set.
+    pub(crate) fn are_drained(&self) -> bool {
+        self.sets.values().all(|set| set.state == Some(ShardsState::Drained))
+    }
+
     /// Drains a set, and closes it afterwards.
     pub(crate) fn close(&mut self, name: &str, cx: &Ctx<'_>) -> Answer {
         self.sets.get_mut(name).into_iter().for_each(|set| set.close(cx));

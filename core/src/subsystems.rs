@@ -5,12 +5,12 @@
 //! subsystem owns its state, deadlines and random number generator. The upper layers see the cluster through
 //! [`Peers`](crate::membership::Peers) and never hold a reference to each other.
 
+mod leave;
 mod sealed;
 mod unconfirmed;
 mod upper;
 
 use core::net::SocketAddr;
-use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -197,44 +197,6 @@ impl Subsystems {
         }
     }
 
-    /// Empties the queue of broadcasts, and then leaves: a member that has heard of the leave ignores what this node sends
-    /// afterwards (rule D15).
-    fn leave(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if self.membership.awaits_seed() {
-            return self.membership.leave_later(within);
-        }
-        if self.siblings.get().is_leaving() {
-            return Err(Rejected::Leaving);
-        }
-        if self.siblings.change().locks_mut(cx).begin_leave(within, self.membership.peers(), cx) {
-            return Ok(Answer::Done);
-        }
-        self.leave_after_locks(within, cx)
-    }
-
-    /// Hands over the KV store, including what was written while the locks were released, and then leaves.
-    fn leave_after_locks(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        // Who has heard of the leave takes nothing from this node any more.
-        if self.siblings.change().kv.hand_over(within, self.membership.peers(), cx) {
-            return Ok(Answer::Done);
-        }
-        self.leave_at_once(within, cx)
-    }
-
-    fn leave_at_once(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        let (siblings, peers) = (self.siblings.change(), self.membership.peers());
-        siblings.locks_mut(cx).on_stopped(peers, cx);
-        siblings.prepare_handover(cx);
-        siblings.election.give_up(peers, cx);
-        if peers.phase() == Phase::Running {
-            siblings.election.save_summary(self.membership.members.incarnation().epoch, cx);
-        }
-        self.drain(cx);
-        self.exchange_parcels(cx);
-        self.siblings.change().broadcast.flush_all(self.membership.peers(), cx);
-        self.membership.leave(within, cx)
-    }
-
     pub(crate) fn on_tick(&mut self, cx: &mut Ctx<'_>) {
         if self.membership.awaits_seed() {
             return;
@@ -281,7 +243,7 @@ impl Subsystems {
         if let Command::Write(writes) | Command::WriteIfChanged(writes) = &command {
             siblings.shards.must_not_own_keys(writes)?;
         }
-        let is_leaving = siblings.is_leaving();
+        let leave = siblings.leave;
         let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = siblings;
         match command {
             // One that runs has the time to tell the others first.
@@ -290,8 +252,9 @@ impl Subsystems {
             {
                 membership.join_later(&seeds)
             }
-            Command::Join { .. } | Command::Lock(_) | Command::LockFor { .. } | Command::OpenShards(_)
-                if is_leaving =>
+            Command::Join { .. } | Command::OpenShards(_) if leave.is_some() => Err(Rejected::Leaving),
+            Command::Lock(_) | Command::LockFor { .. }
+                if leave.is_some_and(leave::Leave::has_given_up_locks) =>
             {
                 Err(Rejected::Leaving)
             }
@@ -301,6 +264,7 @@ impl Subsystems {
                 answer
             }
             Command::Leave { within } => self.leave(within, cx),
+            Command::LeavePermanently { within } => self.leave_permanently(within, cx),
             Command::SetMeta(meta) => membership.members.set_meta(meta, cx),
             Command::SetTags(tags) => membership.members.set_tags(&tags, cx),
             Command::SetAddr(addr) => membership.members.set_addr(addr, cx),
@@ -350,6 +314,7 @@ impl Subsystems {
             Command::QueryTo { members, query } => {
                 queries.ask_direct(&members, query, membership.peers(), cx)
             }
+            Command::CancelQuery(query) => Ok(queries.cancel(query, cx)),
             Command::Respond { query, response } => queries.respond(query, response, membership.peers(), cx),
             Command::Lock(name) => {
                 siblings.lock(&name, cx.config.election.lock_ttl(), membership.peers(), cx)
@@ -475,20 +440,6 @@ impl Subsystems {
             store.show_restored(self.membership.peers());
             kv.show_restored();
         }
-    }
-
-    /// Takes the next step of a leave that waits for locks or for the KV store. An error means that the node
-    /// has stopped in the meantime.
-    fn continue_leave(&mut self, cx: &mut Ctx<'_>) {
-        if !self.siblings.get().is_leaving() {
-            return;
-        }
-        if let Some(within) = self.siblings.change().locks_mut(cx).take_leave(cx.now) {
-            drop(self.leave_after_locks(within, cx));
-        } else if let Some(within) = self.siblings.change().kv.take_leave(cx.now) {
-            drop(self.leave_at_once(within, cx));
-        }
-        self.drain(cx);
     }
 
     fn follow_shards(&mut self, call: fn(&mut Shards, &mut Services<'_>, &mut Ctx<'_>), cx: &mut Ctx<'_>) {

@@ -5,9 +5,6 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::time::Duration;
-
-use serde::{Deserialize, Serialize};
 
 use super::counters::Reservation;
 use super::{LockState, Locks, Timer};
@@ -15,36 +12,24 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::Peers;
 
-/// A leave that waits for locks.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct PendingLeave {
-    /// When it stops waiting. The last quarter of the timeout remains for the KV store and the announcement.
-    waits_until: Time,
-    ends: Time,
-}
-
 impl Locks {
-    /// Starts to give up all locks. Returns whether the leave must wait for [`take_leave`](Self::take_leave).
-    pub(crate) fn begin_leave(&mut self, within: Duration, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
-        if self.own.is_empty() || within.is_zero() {
+    /// Starts to give up all locks. Returns whether the leave must wait until they are released.
+    pub(crate) fn begin_leave(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
+        if self.are_released() {
             return false;
         }
-        let waits_until = cx.now + (within - within / 4);
-        self.leave = Some(PendingLeave { waits_until, ends: cx.now + within });
-        self.deadlines.arm(Timer::Leave, waits_until, cx.now);
+
+        self.is_leaving = true;
         self.abandon_all(peers, cx);
         true
     }
 
     pub(crate) const fn is_leaving(&self) -> bool {
-        self.leave.is_some()
+        self.is_leaving
     }
 
-    /// Returns the rest of the leave's timeout, once, when all locks are released or waiting must end.
-    pub(crate) fn take_leave(&mut self, now: Time) -> Option<Duration> {
-        let leave = self.leave.take_if(|leave| self.own.is_empty() || leave.waits_until <= now)?;
-        self.deadlines.cancel(Timer::Leave);
-        Some(leave.ends.since(now))
+    pub(crate) fn are_released(&self) -> bool {
+        self.own.is_empty()
     }
 
     /// Forgets all locks because the node stops. A lock that may be in use is not released: its reservation
@@ -52,7 +37,7 @@ impl Locks {
     pub(crate) fn on_stopped(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.abandon_all(peers, cx);
         self.own.clear();
-        self.leave = None;
+        self.is_leaving = false;
         self.deadlines.clear();
     }
 

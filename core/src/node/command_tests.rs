@@ -114,6 +114,8 @@ fn commands(sizes: Sizes, open_query: MessageId) -> Vec<Command> {
         Command::OpenShards(shards.rebalance_after(time).release_within(time)),
         Command::ReleaseShard { set: name(), shard: short, token: number },
         Command::CloseShards(name()),
+        Command::LeavePermanently { within: time },
+        Command::CancelQuery(MessageId { origin: id, epoch: number, seq: number }),
     ]
 }
 
@@ -139,6 +141,8 @@ const fn has_limits(command: &Command) -> bool {
         | Command::QueryTo { .. }
         | Command::OpenShards(_) => true,
         Command::Leave { .. }
+        | Command::LeavePermanently { .. }
+        | Command::CancelQuery(_)
         | Command::SetAddr(_)
         | Command::Ping { .. }
         | Command::AddPeer(_)
@@ -235,7 +239,11 @@ fn run_all_commands(all_sizes: &[Sizes]) {
                 let mut lan = lan.clone();
                 lan.event(id, Event::Command(command.clone()));
                 // A leave hands over the keys only after it has released the locks.
-                lan.run(if matches!(command, Command::Leave { .. }) { 3_000 } else { 20 });
+                lan.run(if matches!(command, Command::Leave { .. } | Command::LeavePermanently { .. }) {
+                    3_000
+                } else {
+                    20
+                });
                 lan.nodes[&id].check();
             }
             tested.push(command);

@@ -185,10 +185,37 @@ fn a_shard_that_is_released_unasked_returns_with_a_greater_token_after_a_backoff
 }
 
 #[test]
-fn a_leave_loses_the_shards_and_closes_the_set() {
+fn a_leave_drains_the_shards_and_refuses_new_weights() {
     let mut lan = cluster(&set());
     lan.command(4, Command::Leave { within: Duration::from_secs(5) });
+    assert_eq!(lan.owners().len(), 12, "the tokens last until the hand-over");
+    assert_eq!(lan.refused(4, Command::OpenShards(set())), Rejected::Leaving);
     assert_eq!((lan.work(1_000), lan.state(4)), (3, None));
+}
+
+// Rule B28.
+#[test]
+fn a_leave_meets_its_deadline_if_no_shard_is_released() {
+    let mut lan = cluster(&set());
+    lan.command(4, Command::Leave { within: Duration::from_secs(60) });
+    lan.command(4, Command::Leave { within: Duration::from_secs(2) });
+
+    lan.run(1_400);
+    assert_eq!(lan.shares().len(), 4);
+    lan.run(200);
+    assert_eq!(lan.shares().len(), 3);
+    lan.run(400);
+    assert_eq!(lan.nodes[&4].phase(), crate::Phase::Left);
+}
+
+// Rule B28.
+#[test]
+fn a_permanent_leave_removes_the_vote_and_drains() {
+    let mut lan = cluster(&set());
+    lan.command(2, Command::LeavePermanently { within: Duration::from_secs(60) });
+    assert_eq!(lan.work(15_000), 3);
+    assert_eq!(lan.nodes[&2].phase(), crate::Phase::Left);
+    assert!(!lan.nodes[&2].quorum().votes(NodeId(2)));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::leave::Leave;
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::Answer;
 use crate::base::deadlines::soonest;
@@ -37,6 +38,7 @@ pub(crate) struct UpperLayers {
     pub(crate) quorum: Quorum,
     pub(crate) election: Election,
     pub(crate) shards: Shards,
+    pub(super) leave: Option<Leave>,
     /// Private, so that every change passes through [`UpperLayers::locks_mut`].
     locks: Locks,
     /// False if this node imitates a release without lock summaries and TTLs.
@@ -73,6 +75,7 @@ impl CachedUpperLayers {
             quorum: Quorum::new(boot, &config.cluster)?,
             election: Election::new(boot, epoch, config, now)?,
             shards: Shards::default(),
+            leave: None,
             locks: Locks::new(boot),
             has_summaries: true,
         };
@@ -144,6 +147,7 @@ impl UpperLayers {
         let rests = !quorum.has_roster()
             && !quorum.is_bootstrapping()
             && self.shards.is_idle()
+            && self.leave.is_none()
             && config.election.mode == ElectionMode::Off
             && broadcast.rests()
             && store.rests()
@@ -154,7 +158,8 @@ impl UpperLayers {
     fn next_wake(&self) -> Option<Time> {
         let tables = soonest(self.store.next_wake(), self.kv.next_wake());
         let messages = soonest(self.broadcast.next_wake(), self.queries.next_wake());
-        soonest(soonest(messages, tables), soonest(self.shards.next_wake(), self.next_vote()))
+        let work = soonest(self.shards.next_wake(), self.leave.and_then(Leave::next_wake));
+        soonest(soonest(messages, tables), soonest(work, self.next_vote()))
     }
 
     /// The time at which the quorum or the election has something to do.
@@ -222,11 +227,6 @@ impl UpperLayers {
     fn kv_mut(&mut self, now: Time) -> &mut Kv {
         self.kv.follow_transfers(self.broadcast.is_being_repaired(now), self.broadcast.flow(now), now);
         &mut self.kv
-    }
-
-    /// Whether a leave waits for locks or for the KV store, and is not announced yet.
-    pub(super) const fn is_leaving(&self) -> bool {
-        self.locks.is_leaving() || self.kv.hands_over()
     }
 
     pub(crate) fn drop_summaries(&mut self) {

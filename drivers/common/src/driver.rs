@@ -22,17 +22,20 @@ use crate::notices::{DriverNotice, Notices};
 use crate::readers::Readers;
 use crate::runtime::{Environment, Runtime};
 use crate::state::{StateDir, StateError};
-use crate::store::{Store, Unwritten};
+use crate::store::{STALL_MAX, Store, Unwritten};
 use crate::trouble::Trouble;
 use crate::view::View;
+use crate::waiters::{Topic, Waiters};
 
 mod locks;
+mod queries;
 mod recorder;
 mod settings;
 mod setup;
 mod shards;
 
 use locks::LockUsers;
+use queries::QueryReaders;
 use recorder::Recorder;
 pub use settings::{Settings, Started};
 use setup::Lookup;
@@ -58,6 +61,15 @@ pub struct SendAnew {
 /// The end of a ping: its round trip, or `None` if no try was answered.
 type PingEnd = Option<Duration>;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers stop after a leave"))]
+enum RunState {
+    Running,
+    /// The node stops when its leave has completed.
+    StopsAfterLeave,
+    Stopped,
+}
+
 /// Wraps a node and handles the journal, notices and persistence for each event. The caller sends the
 /// datagrams.
 #[derive(Debug)]
@@ -66,7 +78,14 @@ pub struct Driver {
     clock: Clock,
     surroundings: Environment,
     recorder: Recorder,
+    state: RunState,
+    /// Whether the subscriptions outlast a stop, until the owner has waited for the disk and calls `end`.
+    pub(crate) defers_end: bool,
     readers: Readers,
+    query_readers: QueryReaders,
+    pub(crate) waiters: Waiters,
+    /// Whether the status has changed since the owner last cleared this flag.
+    pub(crate) has_changed: bool,
     /// The largest number of notices that wait for each reader.
     notices_max: usize,
     store: Option<Store>,
@@ -109,7 +128,12 @@ impl Driver {
             clock,
             surroundings,
             recorder,
+            state: RunState::Running,
+            defers_end: false,
             readers: Readers::default(),
+            query_readers: QueryReaders::default(),
+            waiters: Waiters::default(),
+            has_changed: false,
             notices_max,
             store: None,
             unwritten: Unwritten::default(),
@@ -189,7 +213,7 @@ impl Driver {
 
         panic::catch_unwind(AssertUnwindSafe(|| self.step_running(event, out))).unwrap_or_else(|cause| {
             self.has_panicked = true;
-            self.readers.end();
+            self.halt();
             panic::resume_unwind(cause)
         })
     }
@@ -204,7 +228,10 @@ impl Driver {
         if let Some(path) = self.recorder.begin(&event, now, &self.node) {
             self.report_trouble(Trouble::JournalAgain { path });
         }
-        if matches!(event, Event::Command(Command::Leave { .. })) && self.node.phase() == Phase::Running {
+        let phase = self.node.phase();
+        if matches!(event, Event::Command(Command::Leave { .. } | Command::LeavePermanently { .. }))
+            && phase == Phase::Running
+        {
             self.departed = None;
         }
         assert!(!self.panics_at.is_some_and(|selects| selects(&event)), "a test has injected this panic");
@@ -219,9 +246,11 @@ impl Driver {
         }
         let answer = self.perform(out, before);
         self.release_untaken_shards(out);
-        if self.node.phase() == Phase::Ended {
-            self.readers.end();
+
+        if answer.is_some() || self.node.phase() != phase {
+            self.on_status_change();
         }
+        self.halt_if_finished();
         answer
     }
 
@@ -256,6 +285,9 @@ impl Driver {
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "no other notice concerns the driver")]
     fn notify(&mut self, notice: Notice<'static>) {
+        self.waiters.on_notice(&notice);
+        self.query_readers.on_notice(&notice);
+
         match &notice {
             Notice::Departed { acknowledged, .. } => self.departed = Some(*acknowledged),
             Notice::Member { .. } => self.view_version += 1,
@@ -307,6 +339,12 @@ impl Driver {
         self.notices_sent += 1;
         self.log.push(&notice, &self.node);
         self.notices_missed += self.readers.push(notice);
+        self.on_status_change();
+    }
+
+    fn on_status_change(&mut self) {
+        self.has_changed = true;
+        self.waiters.wake(&Topic::Status);
     }
 
     /// Takes the pending `tracing` events. Emit them after unlocking the driver, because a `tracing`
@@ -416,6 +454,13 @@ impl Driver {
     /// panicked.
     #[must_use]
     pub const fn is_stopped(&self) -> bool {
+        matches!(self.state, RunState::Stopped)
+    }
+
+    /// Returns whether the node has stopped and its subscriptions have ended.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_ended(&self) -> bool {
         self.readers.have_ended()
     }
 
@@ -436,17 +481,57 @@ impl Driver {
     /// **Release the driver's mutex before you drop the returned value.** Dropping the value waits for the
     /// last disk writes, and the writer thread needs the mutex to confirm them.
     pub fn stop(&mut self) -> LastWrites {
-        self.readers.end();
-        self.shard_users.on_stop();
+        self.halt();
         self.recorder = Recorder::Off;
-        LastWrites { _store: self.store.take() }
+        LastWrites { store: self.store.take() }
+    }
+
+    #[cfg(feature = "udp")]
+    pub(crate) fn stop_after_leave(&mut self) {
+        if self.state == RunState::Running {
+            self.state = RunState::StopsAfterLeave;
+            self.halt_if_finished();
+        }
+    }
+
+    fn halt_if_finished(&mut self) {
+        let phase = self.node.phase();
+        if phase == Phase::Ended || phase == Phase::Left && self.state == RunState::StopsAfterLeave {
+            self.halt();
+        }
+    }
+
+    /// Ends all tokens, and rejects further events.
+    pub(crate) fn halt(&mut self) {
+        self.state = RunState::Stopped;
+        self.has_changed = true;
+        self.waiters.wake_all();
+        if !self.defers_end {
+            self.end();
+        }
+    }
+
+    /// Ends all subscriptions.
+    pub(crate) fn end(&mut self) {
+        self.readers.end();
+        self.query_readers = QueryReaders::default();
+        self.waiters.wake_all();
     }
 }
 
-/// The pending disk writes of a stopped node. Dropping this value waits for them.
+/// The pending disk writes of a stopped node. Dropping this value waits for them, unless a write takes more
+/// than ten seconds.
 #[must_use = "drop it once the mutex is free"]
 pub struct LastWrites {
-    _store: Option<Store>,
+    store: Option<Store>,
+}
+
+impl LastWrites {
+    /// Waits like a drop, and returns `false` if the disk has stopped responding.
+    #[must_use]
+    pub fn wait(self) -> bool {
+        self.store.is_none_or(|mut store| store.close(STALL_MAX))
+    }
 }
 
 impl fmt::Debug for LastWrites {

@@ -296,6 +296,35 @@ impl From<BadSeed> for io::Error {
     }
 }
 
+/// The reason why `acquire` has not returned a lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AcquireError {
+    /// The lock was not granted in time. The request is cancelled.
+    TimedOut,
+    /// The node has rejected the request, or has stopped.
+    Rejected(Rejected),
+}
+
+impl fmt::Display for AcquireError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TimedOut => {
+                f.write_str("lock not acquired in time: it is held elsewhere, or there is no leader")
+            }
+            Self::Rejected(rejected) => rejected.fmt(f),
+        }
+    }
+}
+
+impl Error for AcquireError {}
+
+impl From<Rejected> for AcquireError {
+    fn from(rejected: Rejected) -> Self {
+        Self::Rejected(rejected)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

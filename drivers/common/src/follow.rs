@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use bruit_core::store::{Change, Cursor, Maps, Value};
 use bruit_core::{Node, kv};
 
+use crate::waiters::Topic;
+
 /// An update from a watch on the member maps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreUpdate {
@@ -31,6 +33,9 @@ pub trait Follows {
     /// What a reader is given.
     type Update;
 
+    /// The topic of the changes.
+    const TOPIC: Topic = Topic::Status;
+
     /// Begins with the present values of the keys that begin with `prefix`.
     fn from_prefix(prefix: String) -> Self;
 
@@ -42,11 +47,18 @@ pub trait Follows {
 }
 
 /// A reader's position in the changes to the keys with one prefix.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 struct WatchCursor<C> {
     prefix: String,
     since: Option<Cursor>,
     ready: VecDeque<C>,
+}
+
+/// Prints no payloads or values.
+impl<C> std::fmt::Debug for WatchCursor<C> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WatchCursor").field("prefix", &self.prefix).finish_non_exhaustive()
+    }
 }
 
 impl<C> WatchCursor<C> {
@@ -98,6 +110,8 @@ impl Follower {
 impl Follows for Follower {
     type Update = StoreUpdate;
 
+    const TOPIC: Topic = Topic::Maps;
+
     fn from_prefix(prefix: String) -> Self {
         Self::new(prefix)
     }
@@ -137,6 +151,8 @@ impl KvFollower {
 
 impl Follows for KvFollower {
     type Update = KvUpdate;
+
+    const TOPIC: Topic = Topic::Kv;
 
     fn from_prefix(prefix: String) -> Self {
         Self::new(prefix)

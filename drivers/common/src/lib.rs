@@ -56,13 +56,14 @@ mod trouble;
 #[cfg(feature = "udp")]
 pub mod udp;
 mod view;
+mod waiters;
 
 pub use bruit_core as core;
 
 pub use clock::Clock;
 pub use driver::{Driver, LastWrites, SendAnew, Settings, Started};
 pub use entropy::new_key;
-pub use error::{JoinError, RotateError, StartError, ValueError};
+pub use error::{AcquireError, JoinError, RotateError, StartError, ValueError};
 pub use follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
 pub use journal::{Journal, JournalError, JournalSettings};
 pub use keyring::{KeyFile, KeyFileError, Keys, Retire};
@@ -99,3 +100,5 @@ pub fn to_json(value: &impl Serialize) -> Result<Vec<u8>, ValueError> {
 pub fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ValueError> {
     Ok(serde_json::from_slice(bytes)?)
 }
+#[doc(hidden)]
+pub use waiters::Topic;

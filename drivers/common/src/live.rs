@@ -41,7 +41,6 @@ impl LiveView {
 
 /// A reader's position in the sequence of [`LiveView`]s for one key prefix.
 #[doc(hidden)]
-#[derive(Debug)]
 pub struct LiveFollower {
     prefix: String,
     /// The driver's view version and store version at the last read.
@@ -49,6 +48,13 @@ pub struct LiveFollower {
     last: Option<Arc<LiveView>>,
     /// The revision of each map in `last`.
     revisions: Vec<Option<Revision>>,
+}
+
+/// Prints no payloads or values.
+impl std::fmt::Debug for LiveFollower {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LiveFollower").field("prefix", &self.prefix).finish_non_exhaustive()
+    }
 }
 
 impl LiveFollower {

@@ -114,9 +114,15 @@ pub struct NoticeSender {
 /// Read it as a blocking iterator, with a timeout, without waiting, or by polling. The queue is bounded: if
 /// the reader falls behind, the oldest notices are dropped and [`DriverNotice::Lagged`] counts them. The
 /// subscription ends when the node stops, and does not keep the node running.
-#[derive(Debug)]
 pub struct Notices {
     shared: Arc<Shared>,
+}
+
+/// Prints no payloads or values.
+impl fmt::Debug for Notices {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Notices").finish_non_exhaustive()
+    }
 }
 
 /// The reason why [`Notices::recv_timeout`] returned no notice.

@@ -18,6 +18,7 @@ use std::{io, thread};
 use bruit_core::{Life, Slot};
 
 use crate::state::{StateDir, StateError, WrittenFiles};
+use crate::trouble::Trouble;
 
 /// The pause before a refused write is retried.
 const RETRY: Duration = Duration::from_secs(1);
@@ -31,6 +32,8 @@ const PATIENCE: u64 = 8;
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// The serial of a content that the node does not know of, so that it is not confirmed.
 const UNASKED: u64 = 0;
+/// The longest time that a stop waits for one write.
+pub(crate) const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// A content that waits for the disk.
 #[derive(Debug)]
@@ -64,9 +67,12 @@ struct Waiting {
     refused: BTreeMap<Slot, Refusal>,
     /// The number of contents that were taken to be written.
     taken: u64,
+    last_taken: Option<Slot>,
     /// The lives whose roster and map are copied before anything else is written.
     left: Vec<Life>,
     closed: bool,
+    /// Whether the thread has released the directory.
+    has_ended: bool,
 }
 
 impl Waiting {
@@ -94,6 +100,7 @@ impl Waiting {
         let (slot, _) = ready.min_by_key(|(slot, content)| (content.place, urgency(**slot)))?;
         let slot = *slot;
         self.taken += 1;
+        self.last_taken = Some(slot);
         self.slots.remove(&slot).map(|content| (slot, content.serial, content.bytes))
     }
 
@@ -168,6 +175,8 @@ impl Queue {
         loop {
             let now = Instant::now();
             if let Some((slot, serial, bytes)) = waiting.take(now) {
+                // A stop waits for as long as there is progress.
+                self.changed.notify_all();
                 return Next::Write(slot, serial, bytes);
             }
             if waiting.closed {
@@ -285,7 +294,12 @@ impl Store {
                 }
             }
         };
-        let thread = thread::Builder::new().name("bruit-store".to_owned()).spawn(work)?;
+
+        let end = EndOfWriter(Arc::clone(&queue));
+        let thread = thread::Builder::new().name("bruit-store".to_owned()).spawn(move || {
+            work();
+            drop(end);
+        })?;
         Ok(Self { queue, thread: Some(thread), unwritten })
     }
 
@@ -298,17 +312,48 @@ impl Store {
         self.queue.lock().add(slot, serial, bytes.to_vec());
         self.queue.changed.notify_one();
     }
+
+    /// Waits until the queued slots are written. Returns `false` if no write has completed for `stall_max`.
+    /// The thread then keeps the directory locked, so that its late write cannot overwrite a successor's.
+    pub(crate) fn close(&mut self, stall_max: Duration) -> bool {
+        let mut waiting = self.queue.lock();
+        waiting.closed = true;
+        self.queue.changed.notify_one();
+
+        // The thread itself may drop the last handle, in its callback. It must not wait for itself.
+        if self.thread.take().is_none_or(|thread| thread.thread().id() == thread::current().id()) {
+            return true;
+        }
+
+        while !waiting.has_ended {
+            let taken = waiting.taken;
+            let is_stalled = |waiting: &mut Waiting| !waiting.has_ended && waiting.taken == taken;
+            let waited = self.queue.changed.wait_timeout_while(waiting, stall_max, is_stalled);
+            waiting = waited.unwrap_or_else(PoisonError::into_inner).0;
+            if is_stalled(&mut waiting) {
+                self.unwritten.lock().slots.extend(waiting.slots.keys().chain(&waiting.last_taken));
+                return false;
+            }
+        }
+        true
+    }
 }
 
 impl Drop for Store {
     fn drop(&mut self) {
-        self.queue.lock().closed = true;
-        self.queue.changed.notify_one();
-        let Some(thread) = self.thread.take() else { return };
-        // The thread itself may drop the last handle, in its callback. It must not wait for itself.
-        if thread.thread().id() != thread::current().id() {
-            let _ = thread.join();
+        if !self.close(STALL_MAX) {
+            tracing::warn!(target: "bruit::driver", "{}", Trouble::DiskHung { waited: STALL_MAX });
         }
+    }
+}
+
+/// Reports the end of the writing thread, also after a panic.
+struct EndOfWriter(Arc<Queue>);
+
+impl Drop for EndOfWriter {
+    fn drop(&mut self) {
+        self.0.lock().has_ended = true;
+        self.0.changed.notify_all();
     }
 }
 
@@ -582,5 +627,18 @@ mod tests {
         drop(store);
         let kept = std::fs::read(dir.path().join("roster.life-00000000abcd0000.slot")).expect("kept");
         assert!(kept.windows(3).any(|bytes| bytes == b"old"), "the first copy stays");
+    }
+
+    #[test]
+    fn a_hung_writer_delays_the_stop_briefly_and_keeps_the_directory_locked() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let open = || StateDir::open(dir.path(), NodeId(1));
+        let (_release, hung) = std::sync::mpsc::channel::<()>();
+        let mut store =
+            Store::start(open().expect("it is free"), move |_, _, _| _ = hung.recv()).expect("a thread");
+        store.write(Slot::Kv, 1, b"value");
+
+        assert!(!store.close(Duration::from_millis(50)));
+        assert!(matches!(open(), Err(StateError::Locked(_))));
     }
 }

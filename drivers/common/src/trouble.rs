@@ -129,6 +129,12 @@ pub enum Trouble {
         /// The socket's error.
         error: String,
     },
+    /// The node has stopped without its last writes, because the disk does not respond. The state directory
+    /// stays locked until the write returns.
+    DiskHung {
+        /// How long the driver has waited for one write.
+        waited: std::time::Duration,
+    },
 }
 
 /// The end of the message for a failed write.
@@ -181,6 +187,11 @@ impl fmt::Display for Trouble {
             }
             Self::PeersRefused(rejected) => write!(f, "the node rejected the peers: {rejected}"),
             Self::VotersRefused(rejected) => write!(f, "the list of voters is invalid: {rejected}"),
+            Self::DiskHung { waited } => write!(
+                f,
+                "disk not responding: a write to the state directory has not completed in {waited:?}, so the \
+                 last changes may be lost; check the disk"
+            ),
             Self::Socket { error } => write!(f, "the socket has failed, so this member has stopped: {error}"),
             Self::Seed { error } => {
                 write!(

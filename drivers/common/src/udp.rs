@@ -47,13 +47,16 @@ pub use multicast::{Interface, Multicast};
 #[doc(hidden)]
 pub use setup::{NodeSetup, Opened, addresses};
 #[doc(hidden)]
-pub use shards::{ShardUse, ShardsUse, time_to_drain};
+pub use shards::{ShardUse, ShardsUse};
 #[doc(hidden)]
 pub use shared::{Shared, WakeUp};
 pub use stats::{DriverStats, Status};
 pub use trace::{Direction, Traced};
 #[doc(hidden)]
 pub use turn::{Sockets, Turn};
+
+#[doc(hidden)]
+pub use crate::waiters::{Topic, Waiter};
 
 /// The names that every UDP driver re-exports at its root, so that applications need no other dependency.
 pub mod exports {
@@ -81,7 +84,7 @@ pub mod exports {
 
     pub use crate::clock::Clock;
     pub use crate::entropy::new_key;
-    pub use crate::error::{JoinError, RotateError, StartError, ValueError};
+    pub use crate::error::{AcquireError, JoinError, RotateError, StartError, ValueError};
     pub use crate::follow::{KvUpdate, StoreUpdate};
     pub use crate::journal::JournalSettings;
     pub use crate::keyring::{KeyFile, Retire};

@@ -1,18 +1,20 @@
 //! The start of a node, with its builder for more settings than a name and an address.
 
-use std::io;
 use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
 
 use bruit_core::Config;
 use bruit_driver::udp::{NodeSetup, Opened, Turn, accept_runs};
 use bruit_driver::{Keys, Runtime, Socket, StartError};
 use tokio::net::UdpSocket;
+use tokio::sync::oneshot;
 
 use crate::event_loop::{EventLoop, Receivers};
 use crate::handle::Bruit;
 use crate::notices::Notices;
 use crate::runtime::{self, BindTarget};
-use crate::wake::TaskWakeUp;
+use crate::wake::{Executor, TaskWakeUp};
 
 /// Configures and starts a node. Create one with [`Bruit::builder`], and finish with [`start`](Self::start).
 #[derive(Clone, Debug)]
@@ -25,6 +27,7 @@ pub struct Builder {
     gso: Option<bool>,
     runtime: Option<Arc<dyn Runtime>>,
     socket: Option<Arc<dyn Socket>>,
+    executor: Option<Executor>,
 }
 
 /// # Creating a node
@@ -66,11 +69,22 @@ impl Bruit {
 }
 
 impl Builder {
-    bruit_driver::builder_methods!(keys, voters, new_cluster, gso, runtime, socket);
+    bruit_driver::builder_methods!(keys, voters, new_cluster, gso, runtime, socket, executor);
     bruit_driver::voters_method!();
     bruit_driver::extended_config_method!();
     bruit_driver::gso_method!();
     bruit_driver::socket_method!();
+
+    /// Runs the node on a thread of its own instead of on the current runtime. **Use this option with locks and
+    /// shards.** Otherwise one task that blocks, even on a multi-thread runtime, can delay their renewals until
+    /// they are lost.
+    ///
+    /// The node then outlives the application's runtime, until its last handle is dropped. The option has no
+    /// effect with a custom [`Runtime`].
+    pub const fn dedicated_thread(mut self) -> Self {
+        self.executor = Some(Executor::Dedicated);
+        self
+    }
 
     /// Runs the node in a custom [`Runtime`], such as a simulation, instead of on the operating system.
     ///
@@ -129,9 +143,53 @@ impl Builder {
         self.start_at(BindTarget::Port(port)).await
     }
 
-    async fn start_at(self, place: BindTarget) -> Result<(Bruit, Notices), StartError> {
-        let Self { setup, keys, voters, new_cluster, gso, runtime, socket } = self;
-        let runtime = runtime.or_else(runtime::of_thread);
+    async fn start_at(mut self, place: BindTarget) -> Result<(Bruit, Notices), StartError> {
+        // Without a timer, the caller must panic, and not the node's task.
+        drop(tokio::time::sleep(Duration::ZERO));
+
+        self.runtime = self.runtime.or_else(runtime::of_thread);
+        if self.executor == Some(Executor::Dedicated) && self.runtime.is_none() {
+            return self.start_thread(place).await;
+        }
+
+        let (handles, event_loop) = self.create(place, Executor::Application).await?;
+        tokio::spawn(event_loop.run());
+        Ok(handles)
+    }
+
+    /// Creates the node on a new thread, whose runtime then owns the sockets and the timer.
+    async fn start_thread(self, place: BindTarget) -> Result<(Bruit, Notices), StartError> {
+        let failed = |source| StartError::system("start a thread", source);
+        let (sender, started) = oneshot::channel();
+        let work = move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed);
+            match runtime.and_then(|it| Ok((it.block_on(self.create(place, Executor::Dedicated))?, it))) {
+                Ok(((handles, event_loop), runtime)) => {
+                    // If the start was cancelled, this drops the last handle, and the loop ends immediately.
+                    drop(sender.send(Ok(handles)));
+                    runtime.block_on(event_loop.run());
+                }
+                Err(error) => drop(sender.send(Err(error))),
+            }
+        };
+
+        thread::Builder::new().name("bruit-tokio".to_owned()).spawn(work).map_err(failed)?;
+        started.await.map_err(|panicked| failed(io::Error::other(panicked)))?
+    }
+
+    async fn create(
+        self,
+        place: BindTarget,
+        executor: Executor,
+    ) -> Result<((Bruit, Notices), EventLoop), StartError> {
+        let (opened, sockets) = self.open(place).await?;
+        let (shared, notices) = opened.run(TaskWakeUp::new(executor))?;
+        let event_loop = EventLoop::new(Turn::new(Arc::clone(&shared)), sockets);
+        Ok(((Bruit::new(shared), notices.into()), event_loop))
+    }
+
+    async fn open(self, place: BindTarget) -> Result<(Opened, Receivers), StartError> {
+        let Self { setup, keys, voters, new_cluster, gso, runtime, socket, executor: _ } = self;
         let prepare = move |opened: Opened| -> Result<Opened, StartError> {
             Ok(opened.with_keys(keys)?.with_new_cluster(new_cluster)?.with_voters(voters))
         };
@@ -142,11 +200,11 @@ impl Builder {
                 BindTarget::Port(port) => format!("0.0.0.0:{port}"),
             };
             let create = move || prepare(setup.open_custom(socket, &addr, runtime)?);
-            return run(if is_simulated { create()? } else { open(create).await? }, receivers);
+            return Ok((if is_simulated { create()? } else { open(create).await? }, receivers));
         }
         if let Some(runtime) = runtime {
             let (opened, socket) = runtime::open(setup, place, runtime).await?;
-            return run(prepare(opened)?, Receivers::Custom(socket));
+            return Ok((prepare(opened)?, Receivers::Custom(socket)));
         }
         let mut opened = open(move || {
             let opened = match place {
@@ -159,7 +217,7 @@ impl Builder {
         let sockets: io::Result<_> =
             opened.take_receivers().into_iter().inspect(accept_runs).map(UdpSocket::from_std).collect();
         let sockets = sockets.map_err(|source| StartError::system("watch the socket", source))?;
-        run(opened, Receivers::System(sockets))
+        Ok((opened, Receivers::System(sockets)))
     }
 }
 
@@ -176,12 +234,4 @@ async fn open(
             }
         },
     }
-}
-
-fn run(opened: Opened, sockets: Receivers) -> Result<(Bruit, Notices), StartError> {
-    let wake_up = TaskWakeUp::new(opened.status());
-    let (shared, notices) = opened.run(wake_up)?;
-    let (event_loop, ended) = EventLoop::new(Turn::new(Arc::clone(&shared)), sockets);
-    tokio::spawn(event_loop.run());
-    Ok((Bruit::new(shared, ended), notices.into()))
 }

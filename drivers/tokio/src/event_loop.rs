@@ -13,7 +13,6 @@ use bruit_driver::Socket;
 use bruit_driver::udp::{Received, Sockets, Turn, receive};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
-use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use crate::wake::TaskWakeUp;
@@ -30,18 +29,14 @@ pub(crate) enum Receivers {
 
 #[derive(Debug)]
 pub(crate) struct EventLoop {
-    turn: Turn<TaskWakeUp>,
     sockets: Receivers,
-    /// Closes the channel when the loop has ended, in whichever way. Fields are dropped in order, so `turn`
-    /// has stopped the node by then.
-    _ended: watch::Sender<()>,
+    /// It is dropped last, so the sockets are closed when it ends the node.
+    turn: Turn<TaskWakeUp>,
 }
 
 impl EventLoop {
-    /// Creates the loop, and a channel that is closed once the loop has ended.
-    pub(crate) fn new(turn: Turn<TaskWakeUp>, sockets: Receivers) -> (Self, watch::Receiver<()>) {
-        let (sender, ended) = watch::channel(());
-        (Self { turn, sockets, _ended: sender }, ended)
+    pub(crate) const fn new(turn: Turn<TaskWakeUp>, sockets: Receivers) -> Self {
+        Self { sockets, turn }
     }
 
     /// Runs until it is asked to stop and the durable slots are written.
@@ -73,14 +68,14 @@ impl EventLoop {
             };
             self.turn.tick_if_due();
         }
-        let writes = self.turn.shared().stop_node();
-        if self.turn.shared().lock().runtime().is_some() {
-            // A thread would end at another time in each run.
-            return drop(writes);
+
+        self.turn.shared().halt();
+
+        // Dropping the loop waits for the disk. In a simulation, a thread would end at another time in each run.
+        if self.turn.shared().lock().runtime().is_none() {
+            // If the runtime is shutting down, it drops the closure, and the loop with it.
+            let _ = tokio::task::spawn_blocking(move || drop(self)).await;
         }
-        // It fails when the runtime shuts down; the closure, and `writes` with it, is dropped in that case
-        // too.
-        let _ = tokio::task::spawn_blocking(move || drop(writes)).await;
     }
 
     /// Waits until a socket can be read, the time is over, or the loop is woken.

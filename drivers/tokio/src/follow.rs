@@ -5,11 +5,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bruit_driver::udp::Shared;
+use bruit_driver::udp::{Shared, Waiter};
 use bruit_driver::{Follower, Follows, KvFollower};
 use futures_core::Stream;
 
-use crate::wake::{StatusChanges, TaskWakeUp};
+use crate::wake::{TaskWakeUp, poll};
 
 /// A watch on a key prefix in the member maps: yields the current values, then each change.
 ///
@@ -19,7 +19,7 @@ use crate::wake::{StatusChanges, TaskWakeUp};
 #[derive(Debug)]
 pub struct Follow<F = Follower> {
     shared: Arc<Shared<TaskWakeUp>>,
-    status: StatusChanges,
+    waiter: Waiter,
     follower: F,
 }
 
@@ -28,8 +28,8 @@ pub type KvWatch = Follow<KvFollower>;
 
 impl<F: Follows> Follow<F> {
     pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>, prefix: String) -> Self {
-        let status = StatusChanges::new(shared.wake_up());
-        Self { shared, status, follower: F::from_prefix(prefix) }
+        let waiter = shared.waiter(F::TOPIC);
+        Self { shared, waiter, follower: F::from_prefix(prefix) }
     }
 
     /// Waits for the next update. Returns `None` if the node has stopped. This method is cancel safe.
@@ -37,8 +37,8 @@ impl<F: Follows> Follow<F> {
         poll_fn(|cx| self.poll_update(cx)).await
     }
 
-    fn poll_update(&mut self, cx: &mut Context<'_>) -> Poll<Option<F::Update>> {
-        self.status.poll(cx, || self.follower.next_of(self.shared.lock().node()))
+    fn poll_update(&mut self, cx: &Context<'_>) -> Poll<Option<F::Update>> {
+        poll(&self.shared, &self.waiter, cx, |driver| self.follower.next_of(driver.node()))
     }
 }
 

@@ -1,15 +1,13 @@
 //! The handle of a running node.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bruit_core::{Command, NodeId, PingId, Rejected};
-use bruit_driver::Driver;
-use bruit_driver::udp::{
-    GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, Shared, has_given_up_vote, time_to_drain,
-};
-use tokio::sync::watch::Receiver;
+use bruit_driver::udp::{GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, Shared, Topic};
+use bruit_driver::{AcquireError, Driver};
 
 use crate::follow::Follow;
 use crate::kv::Kv;
@@ -19,7 +17,7 @@ use crate::notices::Notices;
 use crate::responses::Responses;
 use crate::shards::Shards;
 use crate::views::{LiveViews, Views};
-use crate::wake::TaskWakeUp;
+use crate::wake::{TaskWakeUp, until, wait};
 use crate::watch::Watch;
 
 /// A handle to a running node.
@@ -29,6 +27,7 @@ use crate::watch::Watch;
 /// the runtime has dropped the node's task.
 ///
 /// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
+/// [`acquire`](Self::acquire), [`acquire_for`](Self::acquire_for),
 /// [`stop`](Self::stop) and [`ping`](Self::ping) are async. All other methods only lock the node briefly, and
 /// can be called from any thread or task.
 ///
@@ -37,24 +36,28 @@ use crate::watch::Watch;
 /// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
 /// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards),
 /// [encryption](#encryption), and [monitoring](#monitoring).
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Bruit {
     shared: Arc<Shared<TaskWakeUp>>,
-    task: Arc<LoopTask>,
+    _task: Arc<LoopTask>,
 }
 
 /// The task of the loop. It is asked to stop with the last handle.
 #[derive(Debug)]
 struct LoopTask {
     shared: Arc<Shared<TaskWakeUp>>,
-    /// Closed once the task has ended.
-    ended: Receiver<()>,
+}
+
+impl fmt::Debug for Bruit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Bruit({})", self.local_addr())
+    }
 }
 
 impl Bruit {
-    pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>, ended: Receiver<()>) -> Self {
-        let task = LoopTask { shared: Arc::clone(&shared), ended };
-        Self { shared, task: Arc::new(task) }
+    pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>) -> Self {
+        let task = LoopTask { shared: Arc::clone(&shared) };
+        Self { shared, _task: Arc::new(task) }
     }
 }
 
@@ -77,7 +80,7 @@ impl Bruit {
 
     /// Waits up to `within` for the first contact with another member. Returns `false` on timeout.
     pub async fn joined(&self, within: Duration) -> bool {
-        self.wait(within, |driver| driver.node().is_joined().then_some(())).await.is_some()
+        wait(&self.shared, Topic::Status, within, |driver| driver.node().is_joined()).await
     }
 
     /// Leaves the cluster gracefully and stops the node.
@@ -94,24 +97,22 @@ impl Bruit {
     /// leaves anyway. The leader then reserves the lock for one more lease duration. A leader that runs
     /// version 0.1.1 releases the lock immediately instead.
     ///
-    /// The leave starts when the future is first polled, and continues if the future is dropped. In that case
-    /// the node stops when its last handle is dropped. If the future is dropped while shard sets are still
-    /// draining, the drain continues, but the member does not leave.
+    /// The leave starts when the future is first polled, and continues if the future is dropped.
     ///
     /// # Errors
     ///
     /// Fails, without any effect, if the node has not started, is already leaving, or has stopped.
     #[doc(alias = "shutdown")]
     pub async fn leave(&self, within: Duration) -> Result<bool, Rejected> {
-        let started = self.clock().now();
-        if self.shared.drain_shards() {
-            self.wait(time_to_drain(within), |driver| driver.are_shards_drained().then_some(())).await;
-        }
-        let within = within.saturating_sub(self.clock().now().since(started));
-        self.command(Command::Leave { within })?;
-        let departed = self.wait(within.saturating_add(LEAVE_SLACK), Driver::departed).await;
+        self.shared.leave(Command::Leave { within })?;
+        Ok(self.departure(within).await)
+    }
+
+    /// Waits for the end of a leave, and returns whether it was acknowledged.
+    async fn departure(&self, within: Duration) -> bool {
+        wait(&self.shared, Topic::Status, within.saturating_add(LEAVE_SLACK), Driver::is_stopped).await;
         self.stop().await;
-        Ok(departed.unwrap_or(false))
+        self.shared.lock().departed().unwrap_or(false)
     }
 
     /// Gives up this member's vote and leaves the cluster permanently.
@@ -125,8 +126,7 @@ impl Bruit {
     /// After a plain `leave`, a voter still counts towards the quorum size. Restarting all members therefore
     /// does not change the [roster](crate::Roster), which lists the voters.
     ///
-    /// If the future is dropped before it completes, the node gives up its vote and its shards but keeps
-    /// running, and can still [leave](Self::leave).
+    /// The leave continues if the future is dropped. A plain `leave` then ends the wait for the vote.
     ///
     /// # Errors
     ///
@@ -134,12 +134,9 @@ impl Bruit {
     /// running. Also fails if this node has not joined, does not have the latest roster, is already leaving,
     /// or has stopped. A plain `leave` may still succeed.
     pub async fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
-        self.command(Command::GiveUpVote)?;
-        self.shared.drain_shards();
-        let is_ready = |driver: &Driver| has_given_up_vote(driver) && driver.are_shards_drained();
-        let _ = self.wait(within, |driver| is_ready(driver).then_some(())).await;
-        let votes = self.read(|node| node.quorum().votes(node.id()));
-        Ok(LeftForGood::new(self.leave(GOODBYE_WITHIN).await?, votes))
+        self.shared.leave(Command::LeavePermanently { within })?;
+        let acknowledged = self.departure(within.saturating_add(GOODBYE_WITHIN)).await;
+        Ok(LeftForGood::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
     }
 
     /// The released name of [`leave_permanently`](Self::leave_permanently).
@@ -148,14 +145,14 @@ impl Bruit {
         self.leave_permanently(within).await
     }
 
-    /// Stops the node immediately, without notifying the other members, and waits until its state is
-    /// persisted.
+    /// Stops the node immediately, without notifying the other members, and releases its address. All tokens
+    /// end, and all handles reject commands.
     ///
-    /// All handles reject commands afterwards. The address is released when the last handle is dropped.
+    /// Every call waits until the state is persisted. If a write takes more than ten seconds, the wait ends
+    /// with [`Trouble::DiskHung`](crate::Trouble::DiskHung).
     pub async fn stop(&self) {
         self.shared.ask_to_stop();
-        let mut ended = self.task.ended.clone();
-        while ended.changed().await.is_ok() {}
+        until(&self.shared, Topic::Status, Driver::has_ended).await;
     }
 }
 
@@ -283,23 +280,46 @@ impl Bruit {
 
 /// # Locks
 ///
-/// Use a lock to run a job on one member at a time.
+/// Use a lock to run a job on one member at a time. Start the node on a [dedicated
+/// thread](crate::Builder::dedicated_thread), so that a busy task cannot keep it from renewing its locks.
 ///
 /// ```no_run
 /// # use std::time::Duration;
 /// # use bruit_tokio::Bruit;
 /// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
-/// # fn step(token: u64) {}
-/// let lock = bruit.lock("report")?;
-/// if lock.wait(Duration::from_secs(60)).await.is_some() {
-///     while let Some(token) = lock.token() {
-///         step(token); // the storage must reject lower fencing tokens
-///     }
+/// # async fn step(token: u64) {}
+/// let lock = bruit.acquire("report", Duration::from_secs(60)).await?;
+/// while let Some(token) = lock.token() {
+///     step(token).await; // the storage must reject lower fencing tokens
 /// }
 /// # Ok(())
 /// # }
 /// ```
 impl Bruit {
+    /// Waits up to `within` for the distributed lock with this name, and returns it held. Dropping the
+    /// [`Lock`] releases it. A lock can be lost, so call [`Lock::token`] before each unit of work.
+    ///
+    /// # Errors
+    ///
+    /// Fails on timeout, if the node stops, and for the same reasons as [`lock`](Self::lock).
+    pub async fn acquire(&self, name: impl Into<String>, within: Duration) -> Result<Lock, AcquireError> {
+        self.lock(name)?.acquired(within).await
+    }
+
+    /// Acquires a lock like [`acquire`](Self::acquire), with the shorter TTL of [`lock_for`](Self::lock_for).
+    ///
+    /// # Errors
+    ///
+    /// Fails like `acquire`, or if `ttl` is out of range.
+    pub async fn acquire_for(
+        &self,
+        name: impl Into<String>,
+        ttl: Duration,
+        within: Duration,
+    ) -> Result<Lock, AcquireError> {
+        self.lock_for(name, ttl)?.acquired(within).await
+    }
+
     bruit_driver::leader_methods!(@locks);
 }
 
@@ -364,7 +384,7 @@ impl Bruit {
     /// Subscribes to the node's status. To watch keys, use [`Kv::watch`] or [`follow`](Self::follow).
     #[must_use]
     pub fn watch(&self) -> Watch {
-        Watch::new(self.shared.wake_up().subscribe())
+        Watch::new(Arc::clone(&self.shared))
     }
 
     /// Measures the round-trip time to a node, with up to three attempts 100 ms apart. Returns `None` if the
@@ -376,32 +396,9 @@ impl Bruit {
     pub async fn ping(&self, id: NodeId, addr: SocketAddr) -> Result<Option<Duration>, Rejected> {
         let ping = self.shared.start_ping(id, addr)?;
         let waiting = AwaitedPing { shared: &self.shared, ping };
-        let end = self.wait(PING_TIMEOUT, |driver| driver.ping_end(waiting.ping)).await;
+        wait(&self.shared, Topic::Status, PING_TIMEOUT, |driver| driver.ping_end(ping).is_some()).await;
+        let end = self.shared.lock().ping_end(waiting.ping);
         Ok(end.flatten())
-    }
-}
-
-impl Bruit {
-    /// Waits until `done` returns a value. Returns `None` if the node stops before that, or the time is over.
-    async fn wait<T>(&self, timeout: Duration, done: impl Fn(&Driver) -> Option<T>) -> Option<T> {
-        let mut status = self.shared.wake_up().subscribe();
-        let waiting = async {
-            loop {
-                if let Some(stopped_or_done) = self.look(&done) {
-                    return stopped_or_done;
-                }
-                status.changed().await.ok()?;
-            }
-        };
-        tokio::time::timeout(timeout, waiting).await.ok().flatten()
-    }
-
-    /// Calls `done` once. Returns `Some(None)` if it has no value and the node has stopped, so that none will
-    /// come.
-    fn look<T>(&self, done: impl Fn(&Driver) -> Option<T>) -> Option<Option<T>> {
-        let driver = self.shared.lock();
-        let found = done(&driver);
-        (found.is_some() || driver.is_stopped()).then_some(found)
     }
 }
 

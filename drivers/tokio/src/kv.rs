@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_driver::udp::Shared;
+use bruit_driver::udp::{Shared, Topic};
 
 use crate::follow::KvWatch;
-use crate::wake::TaskWakeUp;
+use crate::wake::{TaskWakeUp, wait};
 
 /// A handle to the cluster-wide key-value store, returned by [`Bruit::kv`](crate::Bruit::kv).
 ///
@@ -54,11 +54,7 @@ impl Kv {
     /// Until the sync completes, existing keys may appear to be missing, and conditional writes are rejected.
     #[doc(alias = "initial sync")]
     pub async fn complete(&self, within: Duration) -> bool {
-        let mut status = self.shared.wake_up().subscribe();
-        let is_complete = || self.shared.read(|node| node.kv().is_complete());
-        let waiting = async { while !is_complete() && status.changed().await.is_ok() {} };
-        let _ = tokio::time::timeout(within, waiting).await;
-        is_complete()
+        wait(&self.shared, Topic::Kv, within, |driver| driver.node().kv().is_complete()).await
     }
 
     bruit_driver::kv_methods!();

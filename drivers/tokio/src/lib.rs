@@ -63,8 +63,13 @@
 //!
 //! The driver works on current-thread and multi-thread runtimes, with I/O and time enabled. Runtime workers
 //! never block on DNS or fsync: one dedicated thread resolves host names, and another writes the state
-//! directory. The exception is the optional journal: the node appends to it on the current thread, without
-//! fsync. The node uses the operating system's clock, so pausing Tokio's test clock does not affect it.
+//! directory. There are two exceptions: the node appends to the optional journal on the current thread, without
+//! fsync, and [`Bruit::rotate_keys`] blocks for two fsyncs.
+//!
+//! **A task that blocks can starve the node**, even on a multi-thread runtime. The member is then suspected, and
+//! loses its locks and shards. Use [`Builder::dedicated_thread`] if that matters.
+//!
+//! Do not pause Tokio's test clock. Timeouts would follow it, but the node uses the operating system's clock.
 //!
 //! A [`Runtime`] replaces the socket, the clock, the resolver and the source of randomness, so that a
 //! simulator such as turmoil can run an application unchanged. See [`use_runtime`].

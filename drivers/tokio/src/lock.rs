@@ -4,18 +4,21 @@ use std::time::Duration;
 
 use bruit_core::locks::LockState;
 use bruit_driver::udp::LockUse;
+use bruit_driver::{AcquireError, Driver};
 
-use crate::wake::TaskWakeUp;
+use crate::wake::{TaskWakeUp, wait};
 
 /// A distributed lock that this member holds or is waiting for, returned by
-/// [`Bruit::lock`](crate::Bruit::lock).
+/// [`Bruit::acquire`](crate::Bruit::acquire) and [`Bruit::lock`](crate::Bruit::lock).
 ///
 /// At most one member holds a lock at a time. Dropping this value releases the lock or cancels the request. A
-/// `Lock` does not keep the node running.
+/// `Lock` does not keep the node running. Drop it before the last [`Bruit`](crate::Bruit): a stopped node sends
+/// no release, so the next holder must wait until the lock expires.
 ///
 /// A lock does not synchronise the KV store: a new holder may not yet see the previous holder's writes.
 #[doc(alias = "distributed lock", alias = "mutex")]
 #[derive(Debug)]
+#[must_use = "dropping the lock releases it"]
 pub struct Lock {
     inner: LockUse<TaskWakeUp>,
 }
@@ -23,6 +26,10 @@ pub struct Lock {
 impl Lock {
     pub(crate) const fn new(inner: LockUse<TaskWakeUp>) -> Self {
         Self { inner }
+    }
+
+    pub(crate) async fn acquired(self, within: Duration) -> Result<Self, AcquireError> {
+        if self.wait(within).await.is_some() { Ok(self) } else { Err(self.inner.failure()) }
     }
 
     /// Returns the time to live (TTL): the lock is lost if no leader has renewed it for this long.
@@ -58,10 +65,11 @@ impl Lock {
     ///
     /// If the lock was lost, this method requests it again. **Stop the work that the lost lock protected
     /// before you call this method**, because the new request lets others acquire the lock.
-    #[doc(alias = "acquire")]
+    ///
+    /// **Keep the `Lock` in a variable.** `bruit.lock("job")?.wait(..)` returns a token, but drops and releases
+    /// the lock in the same statement. [`Bruit::acquire`](crate::Bruit::acquire) prevents this mistake.
     pub async fn wait(&self, within: Duration) -> Option<u64> {
-        let held = self.until(|| self.inner.request_again().then(|| self.inner.token()).flatten());
-        tokio::time::timeout(within, held).await.ok().flatten()
+        tokio::time::timeout(within, self.held()).await.ok().flatten()
     }
 
     /// Waits until the lock is no longer held. You must then stop the work that the lock protects within a
@@ -70,19 +78,28 @@ impl Lock {
     /// During that time, no other member and no other local `Lock` can acquire the lock, even if this member
     /// leaves the cluster. Dropping this `Lock` or calling [`wait`](Self::wait) again ends that time early.
     pub async fn lost(&self) {
-        self.until(|| self.inner.token().is_none().then_some(())).await;
+        while !self.check(|driver| self.inner.token_in(driver).is_none()).await {}
     }
 
-    /// Waits until `check` returns a value. Returns `None` if the node stops first.
-    async fn until<T>(&self, check: impl Fn() -> Option<T>) -> Option<T> {
-        let mut status = self.inner.shared().wake_up().subscribe();
+    /// Waits for the lock. Returns `None` if the node ends first.
+    async fn held(&self) -> Option<u64> {
         loop {
-            let is_stopped = status.borrow_and_update().stopped;
-            let value = check();
-            if value.is_some() || is_stopped {
-                return value;
+            let is_requested = self.inner.request_again();
+            let has_changed = |driver: &Driver| {
+                self.inner.token_in(driver).is_some() || is_requested && self.inner.needs_request(driver)
+            };
+            self.check(has_changed).await;
+
+            let driver = self.inner.shared().lock();
+            let token = self.inner.token_in(&driver);
+            if token.is_some() || driver.has_ended() {
+                return token;
             }
-            let _ = tokio::time::timeout(self.inner.check_interval(), status.changed()).await;
         }
+    }
+
+    /// Waits for `done`, for at most one check interval.
+    async fn check(&self, done: impl Fn(&Driver) -> bool) -> bool {
+        wait(self.inner.shared(), self.inner.topic(), self.inner.check_interval(), done).await
     }
 }

@@ -3,17 +3,16 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bruit_core::Rejected;
 use bruit_core::shards::ShardsState;
-use bruit_driver::udp::{ShardUse, ShardsUse};
+use bruit_driver::Driver;
+use bruit_driver::udp::{ShardUse, ShardsUse, Waiter};
 use futures_core::Stream;
-use tokio::sync::Notify;
-use tokio::time::timeout;
 
-use crate::wake::{StatusChanges, TaskWakeUp};
+use crate::wake::{TaskWakeUp, poll, wait};
 
 /// An open shard set, returned by [`Bruit::shards`](crate::Bruit::shards).
 ///
@@ -24,13 +23,13 @@ use crate::wake::{StatusChanges, TaskWakeUp};
 #[derive(Debug)]
 pub struct Shards {
     inner: Arc<ShardsUse<TaskWakeUp>>,
-    changes: StatusChanges,
+    waiter: Waiter,
 }
 
 impl Shards {
     pub(crate) fn new(inner: impl Into<Arc<ShardsUse<TaskWakeUp>>>) -> Self {
         let inner = inner.into();
-        Self { changes: StatusChanges::new(inner.shared().wake_up()), inner }
+        Self { waiter: inner.shared().waiter(inner.topic()), inner }
     }
 
     bruit_driver::shard_methods!(@set);
@@ -49,9 +48,7 @@ impl Shards {
     /// Fails if the set is closed, or if the node is leaving or has stopped.
     pub async fn drain(&self, within: Duration) -> Result<bool, Rejected> {
         self.set_weight(0)?;
-        let mut changes = StatusChanges::new(self.inner.shared().wake_up());
-        let has_drained = || self.inner.has_drained(&self.inner.shared().lock()).then_some(());
-        let _ = timeout(within, poll_fn(|cx| changes.poll(cx, has_drained))).await;
+        wait(self.inner.shared(), self.inner.topic(), within, |driver| self.inner.has_drained(driver)).await;
         Ok(self.state() == ShardsState::Drained)
     }
 }
@@ -66,15 +63,10 @@ impl Stream for Shards {
     type Item = Shard;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Shard>> {
-        let Self { inner: set, changes } = self.get_mut();
-        let take = || {
-            let mut driver = set.shared().lock();
-            set.is_ready(&driver).then(|| {
-                let ended = Arc::new(Ended::default());
-                set.take(&mut driver, Waker::from(Arc::clone(&ended))).map(|inner| Shard { inner, ended })
-            })
-        };
-        changes.poll(cx, take).map(Option::flatten)
+        let Self { inner: set, waiter } = self.get_mut();
+        let take =
+            |driver: &mut Driver| set.is_ready(driver).then(|| set.take(driver).map(|inner| Shard { inner }));
+        poll(set.shared(), waiter, cx, take).map(Option::flatten)
     }
 }
 
@@ -85,7 +77,6 @@ impl Stream for Shards {
 #[derive(Debug)]
 pub struct Shard {
     inner: ShardUse<TaskWakeUp>,
-    ended: Arc<Ended>,
 }
 
 impl Shard {
@@ -94,23 +85,7 @@ impl Shard {
     /// Waits until the shard must move or is lost. You must then stop its work and drop it. This method is
     /// cancel safe.
     pub async fn ended(&self) {
-        loop {
-            // Created before the check, so that it sees every later wake-up.
-            let woken = self.ended.0.notified();
-            if self.token().is_none() {
-                return;
-            }
-            let _ = timeout(self.inner.check_interval(), woken).await;
-        }
-    }
-}
-
-/// Wakes the tasks that wait for one shard.
-#[derive(Debug, Default)]
-struct Ended(Notify);
-
-impl Wake for Ended {
-    fn wake(self: Arc<Self>) {
-        self.0.notify_waiters();
+        let has_ended = |driver: &Driver| self.inner.token(driver).is_none();
+        while !wait(self.inner.shared(), self.inner.topic(), self.inner.check_interval(), has_ended).await {}
     }
 }

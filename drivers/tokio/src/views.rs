@@ -5,11 +5,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bruit_driver::udp::Shared;
+use bruit_driver::udp::{Shared, Topic, Waiter};
 use bruit_driver::{LiveFollower, LiveView, View};
 use futures_core::Stream;
 
-use crate::wake::{StatusChanges, TaskWakeUp};
+use crate::wake::{TaskWakeUp, poll};
 
 /// A subscription to the membership view: yields the current view, then the latest view after each change.
 ///
@@ -20,15 +20,15 @@ use crate::wake::{StatusChanges, TaskWakeUp};
 #[derive(Debug)]
 pub struct Views {
     shared: Arc<Shared<TaskWakeUp>>,
-    status: StatusChanges,
+    waiter: Waiter,
     /// The version of the view that was read last.
     seen: Option<u64>,
 }
 
 impl Views {
     pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>) -> Self {
-        let status = StatusChanges::new(shared.wake_up());
-        Self { shared, status, seen: None }
+        let waiter = shared.waiter(Topic::Members);
+        Self { shared, waiter, seen: None }
     }
 
     /// Waits for a new view. Returns `None` once the node has stopped and the last view is read. This method
@@ -42,8 +42,10 @@ impl Stream for Views {
     type Item = Arc<View>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Arc<View>>> {
-        let Self { shared, status, seen } = self.get_mut();
-        status.poll(cx, || shared.lock().view_after(*seen).inspect(|view| *seen = Some(view.version())))
+        let Self { shared, waiter, seen } = self.get_mut();
+        poll(shared, waiter, cx, |driver| {
+            driver.view_after(*seen).inspect(|view| *seen = Some(view.version()))
+        })
     }
 }
 
@@ -57,14 +59,14 @@ impl Stream for Views {
 #[derive(Debug)]
 pub struct LiveViews {
     shared: Arc<Shared<TaskWakeUp>>,
-    status: StatusChanges,
+    waiter: Waiter,
     follower: LiveFollower,
 }
 
 impl LiveViews {
     pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>, prefix: String) -> Self {
-        let status = StatusChanges::new(shared.wake_up());
-        Self { shared, status, follower: LiveFollower::new(prefix) }
+        let waiter = shared.waiter(Topic::Maps);
+        Self { shared, waiter, follower: LiveFollower::new(prefix) }
     }
 
     /// Waits for a new snapshot. Returns `None` once the node has stopped and the last snapshot is read. This
@@ -78,7 +80,7 @@ impl Stream for LiveViews {
     type Item = Arc<LiveView>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Arc<LiveView>>> {
-        let Self { shared, status, follower } = self.get_mut();
-        status.poll(cx, || follower.next(&mut shared.lock()))
+        let Self { shared, waiter, follower } = self.get_mut();
+        poll(shared, waiter, cx, |driver| follower.next(driver))
     }
 }

@@ -1,34 +1,35 @@
-//! Wakes the loop's task, and tells waiting tasks that something has changed.
+//! Wakes the loop's task, and lets other tasks wait for the node.
 
-use std::fmt;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::future::poll_fn;
+use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bruit_driver::Driver;
-use bruit_driver::udp::{Status, WakeUp};
-use tokio::sync::{Notify, watch};
+use bruit_driver::udp::{Shared, Topic, Waiter, WakeUp};
+use tokio::sync::Notify;
 
-/// Wakes the loop by a permit, and callers by a channel that holds the latest status.
+/// Whose runtime runs the node's task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Executor {
+    Application,
+    Dedicated,
+}
+
+/// Wakes the loop with a permit.
 #[derive(Debug)]
 pub(crate) struct TaskWakeUp {
     woken: Notify,
-    status: watch::Sender<Status>,
+    executor: Executor,
 }
 
 impl TaskWakeUp {
-    pub(crate) fn new(status: Status) -> Self {
-        Self { woken: Notify::new(), status: watch::Sender::new(status) }
+    pub(crate) fn new(executor: Executor) -> Self {
+        Self { woken: Notify::new(), executor }
     }
 
     /// Waits until the loop is woken. A wake-up that came before the call is not lost.
     pub(crate) async fn woken(&self) {
         self.woken.notified().await;
-    }
-
-    /// Subscribes to changes of the status. It changes with everything that a caller may wait for, because
-    /// each of these is told by a notice, and the status counts the notices.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Status> {
-        self.status.subscribe()
     }
 }
 
@@ -37,52 +38,41 @@ impl WakeUp for TaskWakeUp {
         self.woken.notify_one();
     }
 
-    fn wake_callers(&self, driver: &Driver) {
-        let now = Status::of(driver);
-        self.status.send_if_modified(|status| std::mem::replace(status, now) != now);
+    fn shares_runtime(&self) -> bool {
+        self.executor == Executor::Application
     }
 }
 
-/// Lets a stream wait for the next change of the status.
-pub(crate) struct StatusChanges {
-    status: watch::Receiver<Status>,
-    /// The wait in progress. It returns false if the status can no longer change.
-    waiting: Option<Pin<Box<dyn Future<Output = bool> + Send + Sync>>>,
+/// Calls `read`, and registers for the next change if it has no value. Returns `Ready(None)` if the node has
+/// ended instead.
+pub(crate) fn poll<T>(
+    shared: &Shared<TaskWakeUp>,
+    waiter: &Waiter,
+    cx: &Context<'_>,
+    read: impl FnOnce(&mut Driver) -> Option<T>,
+) -> Poll<Option<T>> {
+    let mut driver = shared.lock();
+    let value = read(&mut driver);
+    if value.is_some() || driver.has_ended() {
+        return Poll::Ready(value);
+    }
+
+    waiter.register(cx.waker());
+    Poll::Pending
 }
 
-impl StatusChanges {
-    pub(crate) fn new(wake_up: &TaskWakeUp) -> Self {
-        Self { status: wake_up.subscribe(), waiting: None }
-    }
-
-    /// Calls `read` after each change until it returns a value. Returns `Ready(None)` if it returns none and
-    /// the node has stopped.
-    pub(crate) fn poll<T>(
-        &mut self,
-        cx: &mut Context<'_>,
-        mut read: impl FnMut() -> Option<T>,
-    ) -> Poll<Option<T>> {
-        loop {
-            if let Some(waiting) = &mut self.waiting {
-                let has_changed = ready!(waiting.as_mut().poll(cx));
-                self.waiting = None;
-                if !has_changed {
-                    return Poll::Ready(None);
-                }
-            }
-            let stopped = self.status.borrow_and_update().stopped;
-            let value = read();
-            if value.is_some() || stopped {
-                return Poll::Ready(value);
-            }
-            let mut status = self.status.clone();
-            self.waiting = Some(Box::pin(async move { status.changed().await.is_ok() }));
-        }
-    }
+/// Waits until `done` is true or the node has ended, and returns the last result of `done`.
+pub(crate) async fn until(shared: &Shared<TaskWakeUp>, topic: Topic, done: impl Fn(&Driver) -> bool) -> bool {
+    let waiter = shared.waiter(topic);
+    poll_fn(|cx| poll(shared, &waiter, cx, |driver| done(driver).then_some(()))).await.is_some()
 }
 
-impl fmt::Debug for StatusChanges {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StatusChanges").field("status", &self.status).finish_non_exhaustive()
-    }
+/// Waits like [`until`], for at most `timeout`.
+pub(crate) async fn wait(
+    shared: &Shared<TaskWakeUp>,
+    topic: Topic,
+    timeout: Duration,
+    done: impl Fn(&Driver) -> bool,
+) -> bool {
+    tokio::time::timeout(timeout, until(shared, topic, done)).await.unwrap_or(false)
 }

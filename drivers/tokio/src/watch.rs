@@ -1,40 +1,39 @@
 //! A watch of the node's status, for tasks that need the present state and not the history.
 
-use bruit_driver::udp::Status;
-use tokio::sync::watch::Receiver;
+use std::sync::Arc;
+
+use bruit_driver::udp::{Shared, Status, Topic};
+
+use crate::wake::{TaskWakeUp, until};
 
 /// A subscription to a node's latest [`Status`]. A slow reader skips intermediate states and never blocks the
 /// node.
-///
-/// It wraps a [`tokio::sync::watch`] channel and returns copies, because holding a reference into the channel
-/// would block the node.
 #[derive(Clone, Debug)]
 pub struct Watch {
-    receiver: Receiver<Status>,
-    /// True once the final status was read, the one with `stopped` set.
-    ended: bool,
+    shared: Arc<Shared<TaskWakeUp>>,
+    seen: Status,
 }
 
 impl Watch {
-    pub(crate) fn new(receiver: Receiver<Status>) -> Self {
-        let ended = receiver.borrow().stopped;
-        Self { receiver, ended }
+    pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>) -> Self {
+        let seen = Status::of(&shared.lock());
+        Self { shared, seen }
     }
 
     /// Returns the current status.
     #[must_use]
     pub fn latest(&self) -> Status {
-        *self.receiver.borrow()
+        Status::of(&self.shared.lock())
     }
 
     /// Waits until the status has changed since it was last read, and returns it.
     ///
     /// The final status has `stopped` set, and later calls return `None`. This method is cancel safe.
     pub async fn changed(&mut self) -> Option<Status> {
-        if self.ended || self.receiver.changed().await.is_err() {
-            return None;
-        }
-        Some(self.see())
+        // The final status waits for the last disk write, because the application may exit on it.
+        until(&self.shared, Topic::Status, |driver| !driver.is_stopped() && Status::of(driver) != self.seen)
+            .await;
+        (!self.seen.stopped).then(|| self.see())
     }
 
     /// Waits until the status satisfies `wanted`, starting with the current status. Returns `None` if the
@@ -48,8 +47,7 @@ impl Watch {
     }
 
     fn see(&mut self) -> Status {
-        let status = *self.receiver.borrow_and_update();
-        self.ended = status.stopped;
-        status
+        self.seen = self.latest();
+        self.seen
     }
 }

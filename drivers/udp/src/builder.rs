@@ -144,5 +144,5 @@ fn run(mut opened: Opened, custom: Option<Arc<dyn Socket>>) -> Result<(Bruit, No
         .name("bruit-udp".to_owned())
         .spawn(move || event_loop.run())
         .map_err(|source| StartError::system("start a thread", source))?;
-    Ok((Bruit::new(shared, thread), notices))
+    Ok((Bruit::new(shared, thread.thread().id()), notices))
 }

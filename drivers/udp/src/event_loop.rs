@@ -25,9 +25,10 @@ pub(crate) enum Receivers {
 
 #[derive(Debug)]
 pub(crate) struct EventLoop {
-    turn: Turn<ThreadWakeUp>,
     sockets: Receivers,
     poll: Poll,
+    /// It is dropped last, so the sockets are closed when it ends the node.
+    turn: Turn<ThreadWakeUp>,
 }
 
 impl EventLoop {

@@ -33,13 +33,13 @@ impl<F: Follows> Follow<F> {
             if let Some(update) = self.follower.next_of(driver.node()) {
                 return Some(update);
             }
-            if driver.is_stopped() {
+            if driver.has_ended() {
                 return None;
             }
             let seen = F::cursor_of(driver.node());
             drop(driver);
             let left = within.checked_sub(started.elapsed())?;
-            drop(wait(&self.shared, left, |driver| F::cursor_of(driver.node()) != seen));
+            drop(wait(&self.shared, F::TOPIC, left, |driver| F::cursor_of(driver.node()) != seen));
         }
     }
 }

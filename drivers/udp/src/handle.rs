@@ -1,15 +1,14 @@
 //! The handle of a running node.
 
+use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{self, JoinHandle};
+use std::sync::Arc;
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use bruit_core::{Command, NodeId, Rejected};
-use bruit_driver::udp::{
-    GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, Shared, has_given_up_vote, time_to_drain,
-};
-use bruit_driver::{Driver, Messages, Notices, Responses};
+use bruit_driver::udp::{GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, Shared, Topic};
+use bruit_driver::{AcquireError, Driver, Messages, Notices, Responses};
 
 use crate::follow::Follow;
 use crate::kv::Kv;
@@ -24,6 +23,7 @@ use crate::wake::{ThreadWakeUp, wait};
 /// other members treat the node as crashed.
 ///
 /// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
+/// [`acquire`](Self::acquire), [`acquire_for`](Self::acquire_for),
 /// [`stop`](Self::stop) and [`ping`](Self::ping) wait for the network or the disk. All other methods only
 /// lock the node briefly.
 ///
@@ -32,7 +32,7 @@ use crate::wake::{ThreadWakeUp, wait};
 /// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
 /// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards),
 /// [encryption](#encryption), and [monitoring](#monitoring).
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Bruit {
     shared: Arc<Shared<ThreadWakeUp>>,
     thread: Arc<LoopThread>,
@@ -42,12 +42,18 @@ pub struct Bruit {
 #[derive(Debug)]
 struct LoopThread {
     shared: Arc<Shared<ThreadWakeUp>>,
-    handle: Mutex<Option<JoinHandle<()>>>,
+    id: ThreadId,
+}
+
+impl fmt::Debug for Bruit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Bruit({})", self.local_addr())
+    }
 }
 
 impl Bruit {
-    pub(crate) fn new(shared: Arc<Shared<ThreadWakeUp>>, handle: JoinHandle<()>) -> Self {
-        let thread = LoopThread { shared: Arc::clone(&shared), handle: Mutex::new(Some(handle)) };
+    pub(crate) fn new(shared: Arc<Shared<ThreadWakeUp>>, id: ThreadId) -> Self {
+        let thread = LoopThread { shared: Arc::clone(&shared), id };
         Self { shared, thread: Arc::new(thread) }
     }
 }
@@ -71,7 +77,7 @@ impl Bruit {
 
     /// Waits up to `within` for the first contact with another member. Returns `false` on timeout.
     pub fn joined(&self, within: Duration) -> bool {
-        wait(&self.shared, within, |driver| driver.node().is_joined()).node().is_joined()
+        wait(&self.shared, Topic::Status, within, |driver| driver.node().is_joined()).node().is_joined()
     }
 
     /// Leaves the cluster gracefully and stops the node.
@@ -93,16 +99,15 @@ impl Bruit {
     /// Fails, without any effect, if the node has not started, is already leaving, or has stopped.
     #[doc(alias = "shutdown")]
     pub fn leave(&self, within: Duration) -> Result<bool, Rejected> {
-        let started = self.clock().now();
-        if self.shared.drain_shards() {
-            drop(wait(&self.shared, time_to_drain(within), Driver::are_shards_drained));
-        }
-        let within = within.saturating_sub(self.clock().now().since(started));
-        self.command(Command::Leave { within })?;
-        let patience = within.saturating_add(LEAVE_SLACK);
-        let departed = wait(&self.shared, patience, |driver| driver.departed().is_some()).departed();
+        self.shared.leave(Command::Leave { within })?;
+        Ok(self.departure(within))
+    }
+
+    /// Waits for the end of a leave, and returns whether it was acknowledged.
+    fn departure(&self, within: Duration) -> bool {
+        drop(wait(&self.shared, Topic::Status, within.saturating_add(LEAVE_SLACK), Driver::is_stopped));
         self.stop();
-        Ok(departed.unwrap_or(false))
+        self.shared.lock().departed().unwrap_or(false)
     }
 
     /// Gives up this member's vote and leaves the cluster permanently.
@@ -122,12 +127,9 @@ impl Bruit {
     /// running. Also fails if this node has not joined, does not have the latest roster, is already leaving,
     /// or has stopped. A plain `leave` may still succeed.
     pub fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
-        self.command(Command::GiveUpVote)?;
-        self.shared.drain_shards();
-        let is_ready = |driver: &Driver| has_given_up_vote(driver) && driver.are_shards_drained();
-        drop(wait(&self.shared, within, is_ready));
-        let votes = self.read(|node| node.quorum().votes(node.id()));
-        Ok(LeftForGood::new(self.leave(GOODBYE_WITHIN)?, votes))
+        self.shared.leave(Command::LeavePermanently { within })?;
+        let acknowledged = self.departure(within.saturating_add(GOODBYE_WITHIN));
+        Ok(LeftForGood::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
     }
 
     /// The released name of [`leave_permanently`](Self::leave_permanently).
@@ -136,8 +138,11 @@ impl Bruit {
         self.leave_permanently(within)
     }
 
-    /// Stops the node immediately, without notifying the other members. All handles reject commands
-    /// afterwards.
+    /// Stops the node immediately, without notifying the other members, and releases its address. All tokens
+    /// end, and all handles reject commands.
+    ///
+    /// Every call waits until the state is persisted. If a write takes more than ten seconds, the wait ends
+    /// with [`Trouble::DiskHung`](crate::Trouble::DiskHung).
     pub fn stop(&self) {
         self.thread.stop();
     }
@@ -273,16 +278,38 @@ impl Bruit {
 /// # use bruit_udp::Bruit;
 /// # fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
 /// # fn step(token: u64) {}
-/// let lock = bruit.lock("report")?;
-/// if lock.wait(Duration::from_secs(60)).is_some() {
-///     while let Some(token) = lock.token() {
-///         step(token); // the storage must reject lower fencing tokens
-///     }
+/// let lock = bruit.acquire("report", Duration::from_secs(60))?;
+/// while let Some(token) = lock.token() {
+///     step(token); // the storage must reject lower fencing tokens
 /// }
 /// # Ok(())
 /// # }
 /// ```
 impl Bruit {
+    /// Waits up to `within` for the distributed lock with this name, and returns it held. Dropping the
+    /// [`Lock`] releases it. A lock can be lost, so call [`Lock::token`] before each unit of work.
+    ///
+    /// # Errors
+    ///
+    /// Fails on timeout, if the node stops, and for the same reasons as [`lock`](Self::lock).
+    pub fn acquire(&self, name: impl Into<String>, within: Duration) -> Result<Lock, AcquireError> {
+        self.lock(name)?.acquired(within)
+    }
+
+    /// Acquires a lock like [`acquire`](Self::acquire), with the shorter TTL of [`lock_for`](Self::lock_for).
+    ///
+    /// # Errors
+    ///
+    /// Fails like `acquire`, or if `ttl` is out of range.
+    pub fn acquire_for(
+        &self,
+        name: impl Into<String>,
+        ttl: Duration,
+        within: Duration,
+    ) -> Result<Lock, AcquireError> {
+        self.lock_for(name, ttl)?.acquired(within)
+    }
+
     bruit_driver::leader_methods!(@locks);
 }
 
@@ -351,7 +378,8 @@ impl Bruit {
     /// Fails if the local node rejects the ping or has stopped.
     pub fn ping(&self, id: NodeId, addr: SocketAddr) -> Result<Option<Duration>, Rejected> {
         let ping = self.shared.start_ping(id, addr)?;
-        let mut driver = wait(&self.shared, PING_TIMEOUT, |driver| driver.ping_end(ping).is_some());
+        let mut driver =
+            wait(&self.shared, Topic::Status, PING_TIMEOUT, |driver| driver.ping_end(ping).is_some());
         Ok(driver.take_ping(ping).flatten())
     }
 }
@@ -359,13 +387,13 @@ impl Bruit {
 impl LoopThread {
     fn stop(&self) {
         self.shared.ask_to_stop();
-        let handle = self.handle.lock().unwrap_or_else(PoisonError::into_inner).take();
-        // The last handle may be dropped on the loop's own thread, by a tracing function. That thread ends by
-        // itself.
-        if let Some(handle) = handle.filter(|handle| handle.thread().id() != thread::current().id()) {
-            let _ = handle.join();
+
+        // A tracing function may drop the last handle on the loop's own thread, which cannot wait for itself.
+        if self.id == thread::current().id() {
+            self.shared.halt();
+        } else {
+            drop(wait(&self.shared, Topic::Status, Duration::MAX, Driver::has_ended));
         }
-        drop(self.shared.stop_node());
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_driver::udp::Shared;
+use bruit_driver::udp::{Shared, Topic};
 
 use crate::follow::KvWatch;
 use crate::wake::{ThreadWakeUp, wait};
@@ -52,7 +52,10 @@ impl Kv {
     /// Until the sync completes, existing keys may appear to be missing, and conditional writes are rejected.
     #[doc(alias = "initial sync")]
     pub fn complete(&self, within: Duration) -> bool {
-        wait(&self.shared, within, |driver| driver.node().kv().is_complete()).node().kv().is_complete()
+        wait(&self.shared, Topic::Kv, within, |driver| driver.node().kv().is_complete())
+            .node()
+            .kv()
+            .is_complete()
     }
 
     bruit_driver::kv_methods!();

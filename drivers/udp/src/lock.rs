@@ -3,16 +3,17 @@
 use std::time::{Duration, Instant};
 
 use bruit_core::locks::LockState;
-use bruit_driver::Driver;
 use bruit_driver::udp::LockUse;
+use bruit_driver::{AcquireError, Driver};
 
 use crate::wake::{ThreadWakeUp, wait};
 
 /// A distributed lock that this member holds or is waiting for, returned by
-/// [`Bruit::lock`](crate::Bruit::lock).
+/// [`Bruit::acquire`](crate::Bruit::acquire) and [`Bruit::lock`](crate::Bruit::lock).
 ///
 /// At most one member holds a lock at a time. Dropping this value releases the lock or cancels the request. A
-/// `Lock` does not keep the node running.
+/// `Lock` does not keep the node running. Drop it before the last [`Bruit`](crate::Bruit): a stopped node sends
+/// no release, so the next holder must wait until the lock expires.
 ///
 /// A lock does not synchronise the KV store: a new holder may not yet see the previous holder's writes.
 ///
@@ -22,17 +23,16 @@ use crate::wake::{ThreadWakeUp, wait};
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # fn step(token: u64) {}
 /// # let (bruit, _notices) = Bruit::bind("0.0.0.0:7000", "web-1", Config::lan("shop"))?;
-/// let lock = bruit.lock("shard-17")?;
-/// if lock.wait(Duration::from_secs(60)).is_some() {
-///     while let Some(token) = lock.token() {
-///         step(token); // the storage must reject lower fencing tokens
-///     }
+/// let lock = bruit.acquire("report", Duration::from_secs(60))?;
+/// while let Some(token) = lock.token() {
+///     step(token); // the storage must reject lower fencing tokens
 /// }
 /// # Ok(())
 /// # }
 /// ```
 #[doc(alias = "distributed lock", alias = "mutex")]
 #[derive(Debug)]
+#[must_use = "dropping the lock releases it"]
 pub struct Lock {
     inner: LockUse<ThreadWakeUp>,
 }
@@ -40,6 +40,10 @@ pub struct Lock {
 impl Lock {
     pub(crate) const fn new(inner: LockUse<ThreadWakeUp>) -> Self {
         Self { inner }
+    }
+
+    pub(crate) fn acquired(self, within: Duration) -> Result<Self, AcquireError> {
+        if self.wait(within).is_some() { Ok(self) } else { Err(self.inner.failure()) }
     }
 
     /// Returns the time to live (TTL): the lock is lost if no leader has renewed it for this long.
@@ -75,7 +79,9 @@ impl Lock {
     ///
     /// If the lock was lost, this method requests it again. **Stop the work that the lost lock protected
     /// before you call this method**, because the new request lets others acquire the lock.
-    #[doc(alias = "acquire")]
+    ///
+    /// **Keep the `Lock` in a variable.** `bruit.lock("job")?.wait(..)` returns a token, but drops and releases
+    /// the lock in the same statement. [`Bruit::acquire`](crate::Bruit::acquire) prevents this mistake.
     pub fn wait(&self, within: Duration) -> Option<u64> {
         let started = Instant::now();
         loop {
@@ -85,9 +91,9 @@ impl Lock {
                 self.inner.token_in(driver).is_some() || is_requested && self.inner.needs_request(driver)
             };
             let pause = if is_requested { left } else { left.min(self.inner.check_interval()) };
-            let driver = wait(self.inner.shared(), pause, has_changed);
+            let driver = wait(self.inner.shared(), self.inner.topic(), pause, has_changed);
             let token = self.inner.token_in(&driver);
-            if token.is_some() || driver.is_stopped() || started.elapsed() >= within {
+            if token.is_some() || driver.has_ended() || started.elapsed() >= within {
                 return token;
             }
         }
@@ -100,6 +106,7 @@ impl Lock {
     /// leaves the cluster. Dropping this `Lock` or calling [`wait`](Self::wait) again ends that time early.
     pub fn lost(&self) {
         let is_lost = |driver: &Driver| self.inner.token_in(driver).is_none();
-        while !is_lost(&wait(self.inner.shared(), self.inner.check_interval(), is_lost)) {}
+        while !is_lost(&wait(self.inner.shared(), self.inner.topic(), self.inner.check_interval(), is_lost)) {
+        }
     }
 }

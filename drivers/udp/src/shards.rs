@@ -1,11 +1,11 @@
 //! Shard sets, for threads.
 
-use std::sync::{Arc, Condvar, PoisonError};
-use std::task::{Wake, Waker};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bruit_core::Rejected;
 use bruit_core::shards::ShardsState;
+use bruit_driver::Driver;
 use bruit_driver::udp::{ShardUse, ShardsUse};
 
 use crate::wake::{ThreadWakeUp, wait};
@@ -32,10 +32,10 @@ impl Shards {
     /// closed.
     #[must_use = "dropping the shard hands it over"]
     pub fn next_within(&self, within: Duration) -> Option<Shard> {
-        let ended = Arc::new(Ended::default());
-        let mut driver = wait(self.inner.shared(), within, |driver| self.inner.is_ready(driver));
-        let inner = self.inner.take(&mut driver, Waker::from(Arc::clone(&ended)))?;
-        Some(Shard { inner, ended })
+        let mut driver =
+            wait(self.inner.shared(), self.inner.topic(), within, |driver| self.inner.is_ready(driver));
+        let inner = self.inner.take(&mut driver)?;
+        Some(Shard { inner })
     }
 
     /// Sets this member's weight to 0, and waits up to `within` until it has handed over all its shards.
@@ -46,7 +46,8 @@ impl Shards {
     /// Fails if the set is closed, or if the node is leaving or has stopped.
     pub fn drain(&self, within: Duration) -> Result<bool, Rejected> {
         self.set_weight(0)?;
-        let driver = wait(self.inner.shared(), within, |driver| self.inner.has_drained(driver));
+        let driver =
+            wait(self.inner.shared(), self.inner.topic(), within, |driver| self.inner.has_drained(driver));
         Ok(self.inner.state(&driver) == ShardsState::Drained)
     }
 }
@@ -74,7 +75,6 @@ impl Iterator for &Shards {
 #[derive(Debug)]
 pub struct Shard {
     inner: ShardUse<ThreadWakeUp>,
-    ended: Arc<Ended>,
 }
 
 impl Shard {
@@ -89,22 +89,13 @@ impl Shard {
     /// instead of sleeping between units of work, so that a hand-over is not delayed.
     pub fn ended_within(&self, within: Duration) -> bool {
         let started = Instant::now();
-        let mut driver = self.inner.shared().lock();
-        while self.inner.token(&driver).is_some() {
-            let Some(left) = within.checked_sub(started.elapsed()) else { return false };
-            let pause = left.min(self.inner.check_interval());
-            driver = self.ended.0.wait_timeout(driver, pause).unwrap_or_else(PoisonError::into_inner).0;
+        let has_ended = |driver: &Driver| self.inner.token(driver).is_none();
+        loop {
+            let pause = within.saturating_sub(started.elapsed()).min(self.inner.check_interval());
+            let has_ended = has_ended(&wait(self.inner.shared(), self.inner.topic(), pause, has_ended));
+            if has_ended || started.elapsed() >= within {
+                return has_ended;
+            }
         }
-        true
-    }
-}
-
-/// Wakes the threads that wait for one shard. They wait with the driver's mutex.
-#[derive(Debug, Default)]
-struct Ended(Condvar);
-
-impl Wake for Ended {
-    fn wake(self: Arc<Self>) {
-        self.0.notify_all();
     }
 }

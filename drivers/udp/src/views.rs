@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bruit_driver::udp::Shared;
+use bruit_driver::udp::{Shared, Topic};
 use bruit_driver::{LiveFollower, LiveView, View};
 
 use crate::wake::{ThreadWakeUp, wait};
@@ -28,7 +28,8 @@ impl Views {
     /// Waits up to `within` for a new view. Returns `None` on timeout, or if the node has stopped.
     pub fn next_within(&mut self, within: Duration) -> Option<Arc<View>> {
         let seen = self.seen;
-        let mut driver = wait(&self.shared, within, |driver| seen != Some(driver.view_version()));
+        let mut driver =
+            wait(&self.shared, Topic::Members, within, |driver| seen != Some(driver.view_version()));
         let view = driver.view_after(seen)?;
         self.seen = Some(view.version());
         Some(view)
@@ -64,9 +65,9 @@ impl LiveViews {
         let started = Instant::now();
         loop {
             let left = within.saturating_sub(started.elapsed());
-            let mut driver = wait(&self.shared, left, |driver| self.follower.is_behind(driver));
+            let mut driver = wait(&self.shared, Topic::Maps, left, |driver| self.follower.is_behind(driver));
             let view = self.follower.next(&mut driver);
-            if view.is_some() || driver.is_stopped() || started.elapsed() >= within {
+            if view.is_some() || driver.has_ended() || started.elapsed() >= within {
                 return view;
             }
         }

@@ -1,12 +1,11 @@
 //! Wakes the loop's thread, and lets callers on other threads wait for the node.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
 use std::task::Wake;
 use std::time::{Duration, Instant};
 
 use bruit_driver::Driver;
-use bruit_driver::udp::{Shared, WakeUp};
+use bruit_driver::udp::{Shared, Topic, WakeUp};
 use mio::Waker;
 
 /// Interrupts the loop's poller. A poller has only one waker, which the handles and a custom socket share.
@@ -24,18 +23,15 @@ impl Wake for PollWaker {
     }
 }
 
-/// Wakes the loop by its poller, and callers by a condition variable.
+/// Wakes the loop through its poller.
 #[derive(Debug)]
 pub(crate) struct ThreadWakeUp {
     waker: Arc<PollWaker>,
-    changed: Condvar,
-    /// The callers that wait, counted with the mutex held. To wake nobody would cost a system call.
-    callers: AtomicUsize,
 }
 
 impl ThreadWakeUp {
     pub(crate) const fn new(waker: Arc<PollWaker>) -> Self {
-        Self { waker, changed: Condvar::new(), callers: AtomicUsize::new(0) }
+        Self { waker }
     }
 }
 
@@ -43,28 +39,34 @@ impl WakeUp for ThreadWakeUp {
     fn wake_loop(&self) {
         self.waker.wake_by_ref();
     }
+}
 
-    fn wake_callers(&self, _: &Driver) {
-        if self.callers.load(Ordering::Relaxed) > 0 {
-            self.changed.notify_all();
-        }
+/// Wakes one thread. The thread waits with the driver's mutex, under which it is also woken.
+#[derive(Debug, Default)]
+struct Sleeper(Condvar);
+
+impl Wake for Sleeper {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
     }
 }
 
-/// Waits until `done` is true, the node has stopped, or the time is over. Returns the driver, locked.
+/// Waits until `done` is true, the node has ended, or the time is over. Returns the driver, locked.
 pub(crate) fn wait(
     shared: &Shared<ThreadWakeUp>,
+    topic: Topic,
     timeout: Duration,
     done: impl Fn(&Driver) -> bool,
 ) -> MutexGuard<'_, Driver> {
     let started = Instant::now();
+    let waiter = shared.waiter(topic);
+    let sleeper = Arc::new(Sleeper::default());
+
     let mut driver = shared.lock();
-    while !done(&driver) && !driver.is_stopped() {
+    while !done(&driver) && !driver.has_ended() {
         let Some(left) = timeout.checked_sub(started.elapsed()) else { break };
-        let ThreadWakeUp { changed, callers, .. } = shared.wake_up();
-        callers.fetch_add(1, Ordering::Relaxed);
-        driver = changed.wait_timeout(driver, left).unwrap_or_else(PoisonError::into_inner).0;
-        callers.fetch_sub(1, Ordering::Relaxed);
+        waiter.register(&Arc::clone(&sleeper).into());
+        driver = sleeper.0.wait_timeout(driver, left).unwrap_or_else(PoisonError::into_inner).0;
     }
     driver
 }

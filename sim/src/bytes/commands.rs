@@ -64,7 +64,7 @@ fn command(any: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         18 => Command::SetKeyring(keyring(any.flag())),
         19 => Command::Kv(any.writes()),
         20 => Command::Query(any.query()),
-        21 => respond(any, node),
+        21 => Command::Respond { query: query_id(any, node), response: any.reply() },
         22 => Command::ExpectMembers { within: any.duration() },
         23 => Command::Lock(any.text()),
         24 => Command::Unlock(any.text()),
@@ -79,15 +79,16 @@ fn command(any: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         33 => Command::OpenShards(any.shard_set()),
         34 => release_shard(any, node),
         35 => Command::CloseShards(any.text()),
+        37 => Command::LeavePermanently { within: any.duration() },
+        38 => Command::CancelQuery(query_id(any, node)),
         _ => return None,
     })
 }
 
 /// All voters start in the same epoch, so a small sequence number can name a real query.
-fn respond(any: &mut Arguments<'_>, node: &Node) -> Command {
+fn query_id(any: &mut Arguments<'_>, node: &Node) -> MessageId {
     let seq = if any.flag() { u64::MAX } else { u64::from(any.0.byte() % 16) };
-    let query = MessageId { origin: any.id(), epoch: node.incarnation().epoch, seq };
-    Command::Respond { query, response: any.reply() }
+    MessageId { origin: any.id(), epoch: node.incarnation().epoch, seq }
 }
 
 fn name_voters(any: &mut Arguments<'_>) -> Command {

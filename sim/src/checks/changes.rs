@@ -36,6 +36,7 @@ impl Changes {
                     | Command::Resign
                     | Command::Stand
                     | Command::GiveUpVote
+                    | Command::LeavePermanently { .. }
                     | Command::ChangeRoster(_),
                 ..
             }

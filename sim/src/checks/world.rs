@@ -258,7 +258,7 @@ impl World {
                     history.joined.get_or_insert(at);
                 }
             }
-            Command::Leave { .. } => {
+            Command::Leave { .. } | Command::LeavePermanently { .. } => {
                 self.histories[node.get()].left.get_or_insert(at);
             }
             Command::RemovePeer(id) => {

@@ -18,9 +18,15 @@ pub(super) fn draw(seed: u64, nodes: u32, acts: &[Act]) -> Vec<Act> {
     let mut before = |act: &Act| {
         let Op::Leave { node, .. } = act.op else { return None };
         let wait = Duration::from_millis(random.below(WAIT));
-        let at = act.at.saturating_sub(wait);
         let gives_up = random.chance(500_000) && node.0 < nodes;
-        gives_up.then_some(Act { at, op: Op::Command { node, command: Command::GiveUpVote } })
+
+        // The plain leave that follows shortens a permanent one.
+        let (wait, command) = if wait < Duration::from_millis(WAIT / 4) {
+            (wait / 5, Command::LeavePermanently { within: wait })
+        } else {
+            (wait, Command::GiveUpVote)
+        };
+        gives_up.then_some(Act { at: act.at.saturating_sub(wait), op: Op::Command { node, command } })
     };
     acts.iter().filter_map(&mut before).collect()
 }

@@ -96,7 +96,7 @@ impl<P: Process> Sim<P> {
         let knows = |id: NodeId| node.member(id).is_some();
         match command {
             Command::Join { .. } if node.phase() == Phase::Left => Some(|applied| &mut applied.rejoins),
-            Command::Leave { .. } => Some(|applied| &mut applied.leaves),
+            Command::Leave { .. } | Command::LeavePermanently { .. } => Some(|applied| &mut applied.leaves),
             Command::GiveUpVote if node.quorum().votes(node.id()) => {
                 Some(|applied| &mut applied.votes_given_up)
             }

@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, io, thread, time::Duration};
 
-use bruit::{Bruit, Config, Notice, Rejected, Write};
+use bruit::{AcquireError, Bruit, Config, Notice, Write};
 use orders::{Job, Step};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -68,11 +68,10 @@ fn switch_flag(bruit: &Bruit) {
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Waits for the lock, and sends orders while this member holds it.
-fn work(bruit: &Bruit) -> Result<(), Rejected> {
+fn work(bruit: &Bruit) -> Result<(), AcquireError> {
     bruit.kv().complete(60 * SECOND); // wait for the initial sync, which includes `orders/sent`
     loop {
-        let lock = bruit.lock("orders")?;
-        lock.wait(3_600 * SECOND);
+        let lock = bruit.acquire("orders", Duration::MAX)?;
         let mut job = Job::default();
         while let Some(token) = lock.token() {
             if is_paused(bruit) {

@@ -11,6 +11,7 @@ use bruit_core::locks::LockState;
 use bruit_core::{Command, Event, Outbox, Rejected, Time};
 
 use super::Driver;
+use crate::waiters::Topic;
 
 #[derive(Clone, Copy, Debug)]
 struct User {
@@ -54,6 +55,9 @@ impl Driver {
     }
 
     fn enqueue(&mut self, name: &str, user: User, out: &mut Outbox) -> Result<(), Rejected> {
+        if self.is_stopped() {
+            return Err(Rejected::Stopped);
+        }
         if !self.lock_users.queues.contains_key(name) {
             self.request_lock(name, user.ttl, out)?;
         }
@@ -73,6 +77,7 @@ impl Driver {
         // If the node rejects the next request, its user repeats it in `request_lock_again`.
         if was_first && next.is_none_or(|next| self.request_lock(name, next.ttl, out).is_err()) {
             self.unlock(name, out);
+            self.waiters.wake(&Topic::Lock(name.to_owned()));
         }
     }
 

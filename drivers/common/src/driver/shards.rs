@@ -6,7 +6,6 @@
 #![cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers have handles"))]
 
 use std::collections::BTreeMap;
-use std::task::Waker;
 
 use bruit_core::shards::{self, ShardChange, ShardSet, ShardsState};
 use bruit_core::{Command, Event, Outbox, Phase, Rejected};
@@ -19,8 +18,6 @@ struct HandledSet {
     handle: Option<u64>,
     /// The tokens of the shards that the application has not taken yet.
     gained: BTreeMap<u16, u64>,
-    /// One waker for each shard that the application works on, so that other events wake none of its workers.
-    taken: BTreeMap<u16, Waker>,
 }
 
 #[derive(Debug, Default)]
@@ -38,17 +35,11 @@ impl ShardUsers {
             set.gained.insert(shard, token);
         } else if let Some(token) = set.gained.remove(&shard) {
             self.releases.push(Command::ReleaseShard { set: name.to_owned(), shard, token });
-        } else if let Some(waker) = set.taken.remove(&shard) {
-            waker.wake();
         }
     }
 
     pub(super) fn on_closed(&mut self, name: &str) {
-        self.sets.remove(name).into_iter().flat_map(|set| set.taken.into_values()).for_each(Waker::wake);
-    }
-
-    pub(super) fn on_stop(&self) {
-        self.sets.values().flat_map(|set| set.taken.values()).for_each(Waker::wake_by_ref);
+        self.sets.remove(name);
     }
 }
 
@@ -89,12 +80,9 @@ impl Driver {
         self.shard_users.sets.get(name).is_some_and(|set| !set.gained.is_empty())
     }
 
-    /// Takes a gained shard and its token. `ended` is woken, with the driver locked, when the work must stop.
-    pub(crate) fn take_shard(&mut self, name: &str, ended: Waker) -> Option<(u16, u64)> {
-        let set = self.shard_users.sets.get_mut(name)?;
-        let (shard, token) = set.gained.pop_first()?;
-        set.taken.insert(shard, ended);
-        Some((shard, token))
+    /// Takes a gained shard and its token.
+    pub(crate) fn take_shard(&mut self, name: &str) -> Option<(u16, u64)> {
+        self.shard_users.sets.get_mut(name)?.gained.pop_first()
     }
 
     pub(super) fn release_untaken_shards(&mut self, out: &mut Outbox) {
@@ -104,7 +92,7 @@ impl Driver {
         }
     }
 
-    /// Sets the weight of all open shard sets to 0, as the first step of a graceful leave. Returns whether the
+    /// Sets the weight of all open shard sets to 0, which [`Command::Leave`] does too. Returns whether the
     /// caller should wait for [`are_shards_drained`](Self::are_shards_drained).
     pub fn drain_shards(&mut self, out: &mut Outbox) -> bool {
         let weighted = self.node.open_shards().map(shards::View::options).filter(|set| set.weight > 0);

@@ -6,7 +6,9 @@ use std::time::Duration;
 use bruit_core::Rejected;
 
 use crate::driver::Driver;
+use crate::error::AcquireError;
 use crate::udp::shared::{Shared, WakeUp};
+use crate::waiters::Topic;
 
 /// The use of a named lock, or the wait for it. Dropping it gives the lock up.
 #[derive(Debug)]
@@ -61,6 +63,18 @@ impl<W: WakeUp> LockUse<W> {
         &self.name
     }
 
+    /// Returns the topic of this lock's changes.
+    #[must_use]
+    pub fn topic(&self) -> Topic {
+        Topic::Lock(self.name.clone())
+    }
+
+    /// Returns why a wait has ended without the lock.
+    #[must_use]
+    pub fn failure(&self) -> AcquireError {
+        if self.shared.lock().is_stopped() { Rejected::Stopped.into() } else { AcquireError::TimedOut }
+    }
+
     /// The token under which the lock is held now.
     #[must_use]
     pub fn token(&self) -> Option<u64> {
@@ -100,10 +114,6 @@ impl<W: WakeUp> LockUse<W> {
 
 impl<W: WakeUp> Drop for LockUse<W> {
     fn drop(&mut self) {
-        self.shared.change(|driver, out| {
-            driver.end_lock(&self.name, self.user, out);
-            // A sole voter grants the lock to the next local user in this call.
-            self.shared.wake_up().wake_callers(driver);
-        });
+        self.shared.change(|driver, out| driver.end_lock(&self.name, self.user, out));
     }
 }

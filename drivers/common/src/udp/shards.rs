@@ -1,38 +1,14 @@
 //! The handles of shard sets and shards, whichever way a driver waits.
 
 use std::sync::Arc;
-use std::task::Waker;
 use std::time::Duration;
 
 use bruit_core::shards::{ShardSet, ShardsState, View};
-use bruit_core::{Command, Member, Outbox, Rejected};
+use bruit_core::{Command, Member, Rejected};
 
 use crate::driver::Driver;
 use crate::udp::shared::{Shared, WakeUp};
-
-impl<W: WakeUp> Shared<W> {
-    /// Starts to drain all shard sets, and returns whether to wait for [`Driver::are_shards_drained`].
-    pub fn drain_shards(&self) -> bool {
-        self.change_shards(Driver::drain_shards)
-    }
-
-    fn change_shards<R>(&self, change: impl FnOnce(&mut Driver, &mut Outbox) -> R) -> R {
-        self.change(|driver, out| {
-            let before = driver.notices_sent();
-            let result = change(driver, out);
-            if driver.notices_sent() != before {
-                self.wake_up().wake_callers(driver);
-            }
-            result
-        })
-    }
-}
-
-/// Returns how much of a leave's time limit the drain may use. The rest is for the leave's acknowledgements.
-#[must_use]
-pub fn time_to_drain(within: Duration) -> Duration {
-    within - within / 4
-}
+use crate::waiters::Topic;
 
 /// An open shard set. Dropping it drains and closes the set.
 #[derive(Debug)]
@@ -49,7 +25,7 @@ impl<W: WakeUp> ShardsUse<W> {
     /// # Errors
     /// The set is already open, or the node rejects it or has stopped.
     pub fn open(shared: Arc<Shared<W>>, options: ShardSet) -> Result<Self, Rejected> {
-        let handle = shared.change_shards(|driver, out| driver.open_shards(options.clone(), out))?;
+        let handle = shared.change(|driver, out| driver.open_shards(options.clone(), out))?;
         Ok(Self { shared, options, handle })
     }
 
@@ -93,7 +69,7 @@ impl<W: WakeUp> ShardsUse<W> {
     /// # Errors
     /// The set is closed, or the node is leaving or has stopped.
     pub fn set_weight(&self, weight: u16) -> Result<(), Rejected> {
-        self.shared.change_shards(|driver, out| {
+        self.shared.change(|driver, out| {
             let options = self.view(driver).ok_or(Rejected::Stopped)?.options().clone();
             driver.give_shards(Command::OpenShards(options.weight(weight)), out)
         })
@@ -102,13 +78,20 @@ impl<W: WakeUp> ShardsUse<W> {
     /// Returns whether a caller that waits for a shard can stop, because there is one or the set is closed.
     #[must_use]
     pub fn is_ready(&self, driver: &Driver) -> bool {
-        self.view(driver).is_none() || driver.has_gained_shard(&self.options.name)
+        // After a stop, the caller waits for the last disk write.
+        !driver.is_stopped() && (self.view(driver).is_none() || driver.has_gained_shard(&self.options.name))
     }
 
-    /// Takes a gained shard, if there is one. `ended` is woken, with the driver locked, when its work must stop.
-    pub fn take(&self, driver: &mut Driver, ended: Waker) -> Option<ShardUse<W>> {
+    /// Returns the topic of this set's changes.
+    #[must_use]
+    pub fn topic(&self) -> Topic {
+        Topic::Shards(self.options.name.clone())
+    }
+
+    /// Takes a gained shard, if there is one.
+    pub fn take(&self, driver: &mut Driver) -> Option<ShardUse<W>> {
         let ttl = self.view(driver)?.options().ttl.unwrap_or(driver.node().config().election.lock_ttl());
-        let (number, token) = driver.take_shard(&self.options.name, ended)?;
+        let (number, token) = driver.take_shard(&self.options.name)?;
         Some(ShardUse {
             shared: Arc::clone(&self.shared),
             set: self.options.name.clone(),
@@ -121,7 +104,7 @@ impl<W: WakeUp> ShardsUse<W> {
 
 impl<W: WakeUp> Drop for ShardsUse<W> {
     fn drop(&mut self) {
-        self.shared.change_shards(|driver, out| driver.close_shards(&self.options.name, self.handle, out));
+        self.shared.change(|driver, out| driver.close_shards(&self.options.name, self.handle, out));
     }
 }
 
@@ -141,6 +124,12 @@ impl<W: WakeUp> ShardUse<W> {
     #[must_use]
     pub const fn shared(&self) -> &Arc<Shared<W>> {
         &self.shared
+    }
+
+    /// Returns the topic of this shard's changes.
+    #[must_use]
+    pub fn topic(&self) -> Topic {
+        Topic::Shard(self.set.clone(), self.number)
     }
 
     /// Returns the number of the shard.
@@ -179,6 +168,6 @@ impl<W: WakeUp> Drop for ShardUse<W> {
             token: self.token,
         };
         // Only a node that has stopped rejects a release.
-        let _ = self.shared.change_shards(|driver, out| driver.give_shards(release, out));
+        let _ = self.shared.change(|driver, out| driver.give_shards(release, out));
     }
 }

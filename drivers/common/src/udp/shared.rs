@@ -4,6 +4,8 @@
 //! Each thread that has an event steps the node with the mutex held, and sends with the mutex free, so that a slow
 //! kernel never keeps another thread from the node.
 
+mod shutdown;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,11 +25,12 @@ use bruit_core::{
 };
 
 use crate::clock::Clock;
-use crate::driver::{Driver, LastWrites, SendAnew};
+use crate::driver::{Driver, SendAnew};
 use crate::entropy::new_key;
 use crate::error::{JoinError, RotateError};
 use crate::keyring::{KeyFile, KeyFileEvent, KeyWatch, Retire};
 use crate::names::Seed;
+use crate::responses::Responses;
 use crate::runtime::look_up;
 use crate::sources::{Feed, Source, Sources};
 use crate::state::StateError;
@@ -37,30 +40,39 @@ use crate::udp::new_port::{NewPort, start_reader};
 use crate::udp::socket::NodeSocket;
 use crate::udp::stats::DriverStats;
 use crate::udp::trace::{Direction, Traced, Tracer};
+use crate::waiters::{Topic, Waiter, Waiters};
 
 /// The most troubles of those that are told once.
 const TOLD_MAX: usize = 256;
 /// After a datagram could not be sent, the reason is looked for at most once in this time.
 const UNSENT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The way in which a driver wakes its loop, and callers that wait for the node. Neither method may block.
+/// The way in which a driver wakes its loop. No method may block.
 pub trait WakeUp: fmt::Debug + Send + Sync + 'static {
     /// Ends the present sleep of the driver's loop, or the next one if it is awake.
     fn wake_loop(&self);
 
-    /// Called with the mutex held after anything happened that a caller may wait for.
-    fn wake_callers(&self, driver: &Driver);
+    /// Called with the mutex held after the status has changed. A driver that uses [`Waiter`] does not need it.
+    fn wake_callers(&self, _driver: &Driver) {}
+
+    /// Returns whether the loop shares a runtime with the application's tasks, which can then starve it.
+    fn shares_runtime(&self) -> bool {
+        false
+    }
 }
 
 /// The state that the handles and the loop share.
-#[derive(Debug)]
 pub struct Shared<W> {
     /// This state, for threads that must not keep it.
     weak: Weak<Self>,
     driver: Mutex<Driver>,
     /// The thread in a call of [`read`](Self::read).
     reader: Mutex<Option<ThreadId>>,
+    /// The addresses of the socket.
     socket: NodeSocket,
+    /// The socket itself. A stop closes it, because a leftover handle must not keep the port.
+    sending: Mutex<Option<Arc<NodeSocket>>>,
+    waiters: Waiters,
     new_port: NewPort,
     /// How long answers are awaited at a new port.
     join_interval: Duration,
@@ -90,13 +102,16 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl<W: WakeUp> Shared<W> {
-    pub(crate) fn new(driver: Driver, socket: NodeSocket, wake_up: W, weak: Weak<Self>) -> Self {
+    pub(crate) fn new(mut driver: Driver, socket: NodeSocket, wake_up: W, weak: Weak<Self>) -> Self {
         let (clock, join_interval) = (driver.clock(), driver.node().config().membership.join_interval);
+        driver.defers_end = true;
         Self {
             weak,
+            waiters: driver.waiters.clone(),
             driver: Mutex::new(driver),
             reader: Mutex::new(None),
-            socket,
+            socket: socket.detached(),
+            sending: Mutex::new(Some(Arc::new(socket))),
             new_port: NewPort::default(),
             join_interval,
             wake_up,
@@ -137,6 +152,16 @@ impl<W: WakeUp> Shared<W> {
     /// The driver's own means to wake its loop and its callers.
     pub const fn wake_up(&self) -> &W {
         &self.wake_up
+    }
+
+    /// Creates a waiter for changes of this topic.
+    pub fn waiter(&self, topic: Topic) -> Waiter {
+        self.waiters.add(topic)
+    }
+
+    /// Returns the socket, unless the node has stopped.
+    pub(super) fn open_socket(&self) -> Option<Arc<NodeSocket>> {
+        lock(&self.sending).clone()
     }
 
     /// The one form of the address of a sender.
@@ -187,10 +212,18 @@ impl<W: WakeUp> Shared<W> {
         then: impl FnOnce(&mut Driver, &Answer),
     ) -> Result<Answer, Rejected> {
         self.change(|driver, out| {
-            let answer = self.command_locked(driver, command, out)?;
+            let answer = Self::command_locked(driver, command, out)?;
             then(driver, &answer);
             Ok(answer)
         })
+    }
+
+    /// Runs a query command, and returns the reader of its responses.
+    ///
+    /// # Errors
+    /// The node refuses the query, or has stopped.
+    pub fn start_query(&self, command: Command) -> Result<Responses, Rejected> {
+        self.change(|driver, out| driver.start_query(command, out))
     }
 
     /// Starts a ping. The caller waits for [`Driver::ping_end`] and then forgets it by [`Driver::take_ping`].
@@ -211,17 +244,33 @@ impl<W: WakeUp> Shared<W> {
     /// deadline itself, and so is not woken.
     pub(crate) fn step(&self, event: Event<'_>, out: &mut Outbox) {
         let mut driver = self.lock();
-        self.step_locked(&mut driver, event, out);
+        driver.step(event, out);
         self.end_step(driver, out);
     }
 
     fn end_step(&self, mut driver: MutexGuard<'_, Driver>, out: &mut Outbox) {
         let (anew, events, batched) =
             (driver.take_sends_anew(), driver.take_log(), driver.take_batch_receivers());
+        let has_changed = std::mem::take(&mut driver.has_changed);
+        let has_stopped = has_changed && driver.is_stopped();
+        if has_changed {
+            self.wake_up.wake_callers(&driver);
+        }
+
+        // Once the mutex is free, another thread can close the socket.
+        let socket = self.open_socket();
         drop(driver);
+
         events.tell();
-        self.send_all(out, &batched);
-        self.send_anew(&anew);
+        if let Some(socket) = socket {
+            self.send_all(&socket, out, &batched);
+            self.send_anew(&socket, &anew);
+        }
+        out.clear();
+
+        if has_stopped {
+            self.end_loop();
+        }
     }
 
     /// Changes the driver and sends what comes out. It is for every other thread than the loop's, so it wakes the loop
@@ -233,7 +282,6 @@ impl<W: WakeUp> Shared<W> {
         let result = result.unwrap_or_else(|cause| {
             // Only this thread unwinds. The loop must end too, which releases the socket and the disk.
             self.end_loop();
-            self.wake_up.wake_callers(&driver);
             panic::resume_unwind(cause)
         });
 
@@ -253,36 +301,17 @@ impl<W: WakeUp> Shared<W> {
         out: &mut Outbox,
     ) {
         let mut driver = self.lock();
-        datagrams.for_each(|bytes| _ = self.step_locked(&mut driver, Event::Datagram { from, bytes }, out));
+        datagrams.for_each(|bytes| _ = driver.step(Event::Datagram { from, bytes }, out));
         self.end_step(driver, out);
     }
 
-    fn step_locked(
-        &self,
-        driver: &mut Driver,
-        event: Event<'_>,
-        out: &mut Outbox,
-    ) -> Option<Result<Answer, Rejected>> {
-        let before = (driver.notices_sent(), driver.node().phase());
-        let answer = driver.step(event, out);
-        if answer.is_some() || (driver.notices_sent(), driver.node().phase()) != before {
-            self.wake_up.wake_callers(driver);
-        }
-        answer
-    }
-
-    fn command_locked(
-        &self,
-        driver: &mut Driver,
-        command: Command,
-        out: &mut Outbox,
-    ) -> Result<Answer, Rejected> {
-        let answer = self.step_locked(driver, Event::Command(command), out);
+    fn command_locked(driver: &mut Driver, command: Command, out: &mut Outbox) -> Result<Answer, Rejected> {
+        let answer = driver.step(Event::Command(command), out);
         answer.expect("the core answers a command in its call, and a stopped driver does so for it")
     }
 
     /// Sends the datagrams of `out`, in batches where the receiver is one of `batched`.
-    fn send_all(&self, out: &mut Outbox, batched: &[SocketAddr]) {
+    fn send_all(&self, socket: &NodeSocket, out: &Outbox, batched: &[SocketAddr]) {
         let datagram =
             |action| if let Action::Send { to, bytes } = action { Some((to, bytes)) } else { None };
         let mut sends = out.iter().filter_map(datagram).peekable();
@@ -291,22 +320,20 @@ impl<W: WakeUp> Shared<W> {
             while let Some((_, bytes)) = sends.next_if(|(to, bytes)| run.takes(*to, bytes)) {
                 run.push(bytes);
             }
-            let is_sent = batched.contains(&to) && self.socket.send_run(&run);
+            let is_sent = batched.contains(&to) && socket.send_run(&run);
             for bytes in run.parts() {
-                if !is_sent && let Err(error) = self.socket.send(to, bytes) {
+                if !is_sent && let Err(error) = socket.send(to, bytes) {
                     self.send_errors.fetch_add(1, Ordering::Relaxed);
-                    self.on_unsent(&error);
+                    self.on_unsent(socket, &error);
                 }
                 self.trace(Direction::Out, to, bytes);
             }
         }
-        drop(sends);
-        out.clear();
     }
 
     /// Looks at what may have changed around this machine, now that a datagram could not be sent: the address of the
     /// node may be gone, or the way to all addresses of one family.
-    fn on_unsent(&self, error: &io::Error) {
+    fn on_unsent(&self, socket: &NodeSocket, error: &io::Error) {
         if error.kind() == io::ErrorKind::WouldBlock {
             return;
         }
@@ -318,25 +345,25 @@ impl<W: WakeUp> Shared<W> {
         *explain_at = now + UNSENT_INTERVAL;
         drop(explain_at);
         tracing::debug!(target: "bruit::network", %error, "a datagram could not be sent");
-        if self.socket.has_lost_address() {
+        if socket.has_lost_address() {
             self.report_once(Trouble::AddressGone { bound: self.local_addr() });
         }
         self.with_sources(Sources::tell_again);
     }
 
     /// Sends what must leave from a new port, of which there is usually nothing.
-    fn send_anew(&self, sends: &[SendAnew]) {
+    fn send_anew(&self, socket: &NodeSocket, sends: &[SendAnew]) {
         if sends.is_empty() {
             return;
         }
         sends.iter().for_each(|send| self.trace(Direction::Out, send.to, &send.bytes));
-        if !self.socket.is_of_system() {
-            let failed = sends.iter().filter(|send| self.socket.send(send.to, &send.bytes).is_err()).count();
+        if !socket.is_of_system() {
+            let failed = sends.iter().filter(|send| socket.send(send.to, &send.bytes).is_err()).count();
             self.send_errors.fetch_add(u64::try_from(failed).unwrap_or(u64::MAX), Ordering::Relaxed);
             return;
         }
         let until = self.clock.now() + self.join_interval;
-        let (failed, needs_reader) = self.new_port.send(sends, &self.socket, until);
+        let (failed, needs_reader) = self.new_port.send(sends, socket, until);
         self.send_errors.fetch_add(u64::try_from(failed).unwrap_or(u64::MAX), Ordering::Relaxed);
         if needs_reader && self.read_new_port().is_err() {
             self.new_port.has_no_reader();
@@ -361,7 +388,7 @@ impl<W: WakeUp> Shared<W> {
     fn on_datagram(&self, from: SocketAddr, bytes: &[u8]) {
         let from = self.sender(from);
         self.trace(Direction::In, from, bytes);
-        self.change(|driver, out| self.step_locked(driver, Event::Datagram { from, bytes }, out));
+        self.change(|driver, out| driver.step(Event::Datagram { from, bytes }, out));
     }
 
     /// Called by the loop before it sleeps. Returns how long it may sleep; `None` for as long as it likes.
@@ -393,7 +420,7 @@ impl<W: WakeUp> Shared<W> {
     pub(crate) fn on_stored(&self, slot: Slot, serial: u64, written: Result<(), StateError>) {
         match written {
             Ok(()) => {
-                self.change(|driver, out| self.step_locked(driver, Event::Stored { slot, serial }, out));
+                self.change(|driver, out| driver.step(Event::Stored { slot, serial }, out));
             }
             Err(error @ StateError::Removed { .. }) => {
                 self.report_trouble(Trouble::Store { error: error.to_string() });
@@ -403,12 +430,7 @@ impl<W: WakeUp> Shared<W> {
     }
 
     fn report_trouble(&self, trouble: Trouble) {
-        let mut driver = self.lock();
-        driver.report_trouble(trouble);
-        self.wake_up.wake_callers(&driver);
-        let events = driver.take_log();
-        drop(driver);
-        events.tell();
+        self.change(|driver, _| driver.report_trouble(trouble));
     }
 
     /// Reports a trouble unless it was reported before. Peers decide how many there are, so only the first ones are told.
@@ -457,7 +479,7 @@ impl<W: WakeUp> Shared<W> {
             if !names.is_empty() {
                 driver.look_for_peers();
             }
-            let joined = self.command_locked(driver, Command::Join { seeds: addrs }, out);
+            let joined = Self::command_locked(driver, Command::Join { seeds: addrs }, out);
             if joined.is_ok() {
                 self.with_sources(|sources| sources.add_names(names));
             }
@@ -572,10 +594,7 @@ impl<W: WakeUp> Shared<W> {
                 let peers: Vec<_> = chosen.collect::<BTreeSet<_>>().into_iter().collect();
                 let before = lock(&self.chosen).replace(peers.clone());
                 if before.as_ref() != Some(&peers) {
-                    self.change(|driver, out| {
-                        driver.set_peers(peers, out);
-                        self.wake_up.wake_callers(driver);
-                    });
+                    self.change(|driver, out| driver.set_peers(peers, out));
                 }
                 self.change(|driver, out| self.tell_answered(driver, out));
                 self.tell_unreachable(self.sources());
@@ -589,7 +608,6 @@ impl<W: WakeUp> Shared<W> {
         if self.with_sources(Sources::are_looked_up) == Some(true) {
             driver.peers_are_found(out);
             self.tell_answered(driver, out);
-            self.wake_up.wake_callers(driver);
         }
     }
 
@@ -622,42 +640,11 @@ impl<W: WakeUp> Shared<W> {
         self.tracing.store(tracer.is_some(), Ordering::Relaxed);
         *self.tracer.write().unwrap_or_else(PoisonError::into_inner) = tracer;
     }
+}
 
-    /// Asks the loop to end, and wakes it.
-    pub fn ask_to_stop(&self) {
-        // The process may exit before the loop runs again.
-        self.change(Driver::flush_unlocks);
-        self.end_loop();
-    }
-
-    fn end_loop(&self) {
-        self.stop.store(true, Ordering::Release);
-        self.wake_up.wake_loop();
-    }
-
-    /// True once the loop was asked to end.
-    pub fn is_asked_to_stop(&self) -> bool {
-        self.stop.load(Ordering::Acquire)
-    }
-
-    /// Stops the node and the look-up of names, and wakes every caller that waits. Dropping the returned value waits
-    /// for the disk; the mutex is free by then.
-    pub fn stop_node(&self) -> LastWrites {
-        if thread::panicking() {
-            // The tracer may be the cause, and a second panic would abort the process.
-            self.tracing.store(false, Ordering::Relaxed);
-        }
-        self.change(Driver::flush_unlocks);
-        drop(lock(&self.sources).take());
-        drop(lock(&self.key_watch).take());
-        self.new_port.end();
-        let mut driver = self.lock();
-        let writes = driver.stop();
-        self.wake_up.wake_callers(&driver);
-        let events = driver.take_log();
-        drop(driver);
-        events.tell();
-        tracing::info!(target: "bruit::driver", addr = %self.local_addr(), "the node has stopped");
-        writes
+/// Prints no state of the node, which can be large and can contain secrets.
+impl<W> fmt::Debug for Shared<W> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Node({})", self.socket.local())
     }
 }

@@ -24,6 +24,8 @@ const BUFFER_BYTES: usize = 1 << 20;
 enum Transport {
     System(UdpSocket),
     Custom(Arc<dyn Socket>),
+    /// The value only describes the addresses of a socket.
+    Detached,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,11 +93,16 @@ impl NodeSocket {
         })
     }
 
+    /// Returns a description of this socket's addresses that does not keep it open.
+    pub(crate) const fn detached(&self) -> Self {
+        Self { socket: Transport::Detached, ..*self }
+    }
+
     /// The socket of the operating system.
     fn system(&self) -> io::Result<&UdpSocket> {
         match &self.socket {
             Transport::System(socket) => Ok(socket),
-            Transport::Custom(_) => {
+            Transport::Custom(_) | Transport::Detached => {
                 Err(io::Error::new(io::ErrorKind::Unsupported, "not supported by a custom socket"))
             }
         }
@@ -225,6 +232,7 @@ impl NodeSocket {
     pub(crate) fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         match &self.socket {
             Transport::System(socket) => socket.send_to(bytes, self.receiver_of(to)),
+            Transport::Detached => Err(io::ErrorKind::NotConnected.into()),
             Transport::Custom(socket) => socket.try_send_to(bytes, to),
         }
         .map(drop)

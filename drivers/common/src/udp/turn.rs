@@ -23,6 +23,10 @@ const BATCH_TIME: Duration = Duration::from_millis(10);
 /// A socket that returns nothing but errors for this long has failed. Reading on would only use up a CPU.
 const FAILING_MAX: Duration = Duration::from_secs(1);
 
+/// A tick that is this late causes a warning, at most once in the interval.
+const STARVED_AFTER: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
 /// Says whether all sockets were read until they were empty. It matters because the operating system reports that a
 /// socket is readable only once for each change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,13 +46,22 @@ pub struct Turn<W: WakeUp> {
     buffer: Vec<u8>,
     /// Since when every read has failed.
     failing_since: Option<Time>,
+    last_turn: Time,
+    next_warning: Time,
 }
 
 impl<W: WakeUp> Turn<W> {
     /// Creates the state of the one loop of this node.
     #[must_use]
     pub fn new(shared: Arc<Shared<W>>) -> Self {
-        Self { shared, out: Outbox::new(), buffer: vec![0; DATAGRAM_BYTES_MAX], failing_since: None }
+        Self {
+            last_turn: shared.clock().now(),
+            next_warning: Time::ZERO,
+            shared,
+            out: Outbox::new(),
+            buffer: vec![0; DATAGRAM_BYTES_MAX],
+            failing_since: None,
+        }
     }
 
     /// The state that the loop shares with the handles.
@@ -100,7 +113,7 @@ impl<W: WakeUp> Turn<W> {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Sockets::Drained,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 // Windows reports an ICMP "port unreachable" for an earlier send here.
-                Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {}
+                Err(error) if error.kind() == io::ErrorKind::ConnectionReset && self.has_system_socket() => {}
                 Err(error) if started.since(failing_since) >= FAILING_MAX => {
                     self.shared.on_socket_failure(&error);
                     self.shared.ask_to_stop();
@@ -128,15 +141,39 @@ impl<W: WakeUp> Turn<W> {
 
     /// Gives the node its tick if one is due.
     pub fn tick_if_due(&mut self) {
-        let due = self.shared.lock().next_wake().is_some_and(|wake| wake <= self.shared.clock().now());
-        if due {
-            self.shared.step(Event::Tick, &mut self.out);
+        let wake = self.shared.lock().next_wake();
+        let now = self.shared.clock().now();
+        let last_turn = std::mem::replace(&mut self.last_turn, now);
+        let Some(due) = wake.filter(|wake| *wake <= now) else { return };
+
+        self.shared.step(Event::Tick, &mut self.out);
+        self.warn_if_starved(now.since(due.max(last_turn)), now);
+    }
+
+    fn warn_if_starved(&mut self, late: Duration, now: Time) {
+        if late < STARVED_AFTER || now < self.next_warning {
+            return;
         }
+
+        self.next_warning = now + WARNING_INTERVAL;
+        let cause = if self.shared.wake_up().shares_runtime() {
+            "a task probably blocks the Tokio runtime; use `Builder::dedicated_thread` or `spawn_blocking`"
+        } else {
+            "the process was probably paused or short of CPU time"
+        };
+        tracing::warn!(
+            target: "bruit::driver",
+            "member starved: it ran {late:.1?} late, and can lose its locks and shards; {cause}"
+        );
+    }
+
+    fn has_system_socket(&self) -> bool {
+        self.shared.open_socket().is_some_and(|socket| socket.is_of_system())
     }
 }
 
 impl<W: WakeUp> Drop for Turn<W> {
     fn drop(&mut self) {
-        drop(self.shared.stop_node());
+        self.shared.shut_down();
     }
 }

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bruit_tokio::{Rejected, StartError};
+use bruit_tokio::{AcquireError, Rejected, StartError};
 use tokio::runtime;
 
 use crate::support::{Kind, Node, Options, SOON, on_either, three_with, until};
@@ -23,6 +23,16 @@ impl Lock {
             Node::Tokio { bruit, host, .. } => {
                 bruit.lock("job").map(|it| Self::Tokio(it, host.handle.clone()))
             }
+        }
+    }
+
+    fn acquire(node: &Node, within: Duration) -> Result<Self, AcquireError> {
+        match node {
+            Node::Udp { bruit, .. } => bruit.acquire("job", within).map(Self::Udp),
+            Node::Tokio { bruit, host, .. } => host
+                .handle
+                .block_on(bruit.acquire("job", within))
+                .map(|it| Self::Tokio(it, host.handle.clone())),
         }
     }
 
@@ -147,4 +157,17 @@ pub(crate) fn a_restart_cannot_declare_a_new_cluster([kind, ..]: [Kind; 3]) {
     node.leave(SOON).expect("it runs");
     drop(node);
     assert!(matches!(kind.start_at("127.0.0.1:0", "a", options), Err(StartError::NotNew)));
+}
+
+pub(crate) fn acquire_returns_a_held_lock_or_the_reason(kinds: [Kind; 3]) {
+    let [a, b, _c] = three_with(kinds, &new_cluster(&["a"], SOON));
+    let held = Lock::acquire(&a, SOON).expect("it is free");
+    assert_eq!(Lock::acquire(&b, LEASE / 4).err(), Some(AcquireError::TimedOut));
+
+    thread::scope(|scope| {
+        scope.spawn(|| a.stop());
+        assert_eq!(Lock::acquire(&a, SOON).err(), Some(Rejected::Stopped.into()));
+    });
+    held.lost();
+    assert_eq!(held.wait(SOON), None);
 }

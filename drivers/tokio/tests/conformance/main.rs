@@ -12,6 +12,7 @@ mod panics;
 mod readers;
 mod restart;
 mod shards;
+mod stopping;
 mod support;
 mod tcp;
 mod transport;
@@ -23,7 +24,7 @@ macro_rules! conformance {
         conformance!(@cluster tokio_one_thread [TokioOne, TokioOne, TokioOne] $($part::$scenario,)*);
         conformance!(@cluster tokio_many_threads [TokioMany, TokioMany, TokioMany] $($part::$scenario,)*);
         conformance!(@cluster mixed [Udp, TokioMany, TokioOne] $($part::$scenario,)*);
-        conformance!(@cluster mixed_otherwise [TokioOne, Udp, TokioMany] $($part::$scenario,)*);
+        conformance!(@cluster mixed_otherwise [TokioDedicated, Udp, TokioMany] $($part::$scenario,)*);
     };
     (@cluster $name:ident [$a:ident, $b:ident, $c:ident] $($part:ident::$scenario:ident,)*) => {
         mod $name {
@@ -64,6 +65,11 @@ conformance! {
     handle::a_member_that_leaves_for_good_takes_its_vote_with_it,
     handle::a_member_is_hidden_and_a_failed_one_is_explained_and_removed,
     locks::named_voters_grant_a_lock_to_one_handle_at_a_time,
+    stopping::readers_end_only_after_the_last_write,
+    stopping::a_leftover_handle_does_not_keep_the_port,
+    stopping::debug_output_is_short_and_has_no_values,
+    stopping::dropped_queries_free_their_slots_and_displace_no_unread_one,
+    locks::acquire_returns_a_held_lock_or_the_reason,
     locks::each_local_user_of_a_name_has_its_own_ttl,
     locks::a_stop_sends_the_release_of_a_dropped_lock,
     locks::a_restart_cannot_declare_a_new_cluster,

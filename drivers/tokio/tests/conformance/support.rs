@@ -27,6 +27,8 @@ pub(crate) enum Kind {
     TokioOne,
     /// A runtime with several threads.
     TokioMany,
+    /// On a thread of its own.
+    TokioDedicated,
 }
 
 /// The settings of a node that scenarios choose.
@@ -108,11 +110,15 @@ impl Kind {
                 let (bruit, notices) = builder!(bruit_udp, name, options).start(addr)?;
                 return Ok(Node::Udp { bruit, notices });
             }
-            Self::TokioOne => runtime::Builder::new_current_thread(),
+            Self::TokioOne | Self::TokioDedicated => runtime::Builder::new_current_thread(),
             Self::TokioMany => runtime::Builder::new_multi_thread(),
         };
         let host = Host::start(runtime);
-        let (bruit, notices) = host.handle.block_on(builder!(bruit_tokio, name, options).start(addr))?;
+        let mut builder = builder!(bruit_tokio, name, options);
+        if matches!(self, Self::TokioDedicated) {
+            builder = builder.dedicated_thread();
+        }
+        let (bruit, notices) = host.handle.block_on(builder.start(addr))?;
         Ok(Node::Tokio { bruit, notices, host })
     }
 

@@ -65,7 +65,12 @@ impl Health {
             }
             Happening::Forged { .. }
             | Happening::Command {
-                command: Command::SetKeyring(_) | Command::Resign | Command::Stand | Command::GiveUpVote,
+                command:
+                    Command::SetKeyring(_)
+                    | Command::Resign
+                    | Command::Stand
+                    | Command::GiveUpVote
+                    | Command::LeavePermanently { .. },
                 ..
             }
             | Happening::Notice {

@@ -145,7 +145,9 @@ impl Check<CheckContext<'_>> for LockLiveness {
             Happening::Handled { node } if scene.node(*node).is_some_and(|it| it.locks().is_table_full()) => {
                 self.full = scene.at;
             }
-            Happening::Command { command: Command::Leave { .. }, .. } => self.changed = scene.at,
+            Happening::Command {
+                command: Command::Leave { .. } | Command::LeavePermanently { .. }, ..
+            } => self.changed = scene.at,
             Happening::Command {
                 command: Command::SetPriority(_) | Command::Resign | Command::Stand | Command::ChangeRoster(_),
                 ..

@@ -104,7 +104,11 @@ impl Check<CheckContext<'_>> for Stopping {
         match *happening {
             Happening::Notice { node, notice } => self.notified(node, notice, scene)?,
             Happening::Handled { node } => self.handled(node, scene)?,
-            Happening::Crashed { node } | Happening::Command { node, command: Command::Leave { .. } } => {
+            Happening::Crashed { node }
+            | Happening::Command {
+                node,
+                command: Command::Leave { .. } | Command::LeavePermanently { .. },
+            } => {
                 self.ended(node, scene);
             }
             _ => {}

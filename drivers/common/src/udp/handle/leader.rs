@@ -91,7 +91,8 @@ macro_rules! leader_methods {
         /// Requests the distributed lock with this name. At most one member holds a lock at a time.
         ///
         /// This method queues the request and returns immediately. Use [`Lock::wait`](crate::Lock::wait) to
-        /// wait for the lock, and drop the [`Lock`](crate::Lock) to release it.
+        /// wait for the lock, and drop the [`Lock`](crate::Lock) to release it. [`acquire`](Self::acquire)
+        /// requests and waits in one call.
         ///
         /// The voters must [grant leases](crate::ElectionMode::Lease). This member does not have to be a
         /// voter.

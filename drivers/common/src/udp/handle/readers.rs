@@ -50,8 +50,8 @@ macro_rules! reader_methods {
         /// The query is retransmitted to each member until it responds, fails or restarts, or until the timeout.
         /// Each member runs it at most once. See [`Command::QueryTo`](crate::Command::QueryTo).
         ///
-        /// A member that does not match the query's zone or tags is skipped, and is not reported as silent. The
-        /// query counts towards the 16 open queries until it ends, even if you drop the responses.
+        /// A member that does not match the query's zone or tags is skipped, and is not reported as silent.
+        /// If you drop the responses, the query continues until a new query needs its slot, of which there are 16.
         ///
         /// # Errors
         ///
@@ -67,14 +67,7 @@ macro_rules! reader_methods {
         }
 
         fn start_query(&self, command: $crate::core::Command) -> Result<Responses, $crate::core::Rejected> {
-            // It reads the responses before it asks, because the first one may come at once.
-            let notices = self.shared.lock().responses();
-            match self.command(command)? {
-                $crate::core::Answer::Querying(id) => {
-                    Ok(Responses::from($crate::Responses::new(notices, id)))
-                }
-                other => unreachable!("a query is answered with its id, not with {other:?}"),
-            }
+            self.shared.start_query(command).map(Responses::from)
         }
 
         /// Responds to a query that arrived as a [`Notice::Query`](crate::Notice::Query).

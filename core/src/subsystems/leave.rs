@@ -1,0 +1,180 @@
+//! The stages of a graceful leave (rule B28).
+//!
+//! ```text
+//! LeavePermanently ─► RemovingVote ─┐
+//!                           Leave ──┴─► DrainingShards ─► ReleasingLocks ─► HandingOverKv ─► announcement
+//! ```
+//!
+//! The announcement comes last, because members ignore a member that has left. A stage without work is skipped.
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Subsystems;
+use crate::api::boot::Phase;
+use crate::api::command::Answer;
+use crate::base::time::Time;
+use crate::context::Ctx;
+use crate::error::Rejected;
+use crate::shards::Shards;
+
+/// The time limit of the plain leave with which a permanent leave ends.
+const AFTER_VOTE: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Stage {
+    RemovingVote,
+    DrainingShards,
+    ReleasingLocks,
+    HandingOverKv,
+}
+
+/// A leave that is not announced yet.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Leave {
+    stage: Stage,
+    stage_ends: Time,
+    ends: Time,
+}
+
+impl Leave {
+    /// Starts a stage, which may use a share of the remaining time.
+    fn new(stage: Stage, within: Duration, now: Time) -> Self {
+        let reserved = match stage {
+            Stage::RemovingVote => AFTER_VOTE,
+            Stage::DrainingShards | Stage::ReleasingLocks => within / 4,
+            Stage::HandingOverKv => within / 5,
+        };
+        Self { stage, stage_ends: now + within.saturating_sub(reserved), ends: now + within }
+    }
+
+    pub(super) fn next_wake(self) -> Option<Time> {
+        Some(self.stage_ends).filter(|at| *at < Time::MAX)
+    }
+
+    /// Whether the application's locks were given up. Until then, the last work on a shard may need one.
+    pub(super) fn has_given_up_locks(self) -> bool {
+        self.stage >= Stage::ReleasingLocks
+    }
+}
+
+impl Subsystems {
+    pub(super) fn leave_permanently(
+        &mut self,
+        within: Duration,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        if self.siblings.get().leave.is_some_and(|leave| leave.stage != Stage::RemovingVote) {
+            return Err(Rejected::Leaving);
+        }
+
+        self.siblings.get().quorum.rosters.give_up_vote(self.membership.peers(), cx)?;
+        self.drain(cx);
+        if !self.is_running() || self.membership.awaits_seed() {
+            return self.leave(AFTER_VOTE, cx);
+        }
+
+        self.follow_shards(Shards::drain, cx);
+        self.enter(Stage::RemovingVote, within.saturating_add(AFTER_VOTE), cx)
+    }
+
+    /// Starts a leave, or shortens one that still waits for its vote or its shards.
+    pub(super) fn leave(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        let current = self.siblings.get().leave;
+        if current.is_some_and(Leave::has_given_up_locks) {
+            return Err(Rejected::Leaving);
+        }
+        if self.membership.awaits_seed() {
+            return self.membership.leave_later(within);
+        }
+
+        let within = current.map_or(within, |leave| within.min(leave.ends.since(cx.now)));
+        if within.is_zero() || !self.is_running() {
+            return self.announce_leave(within, cx);
+        }
+
+        self.follow_shards(Shards::drain, cx);
+        if self.siblings.get().shards.are_drained() {
+            return self.release_locks(within, cx);
+        }
+        self.enter(Stage::DrainingShards, within, cx)
+    }
+
+    fn release_locks(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        if self.siblings.change().locks_mut(cx).begin_leave(self.membership.peers(), cx) {
+            return self.enter(Stage::ReleasingLocks, within, cx);
+        }
+        self.hand_over_kv(within, cx)
+    }
+
+    /// Hands over the KV store, including what was written under the shards and locks.
+    fn hand_over_kv(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        if !within.is_zero() && self.siblings.change().kv.hand_over(self.membership.peers(), cx) {
+            return self.enter(Stage::HandingOverKv, within, cx);
+        }
+        self.announce_leave(within, cx)
+    }
+
+    fn announce_leave(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        let siblings = self.siblings.change();
+        let peers = self.membership.peers();
+        siblings.leave = None;
+        siblings.kv.close_hand_over(cx);
+        siblings.locks_mut(cx).on_stopped(peers, cx);
+
+        siblings.prepare_handover(cx);
+        siblings.election.give_up(peers, cx);
+        if peers.phase() == Phase::Running {
+            siblings.election.save_summary(self.membership.members.incarnation().epoch, cx);
+        }
+        self.drain(cx);
+
+        // Queued writes and broadcasts must arrive before the announcement (rule D15).
+        self.exchange_parcels(cx);
+        self.siblings.change().broadcast.flush_all(self.membership.peers(), cx);
+        self.membership.leave(within, cx)
+    }
+
+    fn enter(&mut self, stage: Stage, within: Duration, cx: &Ctx<'_>) -> Result<Answer, Rejected> {
+        self.siblings.change().leave = Some(Leave::new(stage, within, cx.now));
+        Ok(Answer::Done)
+    }
+
+    /// Moves past the stages that are complete or out of time.
+    pub(super) fn continue_leave(&mut self, cx: &mut Ctx<'_>) {
+        while let Some(Leave { stage, stage_ends, ends }) = self.siblings.get().leave
+            && (stage_ends <= cx.now || self.is_complete(stage) || !self.is_running())
+        {
+            self.siblings.change().leave = None;
+            let left = ends.since(cx.now);
+
+            // An error means that the node has stopped in the meantime.
+            let _ = match stage {
+                _ if !self.is_running() => self.announce_leave(left, cx),
+                Stage::RemovingVote => self.leave(left.min(AFTER_VOTE), cx),
+                Stage::DrainingShards => self.release_locks(left, cx),
+                Stage::ReleasingLocks => self.hand_over_kv(left, cx),
+                Stage::HandingOverKv => self.announce_leave(left, cx),
+            };
+            self.drain(cx);
+        }
+    }
+
+    fn is_complete(&self, stage: Stage) -> bool {
+        let siblings = self.siblings.get();
+        match stage {
+            Stage::RemovingVote => {
+                let has_vote = self.membership.peers().gives_up_vote(self.membership.members.id());
+                !has_vote && siblings.shards.are_drained()
+            }
+            Stage::DrainingShards => siblings.shards.are_drained(),
+            Stage::ReleasingLocks => siblings.locks().are_released(),
+            Stage::HandingOverKv => siblings.kv.has_handed_over(),
+        }
+    }
+
+    fn is_running(&self) -> bool {
+        self.membership.members.phase() == Phase::Running
+    }
+}

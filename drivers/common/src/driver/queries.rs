@@ -1,0 +1,53 @@
+//! The readers of this node's queries. Each query has its own queue, so no other query can displace its
+//! responses or its end.
+
+use bruit_core::{Answer, Command, Event, Field, MessageId, Notice, Outbox, Rejected};
+
+use super::Driver;
+use crate::notices::{DriverNotice, NoticeSender, notices};
+use crate::responses::Responses;
+
+/// The open queries that have readers, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct QueryReaders(Vec<(MessageId, NoticeSender)>);
+
+impl QueryReaders {
+    pub(super) fn on_notice(&mut self, notice: &Notice<'static>) {
+        let (Notice::Response { query, .. } | Notice::QueryEnded { query, .. }) = notice else { return };
+        let Some(index) = self.0.iter().position(|(id, _)| id == query) else { return };
+
+        self.0[index].1.push(DriverNotice::Node(notice.clone()));
+        if matches!(notice, Notice::QueryEnded { .. }) {
+            self.0.remove(index);
+        }
+    }
+
+    fn oldest_dropped(&self) -> Option<MessageId> {
+        self.0.iter().find(|(_, sender)| sender.is_abandoned()).map(|(id, _)| *id)
+    }
+}
+
+impl Driver {
+    /// Runs a query command, and returns the reader of its responses.
+    #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers call it"))]
+    pub(crate) fn start_query(&mut self, command: Command, out: &mut Outbox) -> Result<Responses, Rejected> {
+        let mut answer = self.step(Event::Command(command.clone()), out);
+
+        // A query without a reader continues until its slot is needed, because it may be sent for its effect.
+        if matches!(answer, Some(Err(Rejected::TooMany { what: Field::Queries, .. })))
+            && let Some(dropped) = self.query_readers.oldest_dropped()
+        {
+            self.step(Event::Command(Command::CancelQuery(dropped)), out);
+            answer = self.step(Event::Command(command), out);
+        }
+
+        let Answer::Querying(id) = answer.expect("a command is answered")? else {
+            unreachable!("a query is answered with its id")
+        };
+
+        // Responses and the end come with later events. Each member responds once, which bounds the queue.
+        let (sender, notices) = notices(usize::MAX);
+        self.query_readers.0.push((id, sender));
+        Ok(Responses::new(notices, id))
+    }
+}

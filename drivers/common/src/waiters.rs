@@ -1,0 +1,153 @@
+//! The threads and tasks that wait for a node.
+//!
+//! A change wakes only the waiters of its topic, and wakes them in the order of their creation, so that a
+//! simulated run is reproducible.
+
+#![cfg_attr(not(feature = "udp"), allow(dead_code, unreachable_pub, reason = "only the UDP drivers wait"))]
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+
+use bruit_core::Notice;
+
+/// The part of a node that a caller waits for. The stop of the node concerns every topic.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Topic {
+    /// Any notice, command or change of the phase.
+    Status,
+    /// The membership view.
+    Members,
+    /// The member maps, or the view.
+    Maps,
+    /// The KV store.
+    Kv,
+    /// The lock with this name.
+    Lock(String),
+    /// The shard set with this name.
+    Shards(String),
+    /// One shard of a set.
+    Shard(String, u16),
+}
+
+/// The waiters of one node. They have their own mutex, so a [`Waiter`] can be dropped while the driver is
+/// locked.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Waiters(Arc<Mutex<Registry>>);
+
+#[derive(Debug, Default)]
+struct Registry {
+    topics: BTreeMap<Topic, BTreeMap<u64, Waker>>,
+    created: u64,
+}
+
+impl Waiters {
+    fn lock(&self) -> MutexGuard<'_, Registry> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn add(&self, topic: Topic) -> Waiter {
+        let mut registry = self.lock();
+        registry.created += 1;
+        Waiter { waiters: self.clone(), topic, number: registry.created }
+    }
+
+    pub(crate) fn wake(&self, topic: &Topic) {
+        let wakers = self.lock().topics.remove(topic);
+        for waker in wakers.into_iter().flat_map(BTreeMap::into_values) {
+            waker.wake();
+        }
+    }
+
+    pub(crate) fn wake_all(&self) {
+        let topics = std::mem::take(&mut self.lock().topics);
+        for waker in topics.into_values().flat_map(BTreeMap::into_values) {
+            waker.wake();
+        }
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other notices change only the status")]
+    pub(crate) fn on_notice(&self, notice: &Notice<'_>) {
+        match notice {
+            Notice::Member { .. } => {
+                self.wake(&Topic::Members);
+                self.wake(&Topic::Maps);
+            }
+            Notice::StoreChanged => self.wake(&Topic::Maps),
+            Notice::KvChanged => self.wake(&Topic::Kv),
+            Notice::Lock { name, .. } => self.wake(&Topic::Lock(name.to_string())),
+            Notice::Shards { set, .. } => self.wake(&Topic::Shards(set.to_string())),
+            Notice::Shard { set, shard, .. } => {
+                self.wake(&Topic::Shard(set.to_string(), *shard));
+                self.wake(&Topic::Shards(set.to_string()));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// One caller's interest in a topic. Dropping it removes its waker.
+pub struct Waiter {
+    waiters: Waiters,
+    topic: Topic,
+    number: u64,
+}
+
+impl Waiter {
+    /// Wakes `waker` once, at the next change. Keep the driver locked from the check of the condition until
+    /// this call, or a change can be missed.
+    pub fn register(&self, waker: &Waker) {
+        self.waiters.lock().topics.entry(self.topic.clone()).or_default().insert(self.number, waker.clone());
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        let mut registry = self.waiters.lock();
+        let Some(wakers) = registry.topics.get_mut(&self.topic) else { return };
+        wakers.remove(&self.number);
+        if wakers.is_empty() {
+            registry.topics.remove(&self.topic);
+        }
+    }
+}
+
+impl fmt::Debug for Waiter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.topic.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{Sender, channel};
+    use std::task::Wake;
+
+    use super::*;
+
+    struct Reporter(usize, Sender<usize>);
+
+    impl Wake for Reporter {
+        fn wake(self: Arc<Self>) {
+            self.1.send(self.0).expect("the test receives");
+        }
+    }
+
+    #[test]
+    fn a_change_wakes_only_its_topic_in_the_order_of_creation() {
+        let waiters = Waiters::default();
+        let (sender, woken) = channel();
+        let all = [Topic::Kv, Topic::Lock("job".into()), Topic::Kv].map(|topic| waiters.add(topic));
+        for (index, waiter) in all.iter().enumerate().rev() {
+            waiter.register(&Arc::new(Reporter(index, sender.clone())).into());
+        }
+
+        waiters.on_notice(&Notice::KvChanged);
+        assert!(woken.try_iter().eq([0, 2]));
+
+        drop(all);
+        assert!(waiters.lock().topics.is_empty());
+    }
+}
