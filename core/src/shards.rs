@@ -11,9 +11,13 @@
 //! ```
 //!
 //! Each shard is one lock, and only that lock grants a token. Everything else decides which locks a member requests
-//! and releases, so members with different views lose time or balance, but never safety (rules H1 to H7).
+//! and releases, so members with different views lose time or balance, but never safety (rules H1 to H9).
 
 mod assignment;
+mod backoff;
+mod census;
+mod crashes;
+mod extension;
 mod read;
 mod record;
 mod review;
@@ -108,6 +112,7 @@ impl Shards {
     pub(crate) fn drain(&mut self, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
         for set in self.sets.values_mut() {
             set.options.weight = 0;
+            set.is_router = false;
             set.next_review = Some(cx.now);
         }
         self.on_tick(with, cx);

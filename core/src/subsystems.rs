@@ -229,8 +229,8 @@ impl Subsystems {
     }
 
     pub(crate) fn on_command(&mut self, command: Command, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        // A driver may set the keys before its disk is ready, and that command stores nothing.
-        if !matches!(command, Command::SetKeyring(_)) {
+        // A driver may set the keys or the clock before its disk is ready, and those commands store nothing.
+        if !matches!(command, Command::SetKeyring(_) | Command::SetWallClock { .. }) {
             self.siblings.change().quorum.rosters.disk.write_owner(cx);
         }
         // A roster from the disk may say that this node must be silent.
@@ -285,6 +285,7 @@ impl Subsystems {
             Command::WriteIfChanged(writes) => store.write(&writes, Unchanged::Skip, membership.peers(), cx),
             Command::Kv(writes) => kv.write(&writes, Unchanged::Write, membership.peers(), cx),
             Command::KvIfChanged(writes) => kv.write(&writes, Unchanged::Skip, membership.peers(), cx),
+            Command::SetWallClock { nanos } => Ok(kv.set_wall_clock(nanos, cx.now)),
             Command::ChangeRoster(change) => {
                 let token = election.leads(cx.config, cx.now);
                 quorum.rosters.change(change, token, membership.peers(), cx)

@@ -345,6 +345,23 @@ fn a_value_ends_everywhere_also_after_a_restart() -> Checked {
 
 // Rule D9.
 #[test]
+fn a_running_member_uses_its_new_wall_clock_for_conflicts() -> Checked {
+    let mut lan = Lan::new(610, &lan())?;
+    lan.sim.set_epochs(Epochs::Clock);
+    lan.sim.spawn_many(2)?;
+    lan.until_all_know_all(secs(10))?;
+
+    for (ahead, hours, value) in [(0, 1, "first"), (1, 2, "second")] {
+        lan.sim.set_wall_clock(Index(ahead), WallClock::Ahead(secs(hours * 3_600)))?;
+        lan.kv(0, [Write::put("k", "first")])?;
+        lan.kv(1, [Write::put("k", "second")])?;
+        lan.until_all_show(secs(1), "k", Some(value.as_bytes()))?;
+    }
+    lan.rest()
+}
+
+// Rule D9.
+#[test]
 fn a_clock_that_is_a_year_ahead_harms_no_later_write() -> Checked {
     let config = lan();
     let mut lan = Lan::new(610, &config)?;

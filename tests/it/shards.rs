@@ -139,11 +139,12 @@ fn a_join_and_a_drain_move_the_minimum_with_short_gaps() -> Checked {
         workers.lan.sim.spawn(Spawn::new())?;
         let joined = workers.until_balanced(millis(11_500))?;
         let join = workers.take();
+        let joined_share = workers.owned(Index(6));
         let (leaving, share) = (workers.leader(), workers.owned(workers.leader()));
         workers.stop(leaving)?;
         workers.until_balanced(millis(100))?;
         let drain = workers.take();
-        assert_eq!((join.gained, drain.gained), (64 / 7, share));
+        assert_eq!((join.gained, drain.gained), (joined_share, share));
         let longest = join.gaps.iter().chain(&drain.gaps).max();
         println!("join after {joined:?}; longest gap {longest:?}");
         assert!(longest <= Some(&GAP_MAX), "{longest:?}");

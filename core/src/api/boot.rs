@@ -46,9 +46,10 @@ pub struct Boot {
     /// The node picks an epoch that exceeds both this value and the stored epoch by a random amount. The
     /// epoch also exceeds every epoch that the node's seeds know for this id (rules A1 and A2a).
     ///
-    /// The value is also the node's only source of wall-clock time. If it is a constant, concurrent KV writes
-    /// are not ordered by time. Fencing tokens can then also repeat after a restart, unless the node has a
-    /// disk.
+    /// The value also sets the node's wall clock, which
+    /// [`Command::SetWallClock`](crate::Command::SetWallClock) corrects for KV writes. If it is a constant,
+    /// concurrent KV writes are not ordered by time. Fencing tokens can then also repeat after a restart,
+    /// unless the node has a disk.
     pub epoch: u64,
     /// The seed for the node's random number generator. It must come from the operating system and must never
     /// be reused (rule F1). Simulations derive it from their own seed.

@@ -59,7 +59,10 @@ impl ShardSet {
     }
 
     /// Sets how many members must have opened the set with a weight before the first shard is assigned. The default
-    /// is 1. It has no effect once any shard has an owner.
+    /// is 1. It has no effect while any shard has an owner.
+    ///
+    /// **The wait has no time limit, and applies again whenever no shard has an owner.** If the last worker
+    /// of a service that was scaled down restarts, it gets no shards.
     #[must_use]
     pub const fn min_members(mut self, members: u32) -> Self {
         self.min_members = members;
@@ -140,6 +143,8 @@ pub enum ShardsState {
         need: u32,
     },
     /// The set is in use with a different number of shards. This member releases all shards and takes none.
+    ///
+    /// A member that has opened the set with weight 0 reports this too, until it is asked to drain.
     OtherCount {
         /// The number of shards that is in use.
         count: u16,
@@ -156,6 +161,12 @@ pub enum ShardsState {
     Drained,
     /// The set was drained and closed, or the node has stopped. No further notice about the set follows.
     Closed,
+    /// The application has dropped a shard three times in a row, or this process replaces one that crashed.
+    /// For a time that doubles with each failure, this member gains only shards that no other member takes.
+    BackingOff {
+        /// The number of consecutive failures.
+        failures: u8,
+    },
 }
 
 impl fmt::Display for ShardsState {
@@ -165,13 +176,22 @@ impl fmt::Display for ShardsState {
             Self::Starting => {
                 f.write_str("starting; a new cluster grants its first shards after five lease periods")
             }
-            Self::TooFewMembers { have, need } => write!(f, "waiting for members: {have} of {need}"),
+            Self::TooFewMembers { have, need } => write!(
+                f,
+                "waiting for members: {have} of {need}; no shard is served until more members open the set, \
+                 or min_members is lowered"
+            ),
             Self::OtherCount { count, member } => {
                 write!(f, "different shard count: {member} uses {count}; all members must use the same count")
             }
             Self::OverQuota => {
                 f.write_str("quota exceeded: the member map has no room for the list of shards")
             }
+            Self::BackingOff { failures } => write!(
+                f,
+                "backing off after failure {failures}: a worker crashed or keeps dropping a shard, so other \
+                 members are preferred; check the application's errors"
+            ),
             Self::Active => f.write_str("active"),
             Self::Draining => f.write_str("draining"),
             Self::Drained => f.write_str("drained"),

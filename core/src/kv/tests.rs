@@ -577,3 +577,41 @@ fn returned_values_above_the_limit_are_not_reported() {
     let reported = lan.notices.iter().filter(|notice| matches!(notice, (1, Notice::KvReturned { .. })));
     assert_eq!(reported.count(), max);
 }
+
+const YEAR_NANOS: u64 = 365 * 24 * 3_600 * 1_000_000_000;
+
+// Rule D9.
+#[test]
+fn a_jump_of_a_year_that_is_undone_does_not_affect_later_conflicts() {
+    let mut lan = lan(2);
+    lan.command(1, Command::SetWallClock { nanos: YEAR_NANOS });
+    lan.run(1_000);
+    lan.command(1, Command::SetWallClock { nanos: lan.now.as_nanos() });
+
+    lan.deaf = vec![1, 2];
+    for (id, value) in [(1, "earlier"), (2, "later")] {
+        lan.kv(id, [Write::put("k", value)]);
+        lan.run(100);
+    }
+    lan.deaf.clear();
+    lan.run(10_000);
+    assert!(lan.all_have("k", Some("later")));
+}
+
+// Rule D9.
+#[test]
+fn timestamps_keep_increasing_after_a_write_during_a_jump() {
+    for jump in [YEAR_NANOS, u64::MAX] {
+        let mut lan = lan(2);
+        lan.command(1, Command::SetWallClock { nanos: jump });
+        let (ahead, _) = lan.kv(1, [Write::put("k", "ahead")]);
+        assert!(ahead.epoch >= YEAR_NANOS);
+
+        lan.command(1, Command::SetWallClock { nanos: lan.now.as_nanos() });
+        for (id, value) in [(1, "corrected"), (2, "other")] {
+            lan.kv(id, [Write::put("k", value)]);
+            lan.run(1_000);
+            assert!(lan.all_have("k", Some(value)));
+        }
+    }
+}

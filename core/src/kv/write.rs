@@ -50,6 +50,12 @@ impl TimestampSource {
 }
 
 impl Kv {
+    /// Corrects the clock for later writes. Their timestamps keep increasing (rule D9).
+    pub(crate) fn set_wall_clock(&mut self, nanos: u64, now: Time) -> Answer {
+        self.stamps = TimestampSource { last: self.stamps.last, ..TimestampSource::new(nanos, now) };
+        Answer::Done
+    }
+
     /// Writes several keys: all of them, or none.
     pub(crate) fn write(
         &mut self,

@@ -64,6 +64,11 @@ impl Members {
         Some(Duration::from_nanos(entry.age(now)))
     }
 
+    /// Returns the boot of a member that is Alive or Suspect, even if flap damping shows it as Down.
+    pub(crate) fn live_boot(&self, id: NodeId) -> Option<u64> {
+        self.table.get(id).filter(|entry| entry.is_live()).and_then(view).map(|member| member.boot)
+    }
+
     /// The time at which the probation of a member ends, unless it is suspected before.
     pub(crate) fn probation(&self, id: NodeId) -> Option<Time> {
         self.deadlines.at(Timer::Probation(id))

@@ -114,6 +114,7 @@ fn commands(sizes: Sizes, open_query: MessageId) -> Vec<Command> {
         Command::OpenShards(shards.rebalance_after(time).release_within(time)),
         Command::ReleaseShard { set: name(), shard: short, token: number },
         Command::CloseShards(name()),
+        Command::SetWallClock { nanos: number },
         Command::LeavePermanently { within: time },
         Command::CancelQuery(MessageId { origin: id, epoch: number, seq: number }),
     ]
@@ -158,6 +159,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::Unlock(_)
         | Command::Discovery(_)
         | Command::NewCluster
+        | Command::SetWallClock { .. }
         | Command::ReleaseShard { .. }
         | Command::CloseShards(_) => false,
     }

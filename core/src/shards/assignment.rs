@@ -2,20 +2,56 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
-/// Returns the target owner of each shard, as an index into `weights`. If all weights are 0, there is none.
+use serde::{Deserialize, Serialize};
+
+use crate::base::id::{NodeId, hash64};
+use crate::placement::mix;
+
+/// The rules that all live participants of a set implement (rule H9). Their results must never change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Rules {
+    /// Those of version 0.1.2: remainders stay with their owners, and no member backs off.
+    Legacy,
+    Current,
+}
+
+/// A live participant.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Candidate {
+    pub(super) id: NodeId,
+    pub(super) weight: u16,
+    pub(super) is_backing_off: bool,
+}
+
+/// Returns the target owner of each shard, as an index into `members`. If all weights are 0, there is none.
 ///
-/// Every participant gets its exact share, rounded up or down, and as few shards as possible move. Carrying out any
-/// part of the moves does not change the result, so members that see different progress agree (rule H7).
-pub(super) fn targets(weights: &[u16], owners: &[Option<usize>]) -> Vec<Option<usize>> {
+/// Every participant gets its quota, with as few moves as possible. Carrying out any part of the moves does
+/// not change the result, so members that see different progress agree (rule H7).
+pub(super) fn targets(
+    rules: Rules,
+    set: &str,
+    members: &[Candidate],
+    owners: &[Option<usize>],
+) -> Vec<Option<usize>> {
+    let mut owned = vec![0; members.len()];
+    for owner in owners.iter().flatten() {
+        owned[*owner] += 1;
+    }
+    let mut room = match rules {
+        Rules::Legacy => legacy_quotas(members, &owned, owners.len()),
+        Rules::Current => quotas(set, members, &owned, owners.len()),
+    };
+
     let mut targets = vec![None; owners.len()];
-    let mut room = quotas(weights, owners);
     for (target, owner) in targets.iter_mut().zip(owners) {
         if let Some(owner) = owner.filter(|owner| room[*owner] > 0) {
             room[owner] -= 1;
             *target = Some(owner);
         }
     }
+
     let takers = room.iter().enumerate().flat_map(|(member, room)| core::iter::repeat_n(member, *room));
     targets
         .iter_mut()
@@ -25,18 +61,54 @@ pub(super) fn targets(weights: &[u16], owners: &[Option<usize>]) -> Vec<Option<u
     targets
 }
 
-/// The number of shards for each participant. Shares are rounded up first for those that already own more.
-fn quotas(weights: &[u16], owners: &[Option<usize>]) -> Vec<usize> {
-    let total = weights.iter().copied().map(usize::from).sum::<usize>().max(1);
-    let exact = |member: usize| owners.len() * usize::from(weights[member]);
-    let mut quotas: Vec<usize> = (0..weights.len()).map(|member| exact(member) / total).collect();
-    let mut owned = vec![0; weights.len()];
-    owners.iter().flatten().for_each(|owner| owned[*owner] += 1);
-    let inexact = (0..weights.len()).filter(|member| exact(*member) % total != 0);
-    let (above, others): (Vec<usize>, Vec<usize>) =
-        inexact.partition(|member| owned[*member] > quotas[*member]);
-    let remaining = owners.len() - quotas.iter().sum::<usize>();
-    above.into_iter().chain(others).take(remaining).for_each(|member| quotas[member] += 1);
+/// Returns the number of shards for each member. A member that backs off keeps what it owns, up to its share,
+/// and the others divide the rest (rule H8).
+fn quotas(set: &str, members: &[Candidate], owned: &[usize], count: usize) -> Vec<usize> {
+    let shares = apportion(set, members, count);
+    let mut healthy = members.to_vec();
+    let mut kept = vec![0; members.len()];
+    for member in (0..members.len()).filter(|member| members[*member].is_backing_off) {
+        healthy[member].weight = 0;
+        kept[member] = owned[member].min(shares[member]);
+    }
+    if healthy.iter().all(|member| member.weight == 0) {
+        return shares;
+    }
+
+    let rest = apportion(set, &healthy, count - kept.iter().sum::<usize>());
+    kept.iter().zip(rest).map(|(kept, rest)| kept + rest).collect()
+}
+
+/// Divides shards by the largest remainder method. Ties are broken differently in each set, so that small
+/// sets spread over the members.
+fn apportion(set: &str, members: &[Candidate], count: usize) -> Vec<usize> {
+    let set = hash64(set.as_bytes());
+    round_shares(members, count, |member, _, remainder| {
+        Reverse((remainder, mix(set ^ mix(members[member].id.0))))
+    })
+}
+
+/// Rounds shares up first for the members that already own more, and then in the order of ids.
+fn legacy_quotas(members: &[Candidate], owned: &[usize], count: usize) -> Vec<usize> {
+    round_shares(members, count, |member, floor, _| owned[member] <= floor)
+}
+
+/// Rounds each exact share down, or up in the order of `rank(member, floor, remainder)` while shards remain.
+fn round_shares<R: Ord>(
+    members: &[Candidate],
+    count: usize,
+    rank: impl Fn(usize, usize, usize) -> R,
+) -> Vec<usize> {
+    let total = members.iter().map(|member| usize::from(member.weight)).sum::<usize>().max(1);
+    let exact = |member: usize| count * usize::from(members[member].weight);
+    let mut quotas: Vec<usize> = (0..members.len()).map(|member| exact(member) / total).collect();
+
+    let mut inexact: Vec<usize> = (0..members.len()).filter(|member| exact(*member) % total != 0).collect();
+    inexact.sort_unstable_by_key(|member| (rank(*member, quotas[*member], exact(*member) % total), *member));
+    inexact.truncate(count - quotas.iter().sum::<usize>());
+    for member in inexact {
+        quotas[member] += 1;
+    }
     quotas
 }
 
@@ -45,28 +117,72 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::Placement;
+
+    fn members(weights: &[u16]) -> Vec<Candidate> {
+        let member = |(id, &weight)| Candidate { id: NodeId(id), weight, is_backing_off: false };
+        (1..).zip(weights).map(member).collect()
+    }
+
+    // Rule H7.
+    #[test]
+    fn the_largest_remainder_wins_even_against_the_owner() {
+        assert_eq!(targets(Rules::Current, "s", &members(&[1, 1_000]), &[Some(0)]), [Some(1)]);
+        assert_eq!(apportion("s", &members(&[1, 1_000, 1_000]), 8), [0, 4, 4]);
+    }
+
+    // Rule H7.
+    #[test]
+    fn ties_are_broken_like_the_placement_of_the_name() {
+        let members = members(&[1; 6]);
+        let placement = Placement::new(members.iter().map(|member| (member.id, "", 1)));
+        for set in (0..12).map(|number| format!("job-{number}")) {
+            let target = targets(Rules::Current, &set, &members, &[Some(0)])[0].expect("it has a target");
+            assert_eq!(placement.owners(&set, 1), [members[target].id]);
+        }
+    }
+
+    // Rule H9.
+    #[test]
+    fn the_legacy_rules_prefer_the_owner_and_then_the_lowest_id() {
+        let members = members(&[1, 5, 5, 1]);
+        assert_eq!(targets(Rules::Legacy, "s", &members, &[Some(3), None]), [Some(3), Some(0)]);
+    }
 
     proptest! {
         // Rule H7.
         #[test]
         fn shares_are_exact_and_any_part_of_the_moves_keeps_the_targets(
+            rules in prop::sample::select(&[Rules::Legacy, Rules::Current][..]),
             weights in prop::collection::vec(0..4_u16, 1..8),
+            backing_off in prop_oneof![Just(0), any::<u8>()],
             shards in prop::collection::vec((0..9_usize, any::<bool>()), 1..60),
         ) {
+            let mut members = members(&weights);
+            for (bit, member) in members.iter_mut().enumerate() {
+                member.is_backing_off = backing_off >> bit & 1 == 1;
+            }
             let owners: Vec<_> = shards.iter().map(|(owner, _)| Some(*owner).filter(|it| *it < weights.len())).collect();
-            let wanted = targets(&weights, &owners);
+            let wanted = targets(rules, "s", &members, &owners);
+
             let total = weights.iter().copied().map(usize::from).sum::<usize>();
+            let has_healthy = members.iter().any(|member| member.weight > 0 && !member.is_backing_off);
             prop_assert_eq!(wanted.iter().flatten().count(), if total == 0 { 0 } else { owners.len() });
             for (member, weight) in weights.iter().enumerate() {
                 let count = |list: &[Option<usize>]| list.iter().filter(|it| **it == Some(member)).count();
                 let (share, exact) = (count(&wanted), owners.len() * usize::from(*weight));
-                prop_assert!((exact / total.max(1)..=exact.div_ceil(total.max(1))).contains(&share));
+                if rules == Rules::Legacy || backing_off == 0 || !has_healthy {
+                    prop_assert!((exact / total.max(1)..=exact.div_ceil(total.max(1))).contains(&share));
+                } else if members[member].is_backing_off {
+                    prop_assert!(share <= count(&owners), "it gains nothing");
+                }
                 let kept = owners.iter().zip(&wanted).filter(|(a, b)| a == b && **a == Some(member)).count();
                 prop_assert_eq!(kept, share.min(count(&owners)), "no more shards move than must");
             }
+
             let moved = |(at, (_, has_moved)): (usize, &(usize, bool))| if *has_moved { wanted[at] } else { owners[at] };
             let later: Vec<_> = shards.iter().enumerate().map(moved).collect();
-            prop_assert_eq!(targets(&weights, &later), wanted);
+            prop_assert_eq!(targets(rules, "s", &members, &later), wanted);
         }
     }
 }

@@ -42,6 +42,14 @@ impl<'a> View<'a> {
         self.set.state.unwrap_or(ShardsState::Starting)
     }
 
+    /// Returns whether this member can leave without causing a gap: it is [`Drained`](ShardsState::Drained),
+    /// or it only routes requests and reports [`OtherCount`](ShardsState::OtherCount).
+    #[must_use]
+    pub fn is_drained(self) -> bool {
+        self.set.is_router && matches!(self.state(), ShardsState::OtherCount { .. })
+            || self.state() == ShardsState::Drained
+    }
+
     /// Returns the shard of a key. The result depends only on the key and the number of shards, in every release.
     #[must_use]
     pub fn shard_of(self, key: impl AsRef<[u8]>) -> u16 {

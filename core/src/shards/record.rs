@@ -1,8 +1,11 @@
 //! The record that each participant of a shard set publishes in its member map, and the names of keys and locks.
 //!
 //! ```text
-//! format u8  boot u64  count u16  weight u16  (shard u16)…      (big-endian; the top bit marks a wait)
+//! format u8  boot u64  count u16  weight u16  (shard u16)…  (0x7f  extension u8)…      (big-endian)
 //! ```
+//!
+//! The top bit of a shard marks a wait. Each byte of the [`Extension`] looks like a shard beyond the count,
+//! which version 0.1.2 ignores (rule H9).
 
 use alloc::format;
 use alloc::string::String;
@@ -10,6 +13,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::extension::Extension;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::SHARDS_MAX;
 use crate::membership::Membership;
@@ -18,6 +22,8 @@ use crate::store::Maps;
 /// A record with another format is ignored.
 const FORMAT: u8 = 1;
 const WAITS: u16 = 0x8000;
+const HEADER_BYTES: usize = 13;
+const EXTENSION_MARK: u8 = 0x7f;
 pub(super) const KEY_PREFIX: &str = "bruit.shards/";
 const LOCK_PREFIX: &str = "bruit.";
 
@@ -67,7 +73,7 @@ impl Participant {
         crate::placement::shard_of(key.as_ref(), self.count)
     }
 
-    pub(super) fn encode(&self, boot: u64) -> Vec<u8> {
+    fn encode(&self, boot: u64) -> Vec<u8> {
         let mut entries: Vec<(u16, u16)> = self.owned.iter().map(|shard| (*shard, 0)).collect();
         entries.extend(self.awaited.iter().map(|shard| (*shard, WAITS)));
         entries.sort_unstable();
@@ -91,14 +97,50 @@ impl Participant {
     }
 }
 
+/// The complete record of one process.
+#[derive(Clone, Debug)]
+pub(super) struct Record {
+    pub(super) participant: Participant,
+    pub(super) boot: u64,
+    /// Whether the member is Alive or Suspect, even if flap damping shows it as Down.
+    pub(super) is_live: bool,
+    pub(super) extension: Option<Extension>,
+}
+
+impl Record {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut bytes = self.participant.encode(self.boot);
+        bytes.extend(
+            self.extension.iter().flat_map(Extension::encode).flat_map(|byte| [EXTENSION_MARK, byte]),
+        );
+        bytes
+    }
+}
+
+fn decode_extension(record: &[u8]) -> Option<Extension> {
+    let entries = record.get(HEADER_BYTES..)?.chunks_exact(2);
+    Extension::decode(entries.filter(|pair| pair[0] == EXTENSION_MARK).map(|pair| pair[1]))
+}
+
 /// The records of the current processes of all members that have not left, ordered by id.
-pub(crate) fn participants(set: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Participant> {
+pub(super) fn records(set: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Record> {
     let key = key(set);
     let members = membership.members.members().filter(|member| member.state != MemberState::Left);
     let records = members.filter_map(|member| {
-        Participant::decode(member.id, member.state, member.boot, &maps.get(member.id, &key)?.bytes)
+        let bytes = maps.get(member.id, &key)?.bytes;
+        Some(Record {
+            participant: Participant::decode(member.id, member.state, member.boot, &bytes)?,
+            boot: member.boot,
+            is_live: member.state.is_live() || membership.members.live_boot(member.id).is_some(),
+            extension: decode_extension(&bytes),
+        })
     });
     records.collect()
+}
+
+/// The public part of the [`records`].
+pub(crate) fn participants(set: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Participant> {
+    records(set, maps, membership).into_iter().map(|record| record.participant).collect()
 }
 
 /// The names of the sets that have a participant, in ascending order.
@@ -120,6 +162,24 @@ mod tests {
         assert_eq!(Participant::decode(id, state, 8, &bytes), None);
         let beyond_the_count = [&bytes[..], &[0, 64]].concat();
         assert_eq!(Participant::decode(id, state, 7, &beyond_the_count), Some(record));
+    }
+
+    // Rule H9.
+    #[test]
+    fn the_extension_does_not_change_the_released_part_of_a_record() {
+        let (id, state) = (NodeId(1), MemberState::Alive);
+        for count in [1, 4_096] {
+            let participant =
+                Participant { id, state, count, weight: 0x7f00, owned: vec![0], awaited: vec![] };
+            assert_eq!(decode_extension(&participant.encode(7)), None);
+
+            let record =
+                Record { participant, boot: 7, is_live: true, extension: Some(Extension::default()) };
+            let bytes = record.encode();
+            assert_eq!(bytes[HEADER_BYTES..], [0, 0, 0x7f, 0, 0x7f, 0, 0x7f, 0]);
+            assert_eq!(decode_extension(&bytes), record.extension);
+            assert_eq!(Participant::decode(id, state, 7, &bytes), Some(record.participant));
+        }
     }
 
     #[test]

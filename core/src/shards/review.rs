@@ -2,11 +2,14 @@
 //! this member's record.
 
 use alloc::collections::BTreeMap;
-use alloc::vec;
 use alloc::vec::Vec;
 
+use super::assignment::Rules;
+use super::census::Census;
+use super::extension::Extension;
+use super::record::Record;
 use super::set::{OpenSet, Shard};
-use super::{Participant, Services, ShardChange, ShardsState, assignment, record};
+use super::{Participant, Services, ShardChange, ShardsState, record};
 use crate::api::command::{Unchanged, Write};
 use crate::base::id::{MemberState, NodeId};
 use crate::base::time::nanos;
@@ -14,31 +17,11 @@ use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::placement::mix;
 
-/// What the records of the live participants amount to. Members are indexes into `ids`.
-#[derive(Debug)]
-struct Census {
-    ids: Vec<NodeId>,
-    weights: Vec<u16>,
-    me: usize,
-    owners: Vec<Option<usize>>,
-    targets: Vec<Option<usize>>,
-    /// The shards for which another participant is queued.
-    awaited: Vec<bool>,
-    /// The number of shards that is in use and a member that uses it, if this member's number differs.
-    other_count: Option<(u16, NodeId)>,
-}
-
-impl Census {
-    fn takers(&self) -> impl Iterator<Item = usize> {
-        (0..self.ids.len()).filter(|member| self.weights[*member] > 0)
-    }
-
-    /// Whether other members have published their ownership of all shards that can have an owner.
-    fn is_passed_on(&self) -> bool {
-        let is_elsewhere = |owner: &Option<usize>| owner.is_some_and(|owner| owner != self.me);
-        self.owners.iter().zip(&self.targets).all(|(owner, target)| target.is_none() || is_elsewhere(owner))
-    }
-}
+/// A process can inherit a crash for this many leases after it first knew a leader. Under a new name, it may
+/// start before its predecessor is marked down.
+const NEWCOMER_LEASES: u32 = 4;
+/// A shard that has had no owner for this many leases is not just waiting for a failover.
+const FAILOVER_LEASES: u64 = 6;
 
 impl OpenSet {
     pub(super) fn review(&mut self, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
@@ -60,17 +43,22 @@ impl OpenSet {
         let is_published = self.publish(is_closed, with, cx);
         let state = match census.other_count {
             _ if is_closed => ShardsState::Closed,
+            Some((count, member)) if self.is_router => ShardsState::OtherCount { count, member },
             _ if self.options.weight == 0 && !is_drained => ShardsState::Draining,
             _ if self.options.weight == 0 => ShardsState::Drained,
             Some((count, member)) => ShardsState::OtherCount { count, member },
             None if !is_published => ShardsState::OverQuota,
             None if !with.has_leader => ShardsState::NoLeader,
+            None if census.is_backing_off() && waits_for.is_none() => {
+                ShardsState::BackingOff { failures: self.backoff.failures }
+            }
             // A new leader may still be waiting for earlier locks to expire.
             None if census.owners.iter().all(Option::is_none) => waits_for.unwrap_or(ShardsState::Starting),
             None => waits_for.unwrap_or(ShardsState::Active),
         };
         self.report(state, cx);
         let is_converged = matches!(state, ShardsState::Active | ShardsState::Drained)
+            && !self.backoff.is_active(cx.now)
             && census.targets == census.owners
             && self.shards.values().all(|shard| matches!(shard, Shard::Owned { .. }));
         if !is_converged {
@@ -82,7 +70,22 @@ impl OpenSet {
         self.draining_since.is_some_and(|since| cx.now.since(since) >= cx.config.election.lease)
     }
 
-    fn own_record(&self, id: NodeId) -> Participant {
+    fn own_record(&self, with: &Services<'_>, cx: &Ctx<'_>) -> Record {
+        let extension = Extension {
+            is_backing_off: self.backoff.is_active(cx.now),
+            failures: self.backoff.failures,
+            inherited: self.backoff.inherited,
+            crashes: self.crash_log.crashes().collect(),
+        };
+        Record {
+            participant: self.own_participant(with.membership.members.id()),
+            boot: with.membership.peers().boot(),
+            is_live: true,
+            extension: Some(extension),
+        }
+    }
+
+    fn own_participant(&self, id: NodeId) -> Participant {
         let (count, weight) = (self.options.count, self.options.weight);
         let mut own = Participant {
             id,
@@ -107,8 +110,8 @@ impl OpenSet {
     /// Writes the record, or deletes it. Returns false if the member map has no room for it.
     fn publish(&self, is_closed: bool, with: &mut Services<'_>, cx: &Ctx<'_>) -> bool {
         let (key, peers) = (record::key(&self.options.name), with.membership.peers());
-        let own = self.own_record(with.membership.members.id());
-        let write = if is_closed { Write::delete(key) } else { Write::put(key, own.encode(peers.boot())) };
+        let own = self.own_record(with, cx);
+        let write = if is_closed { Write::delete(key) } else { Write::put(key, own.encode()) };
         !matches!(with.store.write(&[write], Unchanged::Skip, peers, cx), Err(Rejected::OverQuota { .. }))
     }
 
@@ -116,37 +119,48 @@ impl OpenSet {
     fn take_census(&mut self, with: &Services<'_>, cx: &Ctx<'_>) -> Census {
         let (me, count) = (with.membership.members.id(), self.options.count);
         let maps = with.store.maps(with.membership, with.quorum, cx.now);
-        let mut records = record::participants(&self.options.name, maps, with.membership);
-        records.retain(|record| record.id != me);
-        records.insert(records.partition_point(|record| record.id < me), self.own_record(me));
-        let other_count = count_in_use(&records, with, cx).filter(|(used, _)| *used != count);
-        records.retain(|record| record.count == count);
-        let (live, down): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.state.is_live());
+        let mut records = record::records(&self.options.name, maps, with.membership);
+        records.retain(|record| record.participant.id != me);
 
-        let me = live.partition_point(|record| record.id < me);
-        let (mut owners, mut awaited) = (vec![None; count.into()], vec![false; count.into()]);
-        // This member's own locks are certain, so they overrule the records of others.
-        for member in (0..live.len()).filter(|member| *member != me).chain([me]) {
-            live[member].owned.iter().for_each(|shard| owners[usize::from(*shard)] = Some(member));
-            live[member].awaited.iter().for_each(|shard| awaited[usize::from(*shard)] |= member != me);
+        // All participants must compute the same assignment (rule H9).
+        let has_legacy = records.iter().any(|record| record.is_live && record.extension.is_none());
+        self.rules = if has_legacy { Rules::Legacy } else { Rules::Current };
+        self.follow_crashes(&records, with, cx);
+
+        records
+            .insert(records.partition_point(|record| record.participant.id < me), self.own_record(with, cx));
+        let other_count = count_in_use(&records, with, cx).filter(|(used, _)| *used != count);
+        records.retain(|record| record.participant.count == count);
+
+        // Flap damping differs from member to member, so the current rules ignore it (rule H7).
+        let (live, down): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| match self.rules {
+            Rules::Legacy => record.participant.state.is_live(),
+            Rules::Current => record.is_live,
+        });
+        let census = Census { other_count, ..Census::new(&self.options, self.rules, &live, me) };
+        self.routes = census.routes(&down);
+        census
+    }
+
+    /// Notes the crashes of others, and backs off if this process replaces a crashed one (rule H8).
+    fn follow_crashes(&mut self, others: &[Record], with: &Services<'_>, cx: &Ctx<'_>) {
+        let lease = cx.config.election.lease;
+        self.crash_log.observe(others, with.membership, lease, cx.now);
+        if let Some(expiry) = self.crash_log.next_expiry() {
+            self.review_by(expiry, cx.now);
         }
-        // A member that is marked down may still hold its locks, so it is the last resort for routing.
-        self.routes.fill(NodeId::NOBODY);
-        down.iter()
-            .for_each(|record| record.owned.iter().for_each(|it| self.routes[usize::from(*it)] = record.id));
-        for (route, owner) in self.routes.iter_mut().zip(&owners) {
-            *route = owner.map_or(*route, |owner| live[owner].id);
+
+        let is_new = self.leader_since.is_none_or(|since| cx.now.since(since) < lease * NEWCOMER_LEASES);
+        if !is_new || self.options.weight == 0 || !self.backoff.may_inherit() {
+            return;
         }
-        let (ids, weights): (_, Vec<u16>) = live.iter().map(|record| (record.id, record.weight)).unzip();
-        Census {
-            targets: assignment::targets(&weights, &owners),
-            ids,
-            weights,
-            me,
-            owners,
-            awaited,
-            other_count,
-        }
+        let Some(crash) = self.crash_log.take_predecessor(others, with.membership) else { return };
+
+        // The backoff must not run out while the locks of the crashed process still block its shards.
+        let served: usize = others.iter().filter(|it| it.is_live).map(|it| it.participant.owned.len()).sum();
+        let is_recovered = served >= usize::from(self.options.count);
+        let recovered_at = if is_recovered { cx.now } else { cx.now + self.ttl(cx.config) * 4 / 3 };
+        self.backoff.inherit(crash, recovered_at, lease);
     }
 
     /// Starts once this member has had the time to read the member maps, and the set has enough participants.
@@ -191,10 +205,11 @@ impl OpenSet {
                     stopped.push(number);
                     continue;
                 }
-                Shard::Waiting { .. }
-                | Shard::Owned { .. }
-                | Shard::Releasing { .. }
-                | Shard::Stopping { .. } => continue,
+                Shard::Stopping { until, .. } => {
+                    self.review_by(until, cx.now);
+                    continue;
+                }
+                Shard::Waiting { .. } | Shard::Owned { .. } | Shard::Releasing { .. } => continue,
             };
             self.shards.insert(number, next);
         }
@@ -208,8 +223,11 @@ impl OpenSet {
     fn wanted(&mut self, census: &Census, cx: &Ctx<'_>) -> BTreeMap<u16, Option<NodeId>> {
         let lease = cx.config.election.lease;
         let may_rebalance = cx.now >= self.unsettled_at + self.options.rebalance_after.unwrap_or(lease * 2);
-        let mut moves = if may_rebalance { 0..self.options.moves_max } else { 0..0 };
+        let mut moves =
+            if may_rebalance && !census.is_backing_off() { 0..self.options.moves_max } else { 0..0 };
         let (takers, me): (Vec<usize>, _) = (census.takers().collect(), Some(census.me));
+        let healthy: Vec<usize> = census.takers().filter(|it| !census.members[*it].is_backing_off).collect();
+
         self.unowned_since.retain(|number, _| census.owners[usize::from(*number)].is_none());
         let mut wanted = BTreeMap::new();
         for (number, (owner, target)) in (0..=u16::MAX).zip(census.owners.iter().zip(&census.targets)) {
@@ -217,13 +235,16 @@ impl OpenSet {
                 None => {
                     let since = *self.unowned_since.entry(number).or_insert(cx.now);
                     let turn = nanos(cx.now.since(since)) / nanos(lease);
-                    *target == me || standby(&takers, *target, number, turn) == me
+                    // A member that backs off is the last resort, in case no other can reach the leader.
+                    let standbys =
+                        if healthy.is_empty() || turn > FAILOVER_LEASES { &takers } else { &healthy };
+                    *target == me || standby(standbys, *target, number, turn) == me
                 }
                 Some(owner) if owner == census.me || *target != me => false,
-                Some(owner) => census.weights[owner] == 0 || moves.next().is_some(),
+                Some(owner) => census.members[owner].weight == 0 || moves.next().is_some(),
             };
-            if is_wanted {
-                wanted.insert(number, owner.map(|owner| census.ids[owner]));
+            if is_wanted && self.backoff.may_request(number, cx.now) {
+                wanted.insert(number, owner.map(|owner| census.members[owner].id));
             }
         }
         wanted
@@ -262,13 +283,16 @@ fn standby(takers: &[usize], target: Option<usize>, number: u16, turn: u64) -> O
 
 /// The number of shards that is in use, and a member that uses it (rule H6): the owner of the lowest shard, or
 /// without owners the lowest id that has a weight. A member that is down counts while its locks may last.
-fn count_in_use(records: &[Participant], with: &Services<'_>, cx: &Ctx<'_>) -> Option<(u16, NodeId)> {
+fn count_in_use(records: &[Record], with: &Services<'_>, cx: &Ctx<'_>) -> Option<(u16, NodeId)> {
     let may_hold = |id| {
         with.membership.members.gone_for(id, cx.now).is_none_or(|time| time < cx.config.election.lease * 4)
     };
-    let deciders = records.iter().filter_map(|record| match record.owned.first() {
-        Some(shard) => may_hold(record.id).then_some((*shard, record.id, record.count)),
-        None => (record.state.is_live() && record.weight > 0).then_some((u16::MAX, record.id, record.count)),
-    });
+    let deciders =
+        records.iter().map(|record| &record.participant).filter_map(|record| match record.owned.first() {
+            Some(shard) => may_hold(record.id).then_some((*shard, record.id, record.count)),
+            None => {
+                (record.state.is_live() && record.weight > 0).then_some((u16::MAX, record.id, record.count))
+            }
+        });
     deciders.min().map(|(_, id, count)| (count, id))
 }

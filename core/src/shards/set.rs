@@ -11,6 +11,9 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::assignment::Rules;
+use super::backoff::{self, AfterDrop, Backoff};
+use super::crashes::CrashLog;
 use super::{Services, ShardChange, ShardSet, ShardsState, record};
 use crate::api::action::Notice;
 use crate::base::id::NodeId;
@@ -51,6 +54,12 @@ pub(super) struct OpenSet {
     pub(super) routes: Vec<NodeId>,
     /// Since when each shard without an owner has had none.
     pub(super) unowned_since: BTreeMap<u16, Time>,
+    /// The rules of the latest review.
+    pub(super) rules: Rules,
+    pub(super) backoff: Backoff,
+    pub(super) crash_log: CrashLog,
+    /// Whether the set was opened with weight 0 and not changed since, so that nobody waits for a drain.
+    pub(super) is_router: bool,
     /// The state that was last reported.
     pub(super) state: Option<ShardsState>,
     /// When this member first knew a leader, and whether it has started to request shards.
@@ -72,6 +81,10 @@ impl OpenSet {
             shards: BTreeMap::new(),
             routes: alloc::vec![NodeId::NOBODY; options.count.into()],
             unowned_since: BTreeMap::new(),
+            rules: Rules::Current,
+            backoff: Backoff::default(),
+            crash_log: CrashLog::default(),
+            is_router: options.weight == 0,
             state: None,
             leader_since: None,
             has_started: false,
@@ -89,6 +102,8 @@ impl OpenSet {
 
     /// Changes the settings, and cancels a close.
     pub(super) fn change(&mut self, options: ShardSet, cx: &Ctx<'_>) {
+        self.is_router = false;
+
         // Until the next review, a former `Drained` must not be taken for the result of the new weight.
         if options.weight > 0 {
             self.draining_since = None;
@@ -121,17 +136,28 @@ impl OpenSet {
     /// Handles the end of the application's work on a shard. A token of an earlier ownership is ignored.
     pub(super) fn release(&mut self, number: u16, released: u64, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
         match self.shards.get(&number).copied() {
-            // Nobody has asked for it, so this member will get the shard again. The delay is a backoff.
-            Some(Shard::Owned { token }) if token == released => {
-                let until = cx.now + cx.config.election.lease / 5;
-                self.shards.insert(number, Shard::Stopping { token, until, is_held: true });
-            }
+            // The shard did not have to move, so its work has failed.
+            Some(Shard::Owned { token }) if token == released => match self.after_drop(number, cx) {
+                AfterDrop::RetryAt(until) => {
+                    self.shards.insert(number, Shard::Stopping { token, until, is_held: true });
+                }
+                AfterDrop::GiveUp => self.unlock(&[number], with, cx),
+            },
             Some(Shard::Releasing { token, .. } | Shard::Stopping { token, .. }) if token == released => {
                 self.unlock(&[number], with, cx);
             }
             Some(_) | None => return,
         }
         self.review_soon(cx);
+    }
+
+    fn after_drop(&mut self, number: u16, cx: &Ctx<'_>) -> AfterDrop {
+        let lease = cx.config.election.lease;
+        match self.rules {
+            // The others would assign the shard to this member again.
+            Rules::Legacy => AfterDrop::RetryAt(cx.now + backoff::first_retry(lease)),
+            Rules::Current => self.backoff.on_drop(number, lease, cx.now),
+        }
     }
 
     /// Releases the locks of these shards, or withdraws the requests for them.
@@ -148,6 +174,7 @@ impl OpenSet {
                 Shard::Waiting { owner, is_confirmed: holder.is_some() && holder == owner }
             }
             (Shard::Waiting { .. }, LockState::Held { token }) => {
+                self.backoff.on_gain(number, cx.now);
                 self.notify(number, ShardChange::Gained { token }, cx);
                 Shard::Owned { token }
             }

@@ -1,5 +1,7 @@
 //! Shard sets among a few nodes on a network without loss.
 
+mod failures;
+
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::vec::Vec;
@@ -172,6 +174,38 @@ fn a_member_with_another_count_takes_nothing() {
     assert_eq!(lan.state(5), Some(ShardsState::OtherCount { count: 12, member: NodeId(1) }));
 }
 
+// Rule H6.
+#[test]
+fn a_router_with_another_count_reports_it_and_can_still_drain() {
+    let mut lan = cluster(&set());
+    let router = ShardSet::new(SET, 24).weight(0);
+    lan.command(5, Command::OpenShards(router.clone()));
+    lan.work(100);
+    assert_eq!(lan.state(5), Some(ShardsState::OtherCount { count: 12, member: NodeId(1) }));
+    assert!(lan.nodes[&5].shards(SET).is_some_and(super::View::is_drained));
+
+    lan.command(5, Command::OpenShards(router));
+    lan.work(100);
+    assert_eq!(lan.state(5), Some(ShardsState::Drained));
+}
+
+// Rule H7.
+#[test]
+#[ignore = "long"]
+fn small_sets_spread_over_members_that_start_a_minute_apart() {
+    let mut lan = Lan::new(0);
+    (1..=3).for_each(|id| start(&mut lan, id));
+    for (id, millis) in [(1, 60_000), (2, 60_000), (3, 12_000)] {
+        for number in 0..12 {
+            lan.command(id, Command::OpenShards(ShardSet::new(format!("job-{number}"), 1)));
+        }
+        lan.work(millis);
+    }
+
+    let shares = [1, 2, 3].map(|id| lan.nodes[&id].open_shards().flat_map(super::View::owned).count());
+    assert!(shares.iter().sum::<usize>() == 12 && shares.iter().all(|it| (1..=8).contains(it)), "{shares:?}");
+}
+
 #[test]
 fn a_shard_that_is_released_unasked_returns_with_a_greater_token_after_a_backoff() {
     let mut lan = cluster(&set());
@@ -246,4 +280,24 @@ fn the_names_of_an_open_set_are_reserved() {
     assert_eq!(lan.refused(1, Command::Write(vec![Write::delete(key)])), Rejected::ReservedName(key.into()));
     lan.command(5, Command::Lock(lock.into()));
     assert_eq!(lan.refused(5, Command::OpenShards(set())), Rejected::ReservedName(lock.into()));
+}
+
+// Rule D9.
+#[test]
+fn a_wall_clock_jump_of_a_year_affects_no_lease_ttl_or_epoch() {
+    let mut lan = cluster(&set());
+    lan.command(1, Command::Kv(vec![Write::put("k", "v").ttl(Duration::from_secs(10))]));
+    let state = |lan: &Lan| -> Vec<(_, Vec<_>)> {
+        let tokens = |node: &Node| node.open_shards().flat_map(super::View::owned).collect();
+        lan.nodes.values().map(|node| (node.incarnation(), tokens(node))).collect()
+    };
+    let before = state(&lan);
+
+    for (days, has_key) in [(365, true), (0, false)] {
+        let nanos = (lan.now + Duration::from_secs(days * 24 * 3_600)).as_nanos();
+        (1..=5).for_each(|id| lan.command(id, Command::SetWallClock { nanos }));
+        lan.work(6_000);
+        assert_eq!(state(&lan), before);
+        assert!(lan.nodes.values().all(|node| node.kv().entry("k").is_some() == has_key));
+    }
 }

@@ -1,7 +1,7 @@
 //! The node's monotonic clock and the wall clock.
 //!
-//! The monotonic clock keeps running while the host is suspended. The wall clock is read once at startup to
-//! choose the epoch, a number that increases with each restart of a member.
+//! The monotonic clock keeps running while the host is suspended. The wall clock provides the timestamps of
+//! KV writes, and the epoch, a number that increases with each restart of a member.
 //!
 //! On Linux, `std::time::Instant` stops during suspend, so a laptop that resumes would find all deadlines
 //! still in the future (rule E8). This module uses `CLOCK_BOOTTIME` on Linux, `CLOCK_MONOTONIC_RAW` on Apple
@@ -77,8 +77,8 @@ fn raw_nanos() -> u64 {
     u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Returns the wall-clock time in nanoseconds since 1970, or 0 for earlier times. Use it only to choose an
-/// epoch (a number that increases with each restart), because the wall clock can jump in either direction.
+/// Returns the wall-clock time in nanoseconds since 1970, or 0 for earlier times. Do not measure durations
+/// with it, because the wall clock can jump in either direction.
 #[doc(alias = "wall clock")]
 #[must_use]
 pub fn calendar_nanos() -> u64 {

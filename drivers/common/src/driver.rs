@@ -33,6 +33,7 @@ mod recorder;
 mod settings;
 mod setup;
 mod shards;
+mod wall_clock;
 
 use locks::LockUsers;
 use queries::QueryReaders;
@@ -40,6 +41,7 @@ use recorder::Recorder;
 pub use settings::{Settings, Started};
 use setup::Lookup;
 use shards::ShardUsers;
+use wall_clock::WallClockWatch;
 
 /// The most datagrams for a new port that wait for [`Driver::take_sends_anew`].
 const SENDS_ANEW_MAX: usize = 64;
@@ -77,6 +79,7 @@ pub struct Driver {
     node: Node,
     clock: Clock,
     surroundings: Environment,
+    wall_clock: WallClockWatch,
     recorder: Recorder,
     state: RunState,
     /// Whether the subscriptions outlast a stop, until the owner has waited for the disk and calls `end`.
@@ -127,6 +130,7 @@ impl Driver {
             node,
             clock,
             surroundings,
+            wall_clock: WallClockWatch::default(),
             recorder,
             state: RunState::Running,
             defers_end: false,
@@ -220,6 +224,7 @@ impl Driver {
 
     fn step_running(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
         self.report_lookup(out);
+        self.follow_wall_clock(&event, out);
         if matches!(event, Event::Tick) {
             self.end_stopped_locks(out);
         }

@@ -26,6 +26,7 @@ pub trait Runtime: fmt::Debug + Send + Sync + 'static {
     /// Returns the wall-clock time, from which a member derives its epoch, the number that orders its runs.
     ///
     /// The epoch must increase with each restart, so the wall clock must keep running while a member is down.
+    /// A running member also reads it about once a second, and before each KV write.
     #[doc(alias = "wall clock")]
     fn calendar(&self) -> SystemTime;
 

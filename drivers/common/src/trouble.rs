@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bruit_core::{KeyId, Rejected};
 
@@ -133,7 +134,15 @@ pub enum Trouble {
     /// stays locked until the write returns.
     DiskHung {
         /// How long the driver has waited for one write.
-        waited: std::time::Duration,
+        waited: Duration,
+    },
+    /// The host's wall clock has jumped by at least ten seconds. Later KV writes use the new time, as far as
+    /// increasing timestamps allow. Leases and TTLs are not affected.
+    WallClockStep {
+        /// The size of the step.
+        by: Duration,
+        /// Whether the clock was set to a later time.
+        is_forward: bool,
     },
 }
 
@@ -178,6 +187,15 @@ impl fmt::Display for Trouble {
                 write!(
                     f,
                     "another process, at {by}, was started with this member's name; give it a different name"
+                )
+            }
+            Self::WallClockStep { by, is_forward } => {
+                let direction = if *is_forward { "forward" } else { "back" };
+                write!(
+                    f,
+                    "wall clock stepped {direction} by {}, so concurrent KV writes may be misordered; check \
+                     this host's time synchronisation",
+                    crate::text::span(*by)
                 )
             }
             Self::PeersLine(line) => write!(f, "{line}"),

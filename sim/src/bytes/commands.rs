@@ -79,6 +79,7 @@ fn command(any: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         33 => Command::OpenShards(any.shard_set()),
         34 => release_shard(any, node),
         35 => Command::CloseShards(any.text()),
+        36 => Command::SetWallClock { nanos: any.number(u64::MAX) },
         37 => Command::LeavePermanently { within: any.duration() },
         38 => Command::CancelQuery(query_id(any, node)),
         _ => return None,

@@ -102,7 +102,8 @@ kinds! {
         /// A member keeps running after a snapshot, crashes, and resumes from the snapshot at its old
         /// address.
         Snapshots = "snapshots",
-        /// The wall clock of a member is set, and the member restarts.
+        /// The wall clock of a member is set, and the member restarts. That of a running member jumps
+        /// and is corrected.
         ClockSteps = "clock-steps",
         /// All disk writes fail for a while.
         DiskFailures = "disk-failures",

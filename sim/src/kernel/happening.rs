@@ -169,7 +169,7 @@ pub enum Happening<'a> {
         /// Whether writes now fail.
         fails: bool,
     },
-    /// The wall clock of a process was set. The change takes effect at the next start of the process.
+    /// The wall clock of a process was set.
     ClockSet {
         /// The process.
         node: Index,

@@ -131,7 +131,7 @@ pub enum Op {
         /// The process that was saved.
         node: Index,
     },
-    /// Sets the wall clock of a process. The clock determines the epoch at the next start of the process (see
+    /// Sets the wall clock of a process. The clock determines its KV timestamps and its next epoch (see
     /// [`Epochs`](crate::Epochs)).
     WallClock {
         /// The process.

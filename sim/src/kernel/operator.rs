@@ -24,8 +24,8 @@ impl<P: Process> Sim<P> {
         self.epochs = epochs;
     }
 
-    /// Sets the wall clock of a process. With [`Epochs::Clock`], the change takes effect at the next start of
-    /// the process.
+    /// Sets the wall clock of a process. With [`Epochs::Clock`], the clock determines the epoch at the next
+    /// start, and a running process receives [`Command::SetWallClock`].
     ///
     /// # Errors
     /// Returns the violation if a check fails.
@@ -33,7 +33,13 @@ impl<P: Process> Sim<P> {
         self.cluster.places[index.get()].host.wall = clock;
         self.applied.wall_clock_changes += 1;
         self.mark(15, index);
-        self.observe(&Happening::ClockSet { node: index, clock })
+        self.observe(&Happening::ClockSet { node: index, clock })?;
+
+        if self.epochs == Epochs::Boots {
+            return Ok(());
+        }
+        let nanos = clock.nanos(self.cluster.now, self.cluster.places[index.get()].host.boots);
+        self.command(index, Command::SetWallClock { nanos })
     }
 
     /// Makes all disk writes of a process fail, or succeed again. When the disk recovers, the latest failed

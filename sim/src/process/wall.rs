@@ -1,4 +1,4 @@
-//! The wall clock of a process. It decides the epoch of each boot and nothing else, because a node has no wall clock.
+//! The wall clock of a process. It decides the epoch of each boot, and the timestamps of KV writes.
 
 use core::time::Duration;
 

@@ -26,8 +26,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CH4"],
         patches: &[(
             REVIEW,
-            "census.weights[owner] == 0 || moves.next().is_some()",
-            "census.weights[owner] == 0",
+            "census.members[owner].weight == 0 || moves.next().is_some()",
+            "census.members[owner].weight == 0",
         )],
         by: By::MixedSweep,
     },
@@ -35,9 +35,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "the-assignment-ignores-the-present-owners",
         checks: &["CH5"],
         patches: &[(
-            REVIEW,
-            "assignment::targets(&weights, &owners)",
-            "assignment::targets(&weights, &vec![None; owners.len()])",
+            "core/src/shards/census.rs",
+            "assignment::targets(rules, &set.name, &members, &owners)",
+            "assignment::targets(rules, &set.name, &members, &vec![None; owners.len()])",
         )],
         by: By::Scenario("shards::a_join_and_a_drain_move_the_minimum_with_short_gaps"),
     },

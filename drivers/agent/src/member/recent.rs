@@ -33,6 +33,7 @@ fn trouble(notice: &DriverNotice) -> Option<&'static str> {
             Trouble::KeyFile { .. } | Trouble::KeyKept { .. } => "key-file",
             Trouble::OtherFamily { .. } | Trouble::AddressGone { .. } => "address",
             Trouble::IdWanted { .. } => "name",
+            Trouble::WallClockStep { .. } => "clock-step",
             Trouble::Seed { .. } => "randomness",
             Trouble::VotersRefused(_) => "voters",
             Trouble::Unresolved { .. }

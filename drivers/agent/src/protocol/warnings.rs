@@ -132,7 +132,10 @@ pub(crate) fn clock_ahead(node: &Node, id: NodeId) -> Option<String> {
     let Member { incarnation, .. } = node.member(id)?;
     let ahead = Duration::from_nanos(incarnation.epoch).checked_sub(now).filter(|ahead| *ahead > AHEAD)?;
     let (name, ahead) = (node_label(node, id), span(millis(ahead)));
-    Some(format!("clock skew: the wall clock of {name} is {ahead} ahead of this host's; check both clocks"))
+    Some(format!(
+        "clock skew: the wall clock of {name} is {ahead} ahead of this host's; check both clocks, unless \
+         that clock has already been corrected"
+    ))
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // On several hosts, also set `election.durable` and a state directory, so that tokens do not depend on clocks.
     let (bruit, notices) = Bruit::builder(name, Config::local("shards")).voters(NAMES).start(ADDRS[index])?;
     print_changes(&bruit);
-    let shards = bruit.shards(ShardSet::new("jobs", 12).min_members(2))?;
+    let shards = bruit.shards(ShardSet::new("jobs", 12))?;
     bruit.join(ADDRS)?;
     println!("process {}; the first shards are assigned 10 s after two members have started", process::id());
     service::run((bruit, notices), &shards, &storage, &stop, |shard, token, count| {

@@ -129,6 +129,7 @@ impl Settings {
         }
         let clock = surroundings.start_clock();
         let now = clock.now();
+        let wall_clock = super::WallClockWatch::new(boot.epoch, calendar, now);
         let node = Node::new_extended(boot.clone(), self.config, extended, now)?;
         if let Some(state) = &mut state {
             let epoch = write_epoch(state, node.incarnation().epoch, may_start)?;
@@ -140,6 +141,7 @@ impl Settings {
         };
         let refused = refused.map(|error| Trouble::write_failure(&error));
         let mut driver = Driver::new(node, clock, surroundings, recorder, self.notices_max);
+        driver.wall_clock = wall_clock;
         let notices = driver.notices();
         let troubles = damaged.into_iter().chain([left, refused, unrecorded].into_iter().flatten());
         troubles.for_each(|trouble| driver.report_trouble(trouble));

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use bruit_core::shards::{self, ShardChange, ShardSet, ShardsState};
+use bruit_core::shards::{self, ShardChange, ShardSet};
 use bruit_core::{Command, Event, Outbox, Phase, Rejected};
 
 use super::Driver;
@@ -105,7 +105,7 @@ impl Driver {
     /// Returns whether this member can leave without causing a gap in any shard set.
     #[must_use]
     pub fn are_shards_drained(&self) -> bool {
-        self.node.open_shards().all(|set| set.state() == ShardsState::Drained)
+        self.node.open_shards().all(shards::View::is_drained)
     }
 
     pub(crate) fn give_shards(&mut self, command: Command, out: &mut Outbox) -> Result<(), Rejected> {

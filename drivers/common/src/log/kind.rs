@@ -113,9 +113,14 @@ fn of_node(notice: &Notice<'_>) -> Row {
         Notice::LockList { .. } => ("locks", Election, DEBUG),
         Notice::Shard { change: ShardChange::Lost { .. }, .. } => ("shard", Election, WARN),
         Notice::Shard { .. } => ("shard", Election, DEBUG),
-        Notice::Shards { state: ShardsState::OtherCount { .. } | ShardsState::OverQuota, .. } => {
-            ("shards", Election, WARN)
-        }
+        Notice::Shards {
+            state:
+                ShardsState::OtherCount { .. }
+                | ShardsState::OverQuota
+                | ShardsState::TooFewMembers { .. }
+                | ShardsState::BackingOff { .. },
+            ..
+        } => ("shards", Election, WARN),
         Notice::Shards { .. } => ("shards", Election, INFO),
         Notice::NoSharedKey { .. } => ("no-shared-key", Encryption, WARN),
         Notice::UnknownKey { .. } => ("unknown-key", Encryption, WARN),

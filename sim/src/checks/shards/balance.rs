@@ -1,10 +1,11 @@
 //! CH4 and CH5: in a steady cluster all shards are owned in exact shares, and a change moves the minimum (rules H3 to
-//! H7).
+//! H8).
 
+use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use bruit_core::shards::{ShardChange, ShardsState, View};
-use bruit_core::{Command, Notice, Time};
+use bruit_core::shards::{ShardChange, ShardSet, ShardsState, View};
+use bruit_core::{Command, NodeId, Notice, Placement, Time};
 
 use crate::base::Index;
 use crate::checks::election::{are_judged, token};
@@ -14,6 +15,8 @@ use crate::kernel::{Check, Happening, Violation};
 /// The leases after a change until a set is balanced: eight until locks are granted, two until a member takes
 /// shards from healthy owners, and two for the moves.
 const SETTLE: u32 = 12;
+/// The leases after the end of a backoff until the shares are exact: the last four of [`SETTLE`].
+const REBALANCE: u32 = 4;
 
 /// The participants of a set, if the cluster has been steady since `since` and can serve the set. With tiny limits
 /// the leader has no room for all shards.
@@ -30,32 +33,76 @@ fn participants<'a>(set: &str, since: Time, scene: &'a CheckContext<'_>) -> Opti
     (has_weight && !members.iter().any(is_tiny) && !views.iter().any(is_blocked)).then_some(views)
 }
 
-/// Returns the first process that shows the set not to be balanced, and what is wrong.
-fn imbalance(views: &[(Index, View<'_>)], scene: &CheckContext<'_>) -> Option<(Index, String)> {
-    let total: usize = views.iter().map(|(_, view)| usize::from(view.options().weight)).sum();
+/// A participant's weight, and the number of shards that it owns.
+#[derive(Clone, Copy, Debug)]
+struct Share {
+    id: NodeId,
+    weight: usize,
+    owned: usize,
+}
+
+fn shares(views: &[(Index, View<'_>)], scene: &CheckContext<'_>) -> Vec<Share> {
+    let share = |(index, view): &(Index, View<'_>)| Share {
+        id: scene.world.id(*index),
+        weight: view.options().weight.into(),
+        owned: view.owned().count(),
+    };
+    views.iter().map(share).collect()
+}
+
+/// Returns each member's quota by rule H7. The placement of the set's name gives the order for ties.
+fn quotas(set: &ShardSet, shares: &[Share]) -> BTreeMap<NodeId, usize> {
+    let count = usize::from(set.count);
+    let total = shares.iter().map(|share| share.weight).sum::<usize>().max(1);
+    let exact: BTreeMap<_, _> = shares.iter().map(|share| (share.id, count * share.weight)).collect();
+    let spare = count - exact.values().map(|exact| exact / total).sum::<usize>();
+
+    let placement = Placement::new(shares.iter().map(|share| (share.id, "", (share.weight > 0).into())));
+    let mut rounded_up = placement.owners(&set.name, usize::MAX);
+    rounded_up.sort_by_key(|id| Reverse(exact[id] % total));
+    rounded_up.truncate(spare);
+    exact.iter().map(|(id, exact)| (*id, exact / total + usize::from(rounded_up.contains(id)))).collect()
+}
+
+/// Returns the first process that finds no owner for a shard, or the wrong one.
+fn wrong_route(views: &[(Index, View<'_>)], scene: &CheckContext<'_>) -> Option<(Index, String)> {
     let owned =
         views.iter().flat_map(|(index, view)| view.owned().map(|(shard, _)| (shard, scene.world.id(*index))));
     let owners: BTreeMap<_, _> = owned.collect();
+
     views.iter().find_map(|(index, view)| {
-        let (name, count, share) = (&view.options().name, view.options().count, view.owned().count());
-        let exact = usize::from(count) * usize::from(view.options().weight);
-        let text = if let Some(shard) = (0..count).find(|shard| !owners.contains_key(shard)) {
-            format!("shard {shard} of {name} has no owner")
-        } else if let Some(shard) =
-            (0..count).find(|shard| view.owner_of(*shard) != owners.get(shard).copied())
-        {
-            format!(
-                "routes shard {shard} of {name} to {:?}, but {} owns it",
-                view.owner_of(shard),
-                owners[&shard]
-            )
-        } else if !(exact / total..=exact.div_ceil(total)).contains(&share) {
-            format!("owns {share} shards of {name}, but its share is {exact}/{total}")
-        } else {
-            return None;
-        };
-        Some((*index, text))
+        let ShardSet { name, count, .. } = view.options();
+        if let Some(shard) = (0..*count).find(|shard| !owners.contains_key(shard)) {
+            return Some((*index, format!("shard {shard} of {name} has no owner")));
+        }
+
+        let shard = (0..*count).find(|shard| view.owner_of(*shard) != Some(owners[shard]))?;
+        let route = view.owner_of(shard);
+        Some((*index, format!("routes shard {shard} of {name} to {route:?}, but {} owns it", owners[&shard])))
     })
+}
+
+/// Returns the first process that does not own exactly its quota.
+fn wrong_share(views: &[(Index, View<'_>)], scene: &CheckContext<'_>) -> Option<(Index, String)> {
+    let set = views.first()?.1.options();
+    let shares = shares(views, scene);
+    let quotas = quotas(set, &shares);
+
+    let ((index, _), share) = views.iter().zip(shares).find(|(_, share)| share.owned != quotas[&share.id])?;
+    Some((
+        *index,
+        format!("owns {} shards of {}, but its quota is {}", share.owned, set.name, quotas[&share.id]),
+    ))
+}
+
+fn has_backoff(views: &[(Index, View<'_>)]) -> bool {
+    views.iter().any(|(_, view)| matches!(view.state(), ShardsState::BackingOff { .. }))
+}
+
+/// Returns the most leases that a backoff may last (rule H8): four until the locks of a crashed process
+/// expire, the backoff itself, and one until the next review.
+fn backoff_leases(failures: u8) -> u32 {
+    4 + (1 << failures.clamp(1, 6)) + 1
 }
 
 /// CH4: checked at the end.
@@ -64,26 +111,61 @@ pub(crate) struct Balance {
     sets: BTreeSet<String>,
     /// When a member last opened a set or changed its weight.
     changed: Time,
+    /// Since when each process has been backing off in each set, and after how many failures.
+    backoffs: BTreeMap<(Index, String), (Time, u8)>,
+    /// Until when shards may move because a backoff has ended.
+    rebalanced_by: Time,
+}
+
+impl Balance {
+    fn overdue_backoff(&self, scene: &CheckContext<'_>) -> Option<(Index, String)> {
+        let steady = scene.steady_since(scene.at)?;
+        self.backoffs.iter().find_map(|((node, set), (since, failures))| {
+            let due = steady.since.max(*since) + scene.config.election.grant() * backoff_leases(*failures);
+            (due < scene.at && steady.members.contains(node))
+                .then(|| (*node, format!("still backs off in {set} after {failures} failures")))
+        })
+    }
 }
 
 impl Check<CheckContext<'_>> for Balance {
     fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Command { command: Command::OpenShards(set), .. } = happening {
-            self.sets.insert(set.name.clone());
-            self.changed = scene.at;
+        match *happening {
+            Happening::Command { command: Command::OpenShards(set), .. } => {
+                self.sets.insert(set.name.clone());
+                self.changed = scene.at;
+            }
+            Happening::Crashed { node } | Happening::Restarted { node, .. } => {
+                self.backoffs.retain(|(process, _), _| *process != node);
+            }
+            Happening::Notice { node, notice: Notice::Shards { set, state } } => {
+                let key = (node, set.to_string());
+                if let ShardsState::BackingOff { failures } = state {
+                    self.backoffs.insert(key, (scene.at, *failures));
+                } else if self.backoffs.remove(&key).is_some() {
+                    self.rebalanced_by = scene.at + scene.config.election.grant() * REBALANCE;
+                }
+            }
+            _ => {}
         }
         Ok(())
     }
 
     fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
         let before = scene.at.since(Time::ZERO).checked_sub(scene.config.election.grant() * SETTLE);
-        let Some(since) = before.map(|before| Time::ZERO + before).filter(|since| self.changed <= *since)
+        let since = before.map(|before| Time::ZERO + before);
+        let Some(since) = since.filter(|since| self.changed <= *since && self.rebalanced_by <= scene.at)
         else {
             return Ok(());
         };
+
         for views in self.sets.iter().filter_map(|set| participants(set, since, scene)) {
             scene.judges();
-            if let Some((node, text)) = imbalance(&views, scene) {
+
+            // A backoff suspends only the shares, and only for its documented time.
+            let wrong_share = wrong_share(&views, scene).filter(|_| !has_backoff(&views));
+            let fault = wrong_route(&views, scene).or(wrong_share).or_else(|| self.overdue_backoff(scene));
+            if let Some((node, text)) = fault {
                 return Err(scene.violation(node, format!("long after the last change, {text}")));
             }
         }
@@ -102,16 +184,10 @@ struct Moves {
     made: usize,
 }
 
-/// The fewest moves that give each member its exact share, from each member's weight and number of shards.
-fn minimum(members: &[(usize, usize)], count: usize) -> usize {
-    let total = members.iter().map(|(weight, _)| weight).sum::<usize>().max(1);
-    let floor = |weight: usize| count * weight / total;
-    let kept: usize = members.iter().map(|(weight, owned)| floor(*weight).min(*owned)).sum();
-    let spare = count - members.iter().map(|(weight, _)| floor(*weight)).sum::<usize>();
-    let above = members
-        .iter()
-        .filter(|(weight, owned)| !(count * weight).is_multiple_of(total) && *owned > floor(*weight));
-    count - kept - above.count().min(spare)
+/// The fewest moves that give each member its quota.
+fn minimum(set: &ShardSet, shares: &[Share]) -> usize {
+    let quotas = quotas(set, shares);
+    usize::from(set.count) - shares.iter().map(|share| share.owned.min(quotas[&share.id])).sum::<usize>()
 }
 
 impl Check<CheckContext<'_>> for FewMoves {
@@ -119,18 +195,27 @@ impl Check<CheckContext<'_>> for FewMoves {
         match *happening {
             Happening::Command { node, command: Command::OpenShards(set) } => {
                 self.0.remove(&set.name);
-                let views = participants(&set.name, scene.at, scene)
-                    .filter(|views| imbalance(views, scene).is_none());
-                let Some(views) = views else { return Ok(()) };
-                let others = views.iter().filter(|(index, _)| *index != node);
-                let others = others.map(|(_, view)| (view.options().weight.into(), view.owned().count()));
-                let owned = views
-                    .iter()
-                    .find(|(index, _)| *index == node)
-                    .map_or(0, |(_, view)| view.owned().count());
-                let members: Vec<_> = others.chain([(set.weight.into(), owned)]).collect();
-                let moves = Moves { since: scene.at, minimum: minimum(&members, set.count.into()), made: 0 };
+                let Some(views) = participants(&set.name, scene.at, scene) else { return Ok(()) };
+                if has_backoff(&views) || wrong_route(&views, scene).or(wrong_share(&views, scene)).is_some()
+                {
+                    return Ok(());
+                }
+
+                let mut shares = shares(&views, scene);
+                let id = scene.world.id(node);
+                match shares.iter_mut().find(|share| share.id == id) {
+                    Some(share) => share.weight = set.weight.into(),
+                    None => shares.push(Share { id, weight: set.weight.into(), owned: 0 }),
+                }
+                let moves = Moves { since: scene.at, minimum: minimum(set, &shares), made: 0 };
                 self.0.insert(set.name.clone(), moves);
+            }
+            // The quotas change at the start and at the end of a backoff.
+            Happening::Notice {
+                notice: Notice::Shards { set, state: ShardsState::BackingOff { .. } },
+                ..
+            } => {
+                self.0.remove(&**set);
             }
             Happening::Notice {
                 node,
@@ -181,9 +266,32 @@ mod tests {
     }
 
     #[test]
+    fn a_backoff_that_exceeds_its_time_is_found() {
+        let history = |failures| {
+            let notice = Notice::Shards { set: "s".into(), state: ShardsState::BackingOff { failures } };
+            let mut history = Fixture::configured(1, "CH4", leased());
+            history.commanded(0, &open()).notices(0, &notice);
+            history.after(LONG).becomes(0, participant(1, LONG)).ends();
+            history
+        };
+        history(4).is_silent();
+        history(3).fires("still backs off");
+    }
+
+    #[test]
+    fn the_minimum_includes_remainders_that_must_move() {
+        let minimum = |count, members: &[(usize, usize)]| {
+            let share = |(id, &(weight, owned))| Share { id: NodeId(id), weight, owned };
+            minimum(&ShardSet::new("s", count), &(1..).zip(members).map(share).collect::<Vec<_>>())
+        };
+        assert_eq!(minimum(64, &[(1, 22), (1, 21), (1, 21), (1, 0)]), 16);
+        assert_eq!(minimum(4, &[(1, 2), (1, 1), (0, 1)]), 1);
+        assert_eq!(minimum(1, &[(1, 1), (1_000, 0)]), 1);
+        assert_eq!(minimum(1, &[(1_000, 1), (1, 0)]), 0);
+    }
+
+    #[test]
     fn a_move_beyond_the_minimum_is_found() {
-        assert_eq!(minimum(&[(1, 22), (1, 21), (1, 21), (1, 0)], 64), 16);
-        assert_eq!(minimum(&[(1, 2), (1, 1), (0, 1)], 4), 1);
         let mut history = Fixture::configured(1, "CH5", leased());
         history.after(LONG).becomes(0, participant(1, LONG)).commanded(0, &open()).is_silent();
         history

@@ -118,6 +118,11 @@ impl Wide {
             self.act(at, Op::WallClock { node, clock });
             self.act(at + Duration::from_millis(1), Op::Crash { node });
             self.act(at + Duration::from_millis(1) + lasts, Op::Restart { node, memory });
+
+            // A neighbour follows the same time source for a while, but keeps running.
+            let neighbour = Index((node.0 + 1) % self.plan.nodes);
+            self.act(at, Op::WallClock { node: neighbour, clock });
+            self.act(at + lasts, Op::WallClock { node: neighbour, clock: WallClock::Right });
         }
     }
 

@@ -110,8 +110,9 @@ impl Runner {
         let since = self.context.now() + self.context.limits.lease;
         self.context.record(Event::WritesEnded);
         self.wait_until(limit, |runner| runner.context.oracle().has_converged(since))?;
-        // Flap damping delays the return of a member that has failed repeatedly.
-        self.wait_until(self.context.limits.progress * 3, |runner| {
+        // A worker that was killed repeatedly backs off for up to 64 leases after its locks have expired.
+        let backoff = self.context.limits.lease * (4 + 64);
+        self.wait_until(backoff + self.context.limits.progress, |runner| {
             runner.context.oracle().are_shards_balanced()
         })?;
         let shares = self.context.oracle().finish_shards(self.context.now());

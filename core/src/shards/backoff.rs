@@ -1,0 +1,147 @@
+//! The backoff of a member whose work fails: of each shard that it drops, and of the member (rule H8).
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::extension::Crash;
+use crate::base::time::Time;
+
+/// A member gives a shard up when the application has dropped it this many times in a row.
+const DROPS_MAX: u8 = 3;
+/// Work on a shard that lasts this many leases ends a series of drops.
+const WORKING_LEASES: u32 = 2;
+/// The longest delay before a member requests a dropped shard again, in leases.
+const RETRY_LEASES_MAX: u32 = 2;
+/// The first backoff of a member, in leases, and how often further failures double it.
+const BACKOFF_LEASES: u32 = 2;
+const DOUBLINGS_MAX: u8 = 5;
+/// A member that works for this many leases ends its series of failures.
+pub(super) const STABLE_LEASES: u32 = 12;
+/// A drop or a crash is remembered for twice the longest backoff.
+pub(super) const MEMORY_LEASES: u32 = 2 * (BACKOFF_LEASES << DOUBLINGS_MAX);
+
+/// What becomes of a shard that the application has dropped although it did not have to move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AfterDrop {
+    /// The member keeps the lock until this time, and then requests it again.
+    RetryAt(Time),
+    /// The member releases the lock for another member.
+    GiveUp,
+}
+
+/// This member's recent attempts to work on one shard.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+struct Attempts {
+    gained_at: Time,
+    drops: u8,
+    retry_at: Time,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Backoff {
+    /// One entry for each shard that this process has ever gained.
+    attempts: BTreeMap<u16, Attempts>,
+    /// The number of consecutive failures, including those of the processes that this one replaces.
+    pub(super) failures: u8,
+    /// The boot of the crashed process that this one replaces.
+    pub(super) inherited: Option<u64>,
+    until: Time,
+}
+
+impl Backoff {
+    pub(super) fn is_active(&self, now: Time) -> bool {
+        now < self.until
+    }
+
+    pub(super) fn may_request(&self, shard: u16, now: Time) -> bool {
+        self.attempts.get(&shard).is_none_or(|attempts| attempts.retry_at <= now)
+    }
+
+    /// A process replaces at most one other process, and none once it has gained a shard.
+    pub(super) fn may_inherit(&self) -> bool {
+        self.inherited.is_none() && self.attempts.is_empty()
+    }
+
+    /// Continues the failures of a crashed process, whose shards have new owners by `recovered_at`.
+    pub(super) fn inherit(&mut self, crash: Crash, recovered_at: Time, lease: Duration) {
+        self.inherited = Some(crash.boot);
+        self.failures = crash.failures;
+        self.until = recovered_at + doubled(lease * BACKOFF_LEASES, self.failures);
+    }
+
+    pub(super) fn on_gain(&mut self, shard: u16, now: Time) {
+        self.attempts.entry(shard).or_default().gained_at = now;
+    }
+
+    pub(super) fn on_drop(&mut self, shard: u16, lease: Duration, now: Time) -> AfterDrop {
+        let attempts = self.attempts.entry(shard).or_default();
+        let has_worked = now.since(attempts.gained_at) >= lease * WORKING_LEASES;
+        if has_worked || now >= attempts.retry_at + lease * MEMORY_LEASES {
+            attempts.drops = 0;
+        }
+
+        attempts.drops = attempts.drops.saturating_add(1);
+        attempts.retry_at = now + doubled(first_retry(lease), attempts.drops).min(lease * RETRY_LEASES_MAX);
+        if attempts.drops < DROPS_MAX {
+            return AfterDrop::RetryAt(attempts.retry_at);
+        }
+
+        // Shards that fail together count as one failure of the member.
+        if !self.is_active(now) {
+            let was_stable = now.since(self.until) >= lease * STABLE_LEASES;
+            self.failures = if was_stable { 1 } else { self.failures.saturating_add(1) };
+            self.until = now + doubled(lease * BACKOFF_LEASES, self.failures);
+        }
+        AfterDrop::GiveUp
+    }
+}
+
+/// Returns the delay after a single drop.
+pub(super) fn first_retry(lease: Duration) -> Duration {
+    lease / 5
+}
+
+/// Doubles a delay for each failure after the first.
+fn doubled(first: Duration, failures: u8) -> Duration {
+    first * (1 << failures.saturating_sub(1).min(DOUBLINGS_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEASE: Duration = Duration::from_secs(5);
+
+    /// Drops shard 0 until the member gives it up. Returns the seconds of the backoff.
+    fn fail(backoff: &mut Backoff, now: Time) -> u64 {
+        backoff.on_gain(0, now);
+        while backoff.on_drop(0, LEASE, now) != AfterDrop::GiveUp {}
+        backoff.until.since(now).as_secs()
+    }
+
+    #[test]
+    fn the_backoff_doubles_up_to_its_limit_and_stable_work_resets_it() {
+        let mut backoff = Backoff::default();
+        for seconds in [10, 20, 40, 80, 160, 320, 320] {
+            let now = backoff.until;
+            assert_eq!(fail(&mut backoff, now), seconds);
+        }
+
+        let later = backoff.until + LEASE * STABLE_LEASES;
+        assert_eq!(fail(&mut backoff, later), 10);
+    }
+
+    #[test]
+    fn a_drop_after_long_work_or_long_after_the_last_one_is_a_single_drop() {
+        for (idle, work) in [(1, WORKING_LEASES), (MEMORY_LEASES + 1, 0)] {
+            let mut backoff = Backoff::default();
+            fail(&mut backoff, Time::ZERO);
+
+            backoff.on_gain(0, Time::ZERO + LEASE * idle);
+            let now = Time::ZERO + LEASE * (idle + work);
+            assert_eq!(backoff.on_drop(0, LEASE, now), AfterDrop::RetryAt(now + Duration::from_secs(1)));
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The census of a shard set: the present and the target owner of each shard, according to the records.
+
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::ShardSet;
+use super::assignment::{self, Candidate, Rules};
+use super::record::Record;
+use crate::base::id::NodeId;
+
+/// What the records of the live participants amount to. Members are indexes into `members`.
+#[derive(Debug)]
+pub(super) struct Census {
+    pub(super) members: Vec<Candidate>,
+    pub(super) me: usize,
+    pub(super) owners: Vec<Option<usize>>,
+    pub(super) targets: Vec<Option<usize>>,
+    /// The shards for which another participant is queued.
+    pub(super) awaited: Vec<bool>,
+    /// The number of shards that is in use and a member that uses it, if this member's number differs.
+    pub(super) other_count: Option<(u16, NodeId)>,
+}
+
+impl Census {
+    /// `live` is ordered by id, and includes the record of this member.
+    pub(super) fn new(set: &ShardSet, rules: Rules, live: &[Record], me: NodeId) -> Self {
+        let me = live.partition_point(|record| record.participant.id < me);
+        let mut owners = vec![None; set.count.into()];
+        let mut awaited = vec![false; set.count.into()];
+
+        // This member's own locks are certain, so they overrule the records of others.
+        for member in (0..live.len()).filter(|member| *member != me).chain([me]) {
+            for shard in &live[member].participant.owned {
+                owners[usize::from(*shard)] = Some(member);
+            }
+            for shard in &live[member].participant.awaited {
+                awaited[usize::from(*shard)] |= member != me;
+            }
+        }
+
+        let candidate = |record: &Record| Candidate {
+            id: record.participant.id,
+            weight: record.participant.weight,
+            is_backing_off: rules == Rules::Current
+                && record.extension.as_ref().is_some_and(|extension| extension.is_backing_off),
+        };
+        let members: Vec<_> = live.iter().map(candidate).collect();
+        let targets = assignment::targets(rules, &set.name, &members, &owners);
+        Self { members, me, owners, targets, awaited, other_count: None }
+    }
+
+    pub(super) fn is_backing_off(&self) -> bool {
+        self.members[self.me].is_backing_off
+    }
+
+    /// Returns the members that have a weight.
+    pub(super) fn takers(&self) -> impl Iterator<Item = usize> {
+        (0..self.members.len()).filter(|member| self.members[*member].weight > 0)
+    }
+
+    /// Whether other members have published their ownership of all shards that can have an owner.
+    pub(super) fn is_passed_on(&self) -> bool {
+        let is_elsewhere = |owner: &Option<usize>| owner.is_some_and(|owner| owner != self.me);
+        self.owners.iter().zip(&self.targets).all(|(owner, target)| target.is_none() || is_elsewhere(owner))
+    }
+
+    /// Returns the member to which requests for each shard should be sent, or [`NodeId::NOBODY`].
+    pub(super) fn routes(&self, down: &[Record]) -> Vec<NodeId> {
+        let mut routes = vec![NodeId::NOBODY; self.owners.len()];
+        // With another count, this member maps keys to the wrong shards.
+        if self.other_count.is_some() {
+            return routes;
+        }
+
+        // A member that is marked down may still hold its locks, so it is the last resort.
+        for Record { participant, .. } in down {
+            for shard in &participant.owned {
+                routes[usize::from(*shard)] = participant.id;
+            }
+        }
+        for (route, owner) in routes.iter_mut().zip(&self.owners) {
+            *route = owner.map_or(*route, |owner| self.members[owner].id);
+        }
+        routes
+    }
+}

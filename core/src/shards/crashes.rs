@@ -1,0 +1,146 @@
+//! The crashes of other participants (rule H8).
+//!
+//! A crashed process may return without a disk, or under another name. The survivors therefore remember and
+//! publish each crash until a new process inherits it.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::backoff::{MEMORY_LEASES, STABLE_LEASES};
+use super::extension::{CRASHES_MAX, Crash};
+use super::record::Record;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::membership::Membership;
+
+/// A live process with a weight, as the previous review saw it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Worker {
+    id: NodeId,
+    boot: u64,
+    failures: u8,
+    /// Since when it has owned shards or has been eligible for them.
+    working_since: Option<Time>,
+}
+
+impl Worker {
+    fn crash(self, lease: Duration, now: Time) -> Crash {
+        let failures = match self.working_since {
+            // It crashed during its backoff, which has interrupted no work.
+            None => self.failures,
+            Some(since) if now.since(since) >= lease * STABLE_LEASES => 1,
+            Some(_) => self.failures.saturating_add(1),
+        };
+        Crash { id: self.id, boot: self.boot, failures }
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct CrashLog {
+    /// Ordered by id.
+    workers: Vec<Worker>,
+    /// Each crash with the time at which it is forgotten, the oldest first.
+    crashes: Vec<(Crash, Time)>,
+}
+
+impl CrashLog {
+    pub(super) fn crashes(&self) -> impl Iterator<Item = Crash> {
+        self.crashes.iter().map(|(crash, _)| *crash)
+    }
+
+    pub(super) fn next_expiry(&self) -> Option<Time> {
+        self.crashes.first().map(|(_, until)| *until)
+    }
+
+    /// Compares the records of the other participants with those of the previous review.
+    pub(super) fn observe(&mut self, others: &[Record], membership: &Membership, lease: Duration, now: Time) {
+        let workers = others.iter().filter_map(|record| self.worker(record, now)).collect();
+        for worker in core::mem::replace(&mut self.workers, workers) {
+            let has_ended = membership.members.live_boot(worker.id) != Some(worker.boot);
+            if has_ended && !membership.peers().has_left(worker.id) {
+                self.remember(worker.crash(lease, now), now + lease * MEMORY_LEASES);
+            }
+        }
+
+        // A process that is live again was only unreachable.
+        self.crashes.retain(|(crash, until)| {
+            let is_live = membership.members.live_boot(crash.id) == Some(crash.boot);
+            now < *until && !is_live && !is_inherited(*crash, others)
+        });
+    }
+
+    /// Takes the crash that this process should inherit: that of an earlier process with its id, or else
+    /// that of a member that has not returned.
+    pub(super) fn take_predecessor(&mut self, others: &[Record], membership: &Membership) -> Option<Crash> {
+        let members = &membership.members;
+        let is_predecessor = |crash: &Crash| {
+            if crash.id == members.id() {
+                crash.boot != members.boot()
+            } else {
+                members.live_boot(crash.id).is_none() && !is_inherited(*crash, others)
+            }
+        };
+
+        let survivors = others.iter().filter(|record| record.is_live);
+        let published = survivors.flat_map(|record| &record.extension).flat_map(|it| &it.crashes);
+        let candidates = published.copied().chain(self.crashes()).filter(is_predecessor);
+        let crash = candidates.max_by_key(|crash| (crash.id == members.id(), crash.failures))?;
+
+        self.crashes.retain(|(other, _)| other.id != crash.id);
+        Some(crash)
+    }
+
+    fn worker(&self, record: &Record, now: Time) -> Option<Worker> {
+        let Record { participant, boot, .. } = record;
+        let extension = record.extension.as_ref().filter(|_| record.is_live && participant.weight > 0)?;
+
+        let position = self.workers.binary_search_by_key(&participant.id, |worker| worker.id).ok();
+        let before = position.map(|at| self.workers[at]).filter(|worker| worker.boot == *boot);
+        let is_working = !extension.is_backing_off || !participant.owned.is_empty();
+        let working_since = is_working.then(|| before.and_then(|worker| worker.working_since).unwrap_or(now));
+        Some(Worker { id: participant.id, boot: *boot, failures: extension.failures, working_since })
+    }
+
+    fn remember(&mut self, mut crash: Crash, until: Time) {
+        // The process may have crashed before it could inherit the previous crash of its member.
+        if let Some(at) = self.crashes.iter().position(|(earlier, _)| earlier.id == crash.id) {
+            let (earlier, _) = self.crashes.remove(at);
+            crash.failures = crash.failures.max(earlier.failures);
+        }
+
+        if self.crashes.len() == CRASHES_MAX {
+            self.crashes.remove(0);
+        }
+        self.crashes.push((crash, until));
+    }
+}
+
+fn is_inherited(crash: Crash, records: &[Record]) -> bool {
+    records.iter().flat_map(|record| &record.extension).any(|it| it.inherited == Some(crash.boot))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_latest_crashes_are_remembered() {
+        let mut log = CrashLog::default();
+        for id in 1..=10 {
+            log.remember(Crash { id: NodeId(id), boot: id, failures: 1 }, Time::MAX);
+        }
+        assert!(log.crashes().map(|crash| crash.id.0).eq(3..=10));
+    }
+
+    #[test]
+    fn only_a_crash_soon_after_the_start_of_the_work_lengthens_the_backoff() {
+        let lease = Duration::from_secs(5);
+        let now = Time::ZERO + lease * STABLE_LEASES;
+        for (working_since, failures) in [(Some(now), 4), (None, 3), (Some(Time::ZERO), 1)] {
+            let worker = Worker { id: NodeId(1), boot: 1, failures: 3, working_since };
+            assert_eq!(worker.crash(lease, now).failures, failures);
+        }
+    }
+}

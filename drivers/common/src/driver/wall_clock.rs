@@ -1,0 +1,138 @@
+//! Detects corrections of the host's wall clock, and passes them to the node (rule D9).
+
+use std::time::Duration;
+
+use bruit_core::{Command, Event, Outbox, Time};
+
+use super::Driver;
+use crate::trouble::Trouble;
+
+/// A smaller error is not corrected, so that slewing and jitter do not fill the journal.
+const TOLERANCE: Duration = Duration::from_millis(100);
+/// A step of at least this size causes a warning.
+const LARGE_STEP: Duration = Duration::from_secs(10);
+/// How often ticks read the wall clock. KV writes always read it.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An offset is the wall clock minus the monotonic clock, in nanoseconds. Only a correction changes it.
+#[derive(Debug, Default)]
+pub(super) struct WallClockWatch {
+    /// The offset that the node uses. At the start, it can come from a stored epoch that is in the future.
+    node_offset: i128,
+    /// The offset of the host at the latest reading.
+    host_offset: i128,
+    read_at: Time,
+}
+
+impl WallClockWatch {
+    pub(super) fn new(epoch: u64, reading: u64, now: Time) -> Self {
+        Self { node_offset: offset(epoch, now), host_offset: offset(reading, now), read_at: now }
+    }
+}
+
+impl Driver {
+    /// Corrects the node's wall clock before an event, if the host's wall clock has been set.
+    pub(super) fn follow_wall_clock(&mut self, event: &Event<'_>, out: &mut Outbox) {
+        let is_write = matches!(event, Event::Command(Command::Kv(_) | Command::KvIfChanged(_)));
+        let is_due =
+            matches!(event, Event::Tick) && self.node.now() >= self.wall_clock.read_at + TICK_INTERVAL;
+        if !is_write && !is_due {
+            return;
+        }
+
+        // A pause of the process between the readings of the two clocks would look like a step.
+        let now = self.clock.now();
+        let nanos = self.surroundings.calendar_nanos();
+        if self.clock.now().since(now) > TOLERANCE / 2 {
+            return;
+        }
+        self.wall_clock.read_at = now;
+
+        let offset = offset(nanos, now);
+        let previous = std::mem::replace(&mut self.wall_clock.host_offset, offset);
+        let by = distance(offset, previous);
+        if by >= LARGE_STEP {
+            self.report_trouble(Trouble::WallClockStep { by, is_forward: offset > previous });
+        }
+
+        if distance(offset, self.wall_clock.node_offset) > TOLERANCE {
+            self.wall_clock.node_offset = offset;
+            self.step(Event::Command(Command::SetWallClock { nanos }), out);
+        }
+    }
+}
+
+fn offset(reading: u64, now: Time) -> i128 {
+    i128::from(reading) - i128::from(now.as_nanos())
+}
+
+fn distance(a: i128, b: i128) -> Duration {
+    Duration::from_nanos(u64::try_from(a.abs_diff(b)).unwrap_or(u64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::net::{IpAddr, SocketAddr};
+    use std::sync::{Arc, Mutex};
+    use std::time::{SystemTime, UNIX_EPOCH};
+
+    use bruit_core::{Answer, Config, Write};
+
+    use super::super::{Settings, Started};
+    use super::*;
+    use crate::notices::DriverNotice;
+    use crate::runtime::{Runtime, Socket, Waiting};
+
+    const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+    /// A host on which no time passes, and whose wall clock the test sets.
+    #[derive(Debug)]
+    struct Host(Mutex<Duration>);
+
+    impl Runtime for Host {
+        fn clock(&self) -> fn() -> Duration {
+            || Duration::ZERO
+        }
+
+        fn calendar(&self) -> SystemTime {
+            UNIX_EPOCH + *self.0.lock().expect("no panic")
+        }
+
+        fn random(&self) -> io::Result<[u8; 32]> {
+            Ok([7; 32])
+        }
+
+        fn look_up(&self, _: &str) -> io::Result<Vec<IpAddr>> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        fn bind(&self, _: SocketAddr) -> Waiting<'_, Arc<dyn Socket>> {
+            Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+        }
+    }
+
+    #[test]
+    fn a_write_uses_the_corrected_clock_and_only_large_steps_cause_a_warning() {
+        let host = Arc::new(Host(Mutex::new(YEAR * 51)));
+        let addr = "127.0.0.1:7000".parse().expect("an address");
+        let started = Settings::new("one", addr, Config::local("test")).start_in(Some(host.clone()));
+        let Started { mut driver, mut notices, .. } = started.expect("it starts");
+
+        let second = Duration::from_secs(1);
+        for time in [YEAR * 50, YEAR * 50 + second, YEAR * 51 + second] {
+            *host.0.lock().expect("no panic") = time;
+            let write = Event::Command(Command::Kv(vec![Write::put("k", "v")]));
+            let Some(Ok(Answer::Kv { version, .. })) = driver.step(write, &mut Outbox::new()) else {
+                panic!("the write was rejected");
+            };
+            assert_eq!(Duration::from_nanos(version.epoch).as_secs(), time.as_secs());
+        }
+
+        drop(driver.stop());
+        let warnings: Vec<_> =
+            std::iter::from_fn(|| notices.recv()).filter(|it| it.node().is_none()).collect();
+        let step = |is_forward| DriverNotice::Trouble(Trouble::WallClockStep { by: YEAR, is_forward });
+        assert_eq!(warnings, [step(false), step(true)]);
+    }
+}
