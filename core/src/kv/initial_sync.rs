@@ -117,7 +117,7 @@ impl Kv {
             // There is no room for an answer.
             return self.deadlines.arm(Timer::Ask, self.full_until, cx.now);
         }
-        if self.for_repair.is_active(cx.now) {
+        if self.for_repair.is_active(cx.now) && !self.hands_over() {
             return self.deadlines.arm(Timer::Ask, cx.now + cx.config.membership.reconcile_interval, cx.now);
         }
 
@@ -167,7 +167,13 @@ impl Kv {
     }
 
     /// Handles a message of an exchange about all keys, those included that have changed a moment ago.
-    pub(crate) fn on_question(&mut self, from: Partner, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_question(
+        &mut self,
+        from: Partner,
+        message: &Reconcile<'_>,
+        has_queued_response: bool,
+        cx: &mut Ctx<'_>,
+    ) {
         if !self.compares_recent {
             cx.stats.ignored_unknown += 1;
             return;
@@ -196,6 +202,11 @@ impl Kv {
         if !handed.is_empty() && self.hands_over() {
             self.question.pause = cx.config.membership.reconcile_interval;
             self.deadlines.arm(Timer::Ask, cx.now + self.question.pause, cx.now);
+        }
+
+        // The exchange itself must continue, because a leaving member hands over its keys with it (rule C17).
+        if has_queued_response {
+            return;
         }
 
         let mut writers = self.pack_compared(&handed, cx.now);

@@ -38,6 +38,9 @@ pub(super) struct Pacer {
     last_queue: usize,
     /// Lost datagrams stay for a while: they lengthen the timeout, and a late response still counts.
     in_flight: VecDeque<InFlight>,
+    /// The shortest TTL that was queued under this leader. No datagram may block the window for longer than
+    /// such a lock can wait.
+    shortest_ttl: Option<Duration>,
     /// How long the latest response took.
     pub(super) round_trip: Duration,
 }
@@ -63,7 +66,7 @@ impl Pacer {
         if awaited.clone().count() >= window { awaited.min() } else { None }
     }
 
-    /// Notes a datagram whose shortest TTL is `ttl`. Its timeout doubles with each unanswered window.
+    /// Notes a datagram. Its timeout is a share of `ttl`, and doubles with each unanswered window.
     fn on_sent(&mut self, ttl: Duration, window: usize, now: Time) {
         self.in_flight.drain(..self.in_flight.len().saturating_sub(4 * window));
 
@@ -95,6 +98,8 @@ impl Locks {
                 urgent.push(name);
             } else if !core::mem::replace(&mut request.is_queued, true) {
                 self.pacer.queues[usize::from(request.is_internal)].push_back(name.into());
+                self.pacer.shortest_ttl =
+                    self.pacer.shortest_ttl.into_iter().chain([request.entry_ttl()]).min();
             }
         }
 
@@ -111,7 +116,7 @@ impl Locks {
 
             self.pacer.last_queue = queue;
             let names = self.take_datagram(queue, cx);
-            if let Some(ttl) = names.iter().filter_map(|name| Some(self.own.get(name)?.entry_ttl())).min() {
+            if let Some(ttl) = self.pacer.shortest_ttl.filter(|_| !names.is_empty()) {
                 self.pacer.on_sent(ttl, window, cx.now);
                 self.ask_now(&names, peers, cx);
             }

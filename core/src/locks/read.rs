@@ -101,11 +101,9 @@ impl<'a> View<'a> {
     /// Returns the locks that the application has released, and that the node is still confirming with the leader.
     /// See [`Command::Unlock`](crate::Command::Unlock).
     pub fn releasing(self) -> impl Iterator<Item = &'a str> {
-        let releasing = self
-            .locks
-            .own
-            .iter()
-            .filter(|(_, own)| own.released.is_some() && own.state.is_none() && !own.is_internal);
+        let releasing = self.locks.own.iter().filter(|(_, own)| {
+            (own.released.is_some() || own.is_queued) && own.state.is_none() && !own.is_internal
+        });
         releasing.map(|(name, _)| name.as_str())
     }
 

@@ -183,11 +183,11 @@ impl UpperLayers {
             Message::Reconcile(message) => match message.table() {
                 FRONTIERS => self.store.on_reconcile(from, message, cx),
                 MARKS => self.broadcast.on_reconcile(from, message, cx),
-                KV | KV_RECENT if self.broadcast.is_repairing(from.id, cx.now) => {
-                    cx.stats.requests_ignored += 1
-                }
+                KV if self.broadcast.is_repairing(from.id, cx.now) => cx.stats.requests_ignored += 1,
                 KV => self.kv_mut(cx.now).on_reconcile(from, message, cx),
-                KV_RECENT => self.kv.on_question(from, message, cx),
+                KV_RECENT => {
+                    self.kv.on_question(from, message, self.broadcast.is_repairing(from.id, cx.now), cx)
+                }
                 _ => cx.stats.ignored_unknown += 1,
             },
             Message::Gossip(message) => self.broadcast.on_message(from, message, peers, cx),
