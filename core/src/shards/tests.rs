@@ -235,6 +235,7 @@ fn a_leave_meets_its_deadline_if_no_shard_is_released() {
     lan.command(4, Command::Leave { within: Duration::from_secs(2) });
 
     lan.run(1_400);
+    lan.command(4, Command::Leave { within: Duration::from_secs(60) });
     assert_eq!(lan.shares().len(), 4);
     lan.run(200);
     assert_eq!(lan.shares().len(), 3);

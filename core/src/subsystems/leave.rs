@@ -137,7 +137,15 @@ impl Subsystems {
     }
 
     fn enter(&mut self, stage: Stage, within: Duration, cx: &Ctx<'_>) -> Result<Answer, Rejected> {
-        self.siblings.change().leave = Some(Leave::new(stage, within, cx.now));
+        let mut leave = Leave::new(stage, within, cx.now);
+
+        // A repeated command must not extend the deadlines of the first one.
+        if let Some(current) = self.siblings.get().leave.filter(|current| current.stage == stage) {
+            leave.stage_ends = leave.stage_ends.min(current.stage_ends);
+            leave.ends = leave.ends.min(current.ends);
+        }
+
+        self.siblings.change().leave = Some(leave);
         Ok(Answer::Done)
     }
 

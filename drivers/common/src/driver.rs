@@ -499,6 +499,13 @@ impl Driver {
         }
     }
 
+    #[cfg(feature = "udp")]
+    pub(crate) fn keep_running_after_leave(&mut self) {
+        if self.state == RunState::StopsAfterLeave {
+            self.state = RunState::Running;
+        }
+    }
+
     fn halt_if_finished(&mut self) {
         let phase = self.node.phase();
         if phase == Phase::Ended || phase == Phase::Left && self.state == RunState::StopsAfterLeave {

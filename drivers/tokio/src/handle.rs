@@ -97,7 +97,8 @@ impl Bruit {
     /// leaves anyway. The leader then reserves the lock for one more lease duration. A leader that runs
     /// version 0.1.1 releases the lock immediately instead.
     ///
-    /// The leave starts when the future is first polled, and continues if the future is dropped.
+    /// The leave starts when the future is first polled, and continues if the future is dropped. In that case
+    /// the node stops when its last handle is dropped.
     ///
     /// # Errors
     ///
@@ -110,7 +111,9 @@ impl Bruit {
 
     /// Waits for the end of a leave, and returns whether it was acknowledged.
     async fn departure(&self, within: Duration) -> bool {
-        wait(&self.shared, Topic::Status, within.saturating_add(LEAVE_SLACK), Driver::is_stopped).await;
+        let _awaited = AwaitedLeave(&self.shared);
+        let has_left = |driver: &Driver| driver.departed().is_some();
+        wait(&self.shared, Topic::Status, within.saturating_add(LEAVE_SLACK), has_left).await;
         self.stop().await;
         self.shared.lock().departed().unwrap_or(false)
     }
@@ -418,5 +421,14 @@ struct AwaitedPing<'a> {
 impl Drop for AwaitedPing<'_> {
     fn drop(&mut self) {
         self.shared.lock().take_ping(self.ping);
+    }
+}
+
+/// A leave that a task waits for. If the wait is cancelled, the node does not stop after the leave.
+struct AwaitedLeave<'a>(&'a Shared<TaskWakeUp>);
+
+impl Drop for AwaitedLeave<'_> {
+    fn drop(&mut self) {
+        self.0.detach_leave();
     }
 }

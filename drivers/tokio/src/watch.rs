@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bruit_driver::Driver;
 use bruit_driver::udp::{Shared, Status, Topic};
 
 use crate::wake::{TaskWakeUp, until};
@@ -16,23 +17,21 @@ pub struct Watch {
 
 impl Watch {
     pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>) -> Self {
-        let seen = Status::of(&shared.lock());
+        let seen = status(&shared.lock());
         Self { shared, seen }
     }
 
     /// Returns the current status.
     #[must_use]
     pub fn latest(&self) -> Status {
-        Status::of(&self.shared.lock())
+        status(&self.shared.lock())
     }
 
     /// Waits until the status has changed since it was last read, and returns it.
     ///
     /// The final status has `stopped` set, and later calls return `None`. This method is cancel safe.
     pub async fn changed(&mut self) -> Option<Status> {
-        // The final status waits for the last disk write, because the application may exit on it.
-        until(&self.shared, Topic::Status, |driver| !driver.is_stopped() && Status::of(driver) != self.seen)
-            .await;
+        until(&self.shared, Topic::Status, |driver| status(driver) != self.seen).await;
         (!self.seen.stopped).then(|| self.see())
     }
 
@@ -50,4 +49,11 @@ impl Watch {
         self.seen = self.latest();
         self.seen
     }
+}
+
+/// Reports a stop only after the last disk write, because the application may exit on it.
+fn status(driver: &Driver) -> Status {
+    let mut status = Status::of(driver);
+    status.stopped = driver.has_ended();
+    status
 }

@@ -20,6 +20,11 @@ impl<W: WakeUp> Shared<W> {
         self.command_then(command, |driver, _| driver.stop_after_leave()).map(drop)
     }
 
+    /// Lets a leave continue without the stop, because its caller no longer waits.
+    pub fn detach_leave(&self) {
+        self.lock().keep_running_after_leave();
+    }
+
     /// Asks the loop to end, and wakes it.
     pub fn ask_to_stop(&self) {
         // The process may exit before the loop runs again.
