@@ -22,7 +22,7 @@ const KBIT: u32 = 1_000;
 const BYTES_PER_SECOND: f64 = KBIT as f64 * 125.0;
 const QUEUE_BYTES: u32 = 64 << 10;
 const PAYLOAD_BYTES: u32 = 1_000;
-const LOAD_TIME: Duration = secs(20);
+const LOAD_TIME: Duration = secs(30);
 const SAMPLE: Duration = millis(100);
 
 /// What the members have done since the warm-up, and who owns the shards.

@@ -45,7 +45,10 @@ impl Relay {
         let waited = now.since(child.sent);
         self.set_due(tag, overdue_at.min(now + AWAITED_FOR), tools);
 
-        if waited >= AWAITED_FOR && self.tasks.get(child.task).is_some_and(|task| task.is_outlier(waited)) {
+        if waited >= AWAITED_FOR
+            && !is_heard(child, tools)
+            && self.tasks.get(child.task).is_some_and(|task| task.is_outlier(waited))
+        {
             self.mark_late(tag, tools);
             self.split_around(tag, tools);
         }
