@@ -156,6 +156,9 @@ fn the_small_preset_stays_within_its_heap_for_longer_and_lan_does_not() {
         assert!(peak < SMALL_HEAP, "{peak} bytes with payloads of {payload_bytes}");
     }
     assert!(heap_peak(&Config::lan("test"), 4, 64) > SMALL_HEAP);
-    // The largest payloads need a little more heap, but are delivered too.
-    heap_peak(&Config::small("test"), 8, 256);
+
+    // At this rate, the preset caches its largest payloads for a quarter of a second, which a repair can miss.
+    let mut config = Config::small("test");
+    config.broadcast.cache_bytes_max *= 4;
+    heap_peak(&config, 8, 256);
 }

@@ -25,9 +25,10 @@ const SEGMENT: u64 = 1_024;
 const WINDOW_INITIAL: u64 = 16 * SEGMENT;
 const WINDOW_MAX: u64 = 2 << 20;
 
-/// The minimum window of a single path, and the sum of the minimum windows of many.
-const WINDOW_MIN: u64 = 2 * SEGMENT;
+/// The minimum window of each of a few paths, and the sum of the minimum windows of many.
+const WINDOW_MIN: u64 = 3 * SEGMENT;
 const SHARED_WINDOW_MIN: u64 = 6 * SEGMENT;
+const FEW_PATHS: usize = 4;
 
 const MARKERS_PER_WINDOW: u64 = 8;
 const MARKERS_MAX: usize = 64;
@@ -265,7 +266,8 @@ impl Path {
         self.polls = 0;
         self.progress_at = now;
 
-        let window_min = (SHARED_WINDOW_MIN / paths.max(1) as u64).clamp(SEGMENT / 8, WINDOW_MIN);
+        let window_min =
+            if paths <= FEW_PATHS { WINDOW_MIN } else { (SHARED_WINDOW_MIN / paths as u64).max(SEGMENT / 8) };
         let acknowledged = marker.position.bytes.saturating_sub(self.passed.bytes);
         let lost = self.detect_loss(index, sample, now);
         if self.is_delayed(window_min, now) {

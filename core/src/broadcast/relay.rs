@@ -351,7 +351,7 @@ impl Relay {
 
         let is_sample = child.sends == 1 && !child.held && !child.was_delayed;
         tools.links.on_answer(from, is_sample.then(|| tools.cx.now.since(child.sent)));
-        if let Some(task) = self.tasks.get_mut(child.task).filter(|_| !child.held && !child.late) {
+        if let Some(task) = self.tasks.get_mut(child.task).filter(|_| !child.held) {
             task.others_took = task.others_took.max(tools.cx.now.since(child.sent));
         }
 

@@ -633,7 +633,7 @@ mod tests {
     fn a_hung_writer_delays_the_stop_briefly_and_keeps_the_directory_locked() {
         let dir = tempfile::tempdir().expect("a directory");
         let open = || StateDir::open(dir.path(), NodeId(1));
-        let (_release, hung) = mpsc::channel::<()>();
+        let (_release, hung) = channel::<()>();
         let mut store =
             Store::start(open().expect("it is free"), move |_, _, _| _ = hung.recv()).expect("a thread");
         store.write(Slot::Kv, 1, b"value");

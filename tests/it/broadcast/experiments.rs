@@ -151,6 +151,11 @@ fn an_epoch_of_an_origin_that_has_restarted_is_finished_before_the_next_one() ->
     for (name, broadcast) in presets() {
         let config = with(BroadcastConfig { order: Order::Origin, ..broadcast });
         let mut group = plain(7, 8, &config)?;
+
+        // A member waits only for an epoch that it knows of.
+        let first = group.broadcasts(0, "first")?;
+        group.until_all_have(&[first], secs(60))?;
+
         let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(7)]] })?;
         let old: Vec<MessageId> = (0..5).map(|_| group.broadcasts(0, "old")).collect::<Result<_, _>>()?;
         group.lan.sim.run_for(secs(2))?;
@@ -161,7 +166,7 @@ fn an_epoch_of_an_origin_that_has_restarted_is_finished_before_the_next_one() ->
         let new = group.broadcasts(0, "new")?;
         group.lan.sim.heal(cut)?;
         group.lan.sim.run_for(secs(60))?;
-        let expected: Vec<MessageId> = old.into_iter().chain([new]).collect();
+        let expected: Vec<MessageId> = [first].into_iter().chain(old).chain([new]).collect();
         let given: Vec<MessageId> =
             group.deliveries.of(7).into_iter().filter(|id| id.origin.0 == 1).collect();
         assert_eq!((given, group.deliveries.lost(7)), (expected, vec![]), "{name}");

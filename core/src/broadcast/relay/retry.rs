@@ -28,7 +28,7 @@ impl Relay {
         }
 
         let overdue_at = child.sent + tools.timeout(child.to);
-        if child.sends == 1 && !child.held && tools.cx.now < overdue_at {
+        if child.sends == 1 && !child.held && !child.was_delayed && tools.cx.now < overdue_at {
             return self.check_early(tag, &child, overdue_at, tools);
         }
 

@@ -25,7 +25,7 @@ pub(super) struct Task {
     pub(super) prompt: u32,
     /// The number of children that it has had.
     pub(super) parts: u32,
-    /// The longest time that a prompt child has taken for its first acknowledgement.
+    /// The longest time that a child has taken for its first acknowledgement.
     pub(super) others_took: Duration,
     /// Whether the message must be durable here before the task can end.
     pub(super) awaits_disk: bool,

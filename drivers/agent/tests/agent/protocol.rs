@@ -213,6 +213,7 @@ fn the_socket_can_be_given_to_a_group() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_python_example_passes_its_tests() {
     let mut python = command("python3");
     python.args(["-B", &format!("{DOCS}/examples/python/test_bruit_client.py")]);

@@ -38,6 +38,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
             eprintln!("not sent: {rejected}");
         }
     }
+
+    // A `stop` would only queue the last datagrams, and the exit could lose them.
     bruit.leave(Duration::from_secs(5)).await?;
     Ok(())
 }
