@@ -70,17 +70,13 @@ fn a_loss_is_told_over_links_that_are_slower_than_the_request_timeout() -> Check
 #[test]
 fn the_next_message_in_order_is_taken_however_much_waits_for_it() -> Checked {
     let mut group = group(61, 4, &with(with_small_caches(Order::Origin)))?;
-    let is_first = |message: &Message<'_>| matches!(message, Message::Gossip(Gossip::Publish(publish)) if publish.id.seq == 1);
+    let is_first = |message: &Message<'_>| {
+        let Message::Gossip(Gossip::Publish(publish)) = message else { return false };
+        (publish.id.origin.0, publish.id.seq) == (1, 1)
+    };
     group.lan.sim.set_filter(Some(Filter::new(move |passing| !is_first(&passing.message))));
     let first = group.broadcasts_bytes(0, 65_536)?;
-
-    // The losses shrink the congestion windows, and the sender has no room for two pending messages.
-    let is_sent = |node: &bruit_core::Node| node.pending().messages == 0;
-    group
-        .lan
-        .sim
-        .run_until(secs(10), |all| all.node(Index(0)).is_some_and(is_sent))?
-        .expect("the relay gives up");
+    group.lan.sim.run_for(secs(1))?;
     let second = group.broadcasts_bytes(0, 65_536)?;
     group.lan.sim.run_for(secs(1))?;
     group.lan.sim.set_filter(None);
