@@ -1,5 +1,6 @@
 //! A watch of the node's status, for tasks that need the present state and not the history.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use bruit_driver::Driver;
@@ -14,6 +15,10 @@ pub struct Watch {
     shared: Arc<Shared<TaskWakeUp>>,
     seen: Status,
 }
+
+// A watch only reads the status, and a panic inside the node stops the node.
+impl UnwindSafe for Watch {}
+impl RefUnwindSafe for Watch {}
 
 impl Watch {
     pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>) -> Self {
