@@ -640,7 +640,7 @@ pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut Broadc
                 refuses = true;
                 break 'runs;
             }
-            let transmission = Transmission { handle, errand: ForwardTask::Keep { age: 0 }, pieces };
+            let transmission = Transmission::repair(handle, pieces);
             tools.queue.send(from, transmission, now, &mut tools.log.cache);
             tools.queue.on_repair(from);
             (served, left) = (served + 1, left - 1);

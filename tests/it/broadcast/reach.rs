@@ -128,3 +128,16 @@ fn a_member_sends_no_more_than_its_rate() -> Checked {
     assert!(sent < u64::from(rate) * 3 / 2, "{sent} bytes a second");
     Ok(())
 }
+
+// Rule C16.
+#[test]
+fn a_message_stops_being_pending_if_no_marker_is_echoed() -> Checked {
+    let mut group = group(61, 4, &with(with_small_caches(Order::Origin)))?;
+    let is_publish = |message: &Message<'_>| matches!(message, Message::Gossip(Gossip::Publish(_)));
+    group.lan.sim.set_filter(Some(Filter::new(move |passing| !is_publish(&passing.message))));
+    group.broadcasts_bytes(0, 65_536)?;
+
+    group.lan.sim.run_for(secs(5))?;
+    assert_eq!(group.lan.node(0).pending().messages, 0);
+    Ok(())
+}

@@ -185,16 +185,25 @@ fn publish_bytes(publish: &Publish<'_>) -> usize {
 }
 
 impl Transmission {
-    /// Keeps a local message pending while it is queued. The relay does that itself, and does not wait for a
-    /// slow member.
+    /// Returns a response to a repair request. Its age only marks it, and is replaced when it is sent.
+    pub(in crate::broadcast) const fn repair(handle: Handle, pieces: u128) -> Self {
+        Self { handle, errand: ForwardTask::Keep { age: u32::MAX }, pieces }
+    }
+
+    /// Whether a local message stays pending while this is queued. The relay decides that itself, and repairs
+    /// for unresponsive members could keep it pending indefinitely.
+    const fn keeps_pending(&self) -> bool {
+        !matches!(self.errand, ForwardTask::Relay { .. } | ForwardTask::Keep { age: u32::MAX })
+    }
+
     pub(super) fn pin(&self, cache: &mut Cache) {
-        if !matches!(self.errand, ForwardTask::Relay { .. }) {
+        if self.keeps_pending() {
             cache.hold(self.handle);
         }
     }
 
     fn unpin(&self, cache: &mut Cache) {
-        if !matches!(self.errand, ForwardTask::Relay { .. }) {
+        if self.keeps_pending() {
             cache.release(self.handle);
         }
     }
