@@ -7,7 +7,7 @@ use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 
 impl Builder {
-    /// Limits one member in about a fifth of the plans. The run gets no longer.
+    /// Limits one member in about a fifth of the plans. The length of the run is unchanged.
     ///
     /// This step must come last: it switches to its own random stream, so that it changes no other draw.
     pub(super) fn overload(&mut self) {
