@@ -137,9 +137,7 @@ pub(crate) struct Kv {
     series: Option<Partner>,
     /// Until this time the table is not compared, because it had no room for what has come.
     full_until: Time,
-    /// Anti-entropy waits while a repair is arriving, and while local writes are queued.
-    for_repair: postpone::Postponement,
-    for_backlog: postpone::Postponement,
+    postponement: postpone::Postponement,
     /// Whether there are members of earlier versions, as far as it matters: they remember less (rule D10).
     has_elders: bool,
     /// The time at which the application was told that deletes are forgotten early.
@@ -174,8 +172,7 @@ impl Kv {
             is_news: false,
             series: None,
             full_until: Time::ZERO,
-            for_repair: postpone::Postponement::default(),
-            for_backlog: postpone::Postponement::default(),
+            postponement: postpone::Postponement::default(),
             has_elders: false,
             forgetful: None,
             returns: (Time::ZERO, 0),
@@ -328,12 +325,16 @@ impl Kv {
 
     /// Updates the reasons to postpone anti-entropy. Call it before each event that can start an exchange.
     pub(crate) fn follow_transfers(&mut self, is_being_repaired: bool, flow: Flow, now: Time) {
-        self.for_repair.update(is_being_repaired, now);
-        self.for_backlog.update(self.is_backlogged(flow), now);
+        let reason = if is_being_repaired {
+            Some(postpone::Reason::Repair)
+        } else {
+            self.is_backlogged(flow).then_some(postpone::Reason::Backlog)
+        };
+        self.postponement.update(reason, now);
     }
 
     fn is_postponed(&self, now: Time) -> bool {
-        self.for_repair.is_active(now) || self.for_backlog.is_active(now)
+        self.postponement.reason(now).is_some()
     }
 
     pub(crate) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {

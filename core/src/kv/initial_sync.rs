@@ -117,7 +117,7 @@ impl Kv {
             // There is no room for an answer.
             return self.deadlines.arm(Timer::Ask, self.full_until, cx.now);
         }
-        if self.for_repair.is_active(cx.now) && !self.hands_over() {
+        if self.postponement.is_for_repair(cx.now) && !self.hands_over() {
             return self.deadlines.arm(Timer::Ask, cx.now + cx.config.membership.reconcile_interval, cx.now);
         }
 
@@ -144,7 +144,7 @@ impl Kv {
         self.question.heard = Some(cx.now);
 
         // A member whose response is arriving is asked next, because it knows what it has queued.
-        let is_served = self.for_repair.is_active(cx.now) || self.question.next.is_some();
+        let is_served = self.postponement.is_for_repair(cx.now) || self.question.next.is_some();
         if !is_served && self.question.asked.is_none_or(|(_, at)| cx.now.since(at) >= pause) {
             self.question.next = Some(from);
             self.ask(peers, cx);

@@ -10,20 +10,37 @@ use crate::base::time::Time;
 const POSTPONED_MAX: Duration = Duration::from_secs(30);
 const RUNS_FOR: Duration = Duration::from_secs(2);
 
-/// One reason to postpone anti-entropy.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Postponement {
-    since: Option<Time>,
+/// Why anti-entropy is postponed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Reason {
+    /// A repair is arriving.
+    Repair,
+    /// Local writes are queued.
+    Backlog,
 }
 
+/// The current reason, and the start of the period. All reasons share the period, so that alternating ones
+/// cannot extend it.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Postponement(Option<(Reason, Time)>);
+
 impl Postponement {
-    pub(super) fn update(&mut self, has_reason: bool, now: Time) {
-        let current = self.since.filter(|since| now < *since + POSTPONED_MAX + RUNS_FOR);
-        self.since = has_reason.then(|| current.unwrap_or(now));
+    pub(super) fn update(&mut self, reason: Option<Reason>, now: Time) {
+        let since = match self.0 {
+            Some((_, since)) if now < since + POSTPONED_MAX + RUNS_FOR => since,
+            Some(_) | None => now,
+        };
+        self.0 = reason.map(|reason| (reason, since));
     }
 
-    pub(super) fn is_active(self, now: Time) -> bool {
-        self.since.is_some_and(|since| now < since + POSTPONED_MAX)
+    /// Returns `None` if anti-entropy may run.
+    pub(super) fn reason(self, now: Time) -> Option<Reason> {
+        let (reason, since) = self.0?;
+        (now < since + POSTPONED_MAX).then_some(reason)
+    }
+
+    pub(super) fn is_for_repair(self, now: Time) -> bool {
+        self.reason(now) == Some(Reason::Repair)
     }
 }
 
@@ -33,11 +50,12 @@ mod tests {
 
     // Rule C17.
     #[test]
-    fn a_permanent_backlog_lets_anti_entropy_run_periodically() {
+    fn alternating_reasons_let_anti_entropy_run_periodically() {
         let mut postponement = Postponement::default();
         let runs = (0..70).filter(|second| {
-            postponement.update(true, Time::from_secs(*second));
-            !postponement.is_active(Time::from_secs(*second))
+            let reason = if second % 10 < 5 { Reason::Backlog } else { Reason::Repair };
+            postponement.update(Some(reason), Time::from_secs(*second));
+            postponement.reason(Time::from_secs(*second)).is_none()
         });
         assert!(runs.eq([30, 31, 62, 63]));
     }
