@@ -319,7 +319,7 @@ impl Broadcast {
             Gossip::States(states) => self.on_states(from, *states, peers, cx),
             Gossip::Request(request) => {
                 let (_, tools) = &mut self.parts(peers, cx);
-                repair::on_request(from.id, request, tools);
+                repair::serve::on_request(from.id, request, tools);
             }
         }
         self.settle(peers, cx);

@@ -8,9 +8,11 @@
 //!
 //! What is missing is the log's to know. This machine keeps, for each epoch with missing messages, whom to ask and when. A
 //! message is given up only when it has been missing for `lost_after`, and after that `lost_peers` members have said that they
-//! do not hold it. File: [`marks`] (the comparison that finds the last message of an origin that fell silent).
+//! do not hold it. Files: [`marks`] (the comparison that finds the last message of an origin that fell silent),
+//! [`serve`] (responses to requests).
 
 mod marks;
+pub(super) mod serve;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -21,7 +23,6 @@ use smallvec::SmallVec;
 
 use super::log::Epoch;
 use super::log::seen::Ranges;
-use super::queue::Transmission;
 use super::{BroadcastCtx, Timer};
 use crate::base::collections::one_by_one;
 use crate::base::id::{MessageId, NodeId};
@@ -34,10 +35,6 @@ use crate::wire::{
 
 /// The most messages that are requested at a time.
 const CHUNK: u64 = 256;
-/// The most messages that one request is sent, of those that it names.
-const SERVED_AT_ONCE: usize = 1_024;
-/// The most long messages that one request is sent. The receiver puts together a few at a time.
-const LONG_AT_ONCE: u32 = 12;
 /// The number of members that are asked for the last messages of an epoch.
 const LAST_ASKED: usize = 8;
 /// The members that a newcomer asks at a time what was sent before it has joined, and in all.
@@ -601,73 +598,6 @@ pub(super) fn on_order_due(tools: &mut BroadcastCtx<'_, '_>) {
     over.into_iter().for_each(|origin| tools.log.end_waiting(origin, tools.cx));
     if let Some(next) = tools.log.waiting().map(|(_, until)| until).min() {
         tools.arm_by(Timer::Order, next);
-    }
-}
-
-/// Sends a member what it asks for, within its share, and tells it what is not held here.
-pub(super) fn on_request(from: NodeId, request: &Request<'_>, tools: &mut BroadcastCtx<'_, '_>) {
-    let (now, rate) = (tools.cx.now, tools.settings().served_rate());
-    let age = Duration::from_millis(request.age.into());
-    let (mut refuses, mut left, mut long) = (false, SERVED_AT_ONCE, 0);
-    let mut unknown = Vec::new();
-    tools.queue.suspend_batching(from, now);
-
-    // The request probably names the messages of the response that is still queued (rule C17).
-    let is_repairing = tools.queue.is_repairing(from, now);
-    'runs: for run in request.runs.iter() {
-        let Some(known) = tools.log.get(run.origin, run.epoch) else {
-            // The epoch exists, and this node knows nothing of it.
-            if !unknown.iter().any(|state: &State| (state.origin, state.epoch) == (run.origin, run.epoch)) {
-                unknown.push(State::unknown(run.origin, run.epoch));
-            }
-            continue;
-        };
-        let before =
-            if request.history { 0 } else { tools.log.answer(run.origin, known, age, 0, now).before };
-        let held = known.held(run.first.max(before + 1), run.last);
-        let held: Vec<_> = match tools.settings().order {
-            Order::Arrival => held.rev().take(left).collect(),
-            Order::Origin => held.take(left).collect(),
-        };
-        let mut served = 0;
-        for (_, handle) in held {
-            let Some(cached) = tools.log.cache.get(handle) else { continue };
-            let pieces = cached.pieces() & request.pieces;
-            long += u32::from(cached.pieces() > 1);
-            if is_repairing || long > LONG_AT_ONCE || !tools.links.may_serve(from, cached.len(), rate, now) {
-                // The rest is for a later request. What is held here must be known all the same.
-                tools.cx.stats.requests_ignored += 1;
-                refuses = true;
-                break 'runs;
-            }
-            let transmission = Transmission::repair(handle, pieces);
-            tools.queue.send(from, transmission, now, &mut tools.log.cache);
-            tools.queue.on_repair(from);
-            (served, left) = (served + 1, left - 1);
-        }
-        tools.cx.stats.broadcasts_served += served;
-        refuses |= served <= run.last - run.first;
-    }
-
-    // The states bypass the window, and show the requester that a delayed response will follow.
-    if refuses || !unknown.is_empty() || tools.queue.is_repairing(from, now) {
-        // All epochs of these origins: the receiver may know only one of them, and what was served is not refused.
-        let mut origins: Vec<NodeId> = request.runs.iter().map(|run| run.origin).collect();
-        origins.sort_unstable();
-        origins.dedup();
-        let known =
-            origins.iter().flat_map(|origin| tools.log.epochs(*origin).iter().map(|epoch| (*origin, epoch)));
-        let states: Vec<State> = known
-            .filter(|(_, epoch)| epoch.seen.top() > 0)
-            .map(|(origin, epoch)| {
-                let asked =
-                    request.runs.iter().filter(|run| (run.origin, run.epoch) == (origin, epoch.epoch));
-                let lowest = asked.map(|run| run.first).min().unwrap_or(0);
-                tools.log.answer(origin, epoch, age, lowest, now)
-            })
-            .chain(unknown)
-            .collect();
-        send_states(from, Purpose::Answer(request.age), &states, tools);
     }
 }
 
