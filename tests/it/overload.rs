@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use bruit_core::locks::LockState;
 use bruit_core::shards::ShardChange;
-use bruit_core::{Command, ElectionMode, Node, Notice, Time};
+use bruit_core::{Command, ElectionMode, MemberChange, Node, Notice, Time};
 use bruit_sim::checks::Checks;
 use bruit_sim::{
     Check, Cluster, Delay, Happening, Index, Link, NetworkConfig, Op, Partition, Sim, Spawn, Violation,
@@ -32,6 +32,7 @@ struct Log {
     egress: BTreeMap<Index, usize>,
     ingress: BTreeMap<Index, usize>,
     deliveries: usize,
+    marked_down: usize,
     shard_tokens: BTreeMap<u16, u64>,
     /// The locks that were granted, and that the workload has not released yet.
     granted: Vec<(Index, String)>,
@@ -51,6 +52,7 @@ impl Check<Cluster<Node>> for Recorder {
         let Happening::Notice { node, notice } = *happening else { return Ok(()) };
         match notice {
             Notice::Delivered { id, .. } if id.origin != cluster.id(node) => log.deliveries += 1,
+            Notice::Member { change: MemberChange::Down, .. } => log.marked_down += 1,
             Notice::Lock { name, state: LockState::Held { .. } } if name.starts_with("job") => {
                 log.granted.push((node, name.to_string()));
             }
@@ -250,6 +252,30 @@ fn one_sender_fills_its_link_without_flooding_it() -> Checked {
 #[ignore = "long"]
 fn five_senders_share_their_links_without_flooding_them() -> Checked {
     assert!(meets_targets(Workload::Broadcast, MEMBERS, 2.0, 0.7)?);
+    Ok(())
+}
+
+#[test]
+#[ignore = "deep"]
+fn thirty_two_senders_keep_the_leader_and_all_members() -> Checked {
+    const SENDERS: u32 = 32;
+    let mut voters = Voters::new(64)?;
+    voters.sim.spawn_many(SENDERS - MEMBERS)?;
+    voters.sim.run_for(secs(15))?;
+
+    // Each link can deliver this many copies per second, and a message needs one for each other member.
+    let copies = BYTES_PER_SECOND / f64::from(PAYLOAD_BYTES + 132) * f64::from(SENDERS);
+    voters.limit_links(KBIT)?;
+    voters.offer(2.0 * copies / f64::from(SENDERS - 1), |voters, number| {
+        voters.sim.broadcast(Index(number % SENDERS), PAYLOAD_BYTES as usize)
+    })?;
+
+    let log = voters.log.borrow();
+    let goodput = log.deliveries as f64 / LOAD_TIME.as_secs_f64() / copies;
+    println!("Broadcast from {SENDERS} at 2x: goodput {goodput:.2}");
+    assert!(goodput >= 0.45, "the goodput is {goodput:.2}");
+    assert_eq!(log.marked_down, 0);
+    assert_eq!(voters.outages.leader, Duration::ZERO);
     Ok(())
 }
 

@@ -54,6 +54,13 @@ pub(super) struct Queue {
     bytes: Vec<u8>,
 }
 
+/// How much unacknowledged data a node has on all of its paths, which may share one thin link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Load {
+    Light,
+    Heavy,
+}
+
 /// The bucket holds at most the bytes of one second divided by this number.
 const BURST: i64 = 8;
 
@@ -67,6 +74,8 @@ const REFILL: Duration = Duration::from_millis(5);
 pub(super) const COMPANY_OF_ANSWERS: Duration = Duration::from_millis(2);
 /// The same for messages.
 const COMPANY: Duration = Duration::from_millis(1);
+/// The same for short messages on a busy path, where system calls dominate the sender's CPU time.
+const COMPANY_IN_FLOOD: Duration = Duration::from_micros(2_500);
 
 /// The most answers in one message. When a member falls silent in a flood, more are due at once than the length of a message can count.
 const ANSWERS_MAX: usize = 256;
@@ -176,7 +185,11 @@ impl Queue {
         if !self.has_room(1) {
             return None;
         }
-        let peer = self.peer(to, due, |peer| (peer.published, COMPANY));
+
+        let peer = self.peer(to, due, |peer| {
+            let is_flood = transmission.pieces == 1 && peer.path.is_busy();
+            (peer.published, if is_flood { COMPANY_IN_FLOOD } else { COMPANY })
+        });
         let at = peer.due;
         peer.transmissions.push_back(Some(transmission));
         self.transmissions += 1;
@@ -201,7 +214,7 @@ impl Queue {
 
     /// Returns what has become of a transmission whose acknowledgement is overdue. If it may be in a queue of
     /// the network, the member is polled until that is known.
-    pub(super) fn inquire(&mut self, to: NodeId, number: u64, now: Time) -> Fate {
+    pub(super) fn inquire(&mut self, to: NodeId, number: u64, load: Load, now: Time) -> Fate {
         let Some(peer) = self.peers.get_mut(to).filter(|peer| (1..=peer.last()).contains(&number)) else {
             return Fate::Lost;
         };
@@ -211,7 +224,8 @@ impl Queue {
 
         // On a quiet path, a retransmission is as cheap as a poll, and saves a round trip.
         let is_queued = number > peer.path.transmissions();
-        let may_be_delayed = is_queued || number <= peer.awaited || peer.path.is_busy();
+        let may_be_delayed =
+            is_queued || number <= peer.awaited || load == Load::Heavy || peer.path.is_busy();
         if peer.path.has_passed(number) || !may_be_delayed {
             return Fate::Lost;
         }
@@ -251,8 +265,11 @@ impl Queue {
         let peer = self.peers.get_mut(from)?;
         peer.path.seed_round_trip(|| peers.unloaded_round_trip(from));
 
+        let was_blocked = !peer.path.is_open(now);
         let round_trip = peer.path.on_echo(tag, self.due.len(), now)?;
-        if !peer.transmissions.is_empty() {
+
+        // Data that only waits to share a datagram keeps its time.
+        if was_blocked && !peer.transmissions.is_empty() {
             let at = peer.path.next_wake(true);
             self.wake(from, at.max(now));
         }

@@ -8,9 +8,11 @@ use super::ring::position;
 use super::task::Task;
 use super::window::{AWAITED_FOR, AWAITED_MAX};
 use super::{KEPT, OPEN_MAX, PAUSE_MAX, Relay, TRIES};
+use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
 use crate::broadcast::BroadcastCtx;
-use crate::broadcast::queue::Fate;
+use crate::broadcast::log::cache::Cached;
+use crate::broadcast::queue::{Fate, Load};
 use crate::context::Signal;
 use crate::wire::{AckCount, RingArc};
 
@@ -19,6 +21,8 @@ const SPLIT_AFTER: u8 = 3;
 /// The number of status requests after which an unfinished part is split again, if its delegate has the
 /// message.
 const SPLIT_HELD_AFTER: u8 = 6;
+/// Above this many unacknowledged bytes, a timeout alone causes no retransmission.
+const LIGHT_LOAD_MAX: usize = 24 << 10;
 
 impl Relay {
     pub(super) fn on_late(&mut self, tag: u32, tools: &mut BroadcastCtx<'_, '_>) {
@@ -32,11 +36,19 @@ impl Relay {
             return self.check_early(tag, &child, overdue_at, tools);
         }
 
-        match tools.queue.inquire(child.to, child.transmission, tools.cx.now) {
+        let load = self.load(&child, tools);
+        match tools.queue.inquire(child.to, child.transmission, load, tools.cx.now) {
             Fate::Delayed { silence } => self.wait_for(tag, &child, silence, tools),
             Fate::Lost => self.retry(tag, &child, tools),
             Fate::Abandoned => self.give_up(tag, &child, tools),
         }
+    }
+
+    /// Estimates the node's load, as if all open children had a message as long as this one's.
+    fn load(&self, child: &Child, tools: &BroadcastCtx<'_, '_>) -> Load {
+        let cached = self.tasks.get(child.task).and_then(|task| tools.log.cache.get(task.handle));
+        let bytes = cached.map_or(0, Cached::len).min(FRAGMENT_BYTES) * self.children.len();
+        if bytes > LIGHT_LOAD_MAX { Load::Heavy } else { Load::Light }
     }
 
     /// Bypasses a delegate that is far behind before its timeout ends, which an earlier pause may have inflated.
@@ -82,15 +94,22 @@ impl Relay {
         };
         let is_far_behind = !task.is_addressed && waited >= limit && (is_straggler || task.giver.is_some());
 
+        // If the local link is full, all delegates are silent, and offers to further members only add to that.
+        let may_bypass = child.held
+            || task.is_outlier(waited)
+            || waited >= PAUSE_MAX
+            || self.load(child, tools) == Load::Light;
+
         let offset = task.offset;
         self.children.update(tag, |child| child.was_delayed = true);
         self.set_due(tag, now + timeout.max(waited / 4), tools);
         if is_straggler {
             self.mark_late(tag, tools);
         }
-        if is_silent {
+        if silence >= AWAITED_FOR.max(timeout * SPLIT_AFTER.into()) {
+            // A shorter silence is usually the scheduler of a busy host, which needs batches most.
             tools.queue.suspend_batching(child.to, now);
-        } else {
+        } else if !is_silent {
             // A flood must not evict the message from the cache while the member is catching up.
             self.window.prolong(offset, now);
         }
@@ -99,7 +118,7 @@ impl Relay {
         if is_far_behind && tools.queue.cancel(child.to, child.transmission, tag) {
             self.split_around(tag, tools);
             self.close(tag, AckCount::missing(child.to), tools);
-        } else if is_silent || is_straggler && !child.held && waited >= PAUSE_MAX {
+        } else if is_silent && may_bypass || is_straggler && !child.held && waited >= PAUSE_MAX {
             self.split_around(tag, tools);
         }
     }
