@@ -1,27 +1,41 @@
-//! Replays the inputs of the fuzz targets that failed once, and their corpora, with the stable compiler.
+//! Replays the seeds and the regression inputs of the fuzz targets, with the stable compiler.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use bruit_sim::bytes;
+use data_encoding::HEXLOWER;
 
 #[path = "../../fuzz/bodies/files.rs"]
 mod files;
 
-/// The files of one target in `fuzz/corpus` or `fuzz/regressions`, sorted. There may be none.
-fn inputs(kind: &str, target: &str) -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz").join(kind).join(target);
-    let Ok(entries) = fs::read_dir(folder) else { return Vec::new() };
+fn fuzz_directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz")
+}
+
+/// Returns the files of one target in `fuzz/regressions`, sorted. There may be none.
+fn regressions(target: &str) -> Vec<PathBuf> {
+    let directory = fuzz_directory().join("regressions").join(target);
+    let Ok(entries) = fs::read_dir(directory) else { return Vec::new() };
+
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("it is readable").path()).collect();
     files.sort();
     files
 }
 
+/// Runs `body` on every stored input of `target`. After a failure, the last line printed names the input.
 fn replay(target: &str, body: fn(&[u8])) {
-    let corpus = inputs("corpus", target);
-    assert!(corpus.len() >= 5, "{target} has a corpus");
-    for file in corpus.into_iter().chain(inputs("regressions", target)) {
-        // Printed if the test fails.
+    let path = format!("seeds/{target}.txt");
+    let seeds = fs::read_to_string(fuzz_directory().join(&path)).expect("the target has a seed file");
+    assert!(seeds.lines().count() >= 5, "{target} has too few seeds");
+
+    for (index, line) in seeds.lines().enumerate() {
+        let (hex, name) = line.split_once(' ').unwrap_or((line, ""));
+        println!("fuzz/{path}:{} {name}", index + 1);
+        body(&HEXLOWER.decode(hex.as_bytes()).expect("a seed is in lower-case hex"));
+    }
+
+    for file in regressions(target) {
         println!("{}", file.display());
         body(&fs::read(&file).expect("it is readable"));
     }
@@ -65,7 +79,7 @@ fn fuzz_inputs_of_the_store() {
 }
 
 #[test]
-fn fuzz_inputs_of_the_keys_of_the_cluster() {
+fn fuzz_inputs_of_the_kv_store() {
     replay("kv", bytes::kv);
 }
 
@@ -94,11 +108,11 @@ fn fuzz_inputs_of_journals_and_state_files() {
     replay("files", files::files);
 }
 
-/// The names of the entries of a folder of `fuzz`, without endings, sorted.
-fn names(folder: &str) -> Vec<String> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz").join(folder);
+/// Returns the names in a subdirectory of `fuzz`, without extensions, sorted.
+fn names(subdirectory: &str) -> Vec<String> {
+    let directory = fuzz_directory().join(subdirectory);
     let entries =
-        fs::read_dir(folder).expect("it is readable").map(|entry| entry.expect("it is readable").path());
+        fs::read_dir(directory).expect("it is readable").map(|entry| entry.expect("it is readable").path());
     let stems = entries.map(|path| path.file_stem().expect("it has a name").to_string_lossy().into_owned());
     let mut names: Vec<String> = stems.collect();
     names.sort();
@@ -126,7 +140,7 @@ fn the_inputs_of_every_target_are_replayed() {
         ],
         "each has a test above"
     );
-    assert_eq!(names("corpus"), names("fuzz_targets"), "a corpus of no target would not be replayed");
+    assert_eq!(names("seeds"), names("fuzz_targets"), "seeds without a target would not be replayed");
     let known = |name: &String| name == "README" || names("fuzz_targets").contains(name);
     assert!(names("regressions").iter().all(known), "each is of a target: {:?}", names("regressions"));
 }
