@@ -1,4 +1,4 @@
-//! bruit-core beside foca on the same work, in one run: `tests/peers/run` builds this, counts instructions with
+//! bruit-core beside foca on the same work, in one run: `tests/bench/peers/run` builds this, counts instructions with
 //! callgrind and prints the table of the README.
 //!
 //! `bruit-peers LIBRARY CASE N` prints one line: library, case, n, the nanoseconds and allocations of one round, the units of a

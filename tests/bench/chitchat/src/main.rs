@@ -1,7 +1,7 @@
 //! Compares bruit's member maps and KV store with chitchat on the same workload, in simulated time. In
 //! chitchat each member writes only its own keys, so a shared key is modelled as the latest of their values.
 //! Prints the table for the documentation:
-//! `cargo run --release --manifest-path tests/chitchat/Cargo.toml -- [MEMBERS]`.
+//! `cargo run --release --manifest-path tests/bench/chitchat/Cargo.toml -- [MEMBERS]`.
 //!
 //! chitchat runs on its own in-process transport, which delivers at once; bruit on the simulator, with links of 1 ms. Both have
 //! their usual settings: chitchat gossips once a second, bruit is `Config::lan`. Both detect failures meanwhile, and the bytes are

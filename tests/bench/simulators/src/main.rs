@@ -1,5 +1,5 @@
 //! The simulator of bruit beside madsim and turmoil on the same load, in one run. It prints the rows of the
-//! page on performance: `tests/simulators/run [PROCESSES...]`.
+//! page on performance: `tests/bench/simulators/run [PROCESSES...]`.
 //!
 //! Each process sends 64 bytes to a random one every 200 ms, over links that take 10 to 50 ms and lose nothing,
 //! as in `bruit-sim bench`. A run simulates 10 seconds and includes the set-up. Each simulator repeats it until
@@ -7,7 +7,7 @@
 //! subscribes to what madsim and turmoil would log.
 
 #[cfg(not(madsim))]
-compile_error!("madsim only simulates with `--cfg madsim`: use tests/simulators/run");
+compile_error!("madsim only simulates with `--cfg madsim`: use tests/bench/simulators/run");
 
 mod bruit;
 mod madsim_;

@@ -1,4 +1,5 @@
-//! What a broadcast over real sockets costs: `cargo run --release --manifest-path tests/sockets/Cargo.toml -- --help`.
+//! What a broadcast over real sockets costs:
+//! `cargo run --profile shipped --manifest-path tests/bench/sockets/Cargo.toml -- --help`.
 //!
 //! Each member is a process, so that its processor time is known. After each run a bare loop of `sendto` and `recvfrom` has its turn, with
 //! the same payload in datagrams of the same length, so that both see the same load of the machine. The commands `idle` and `writes`
