@@ -20,7 +20,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [format python_lints mutants_fit lints docs, tests tour weight, scenarios]
+        steps: [format vocabulary python_lints mutants_fit lints docs, tests tour, scenarios]
+    env:
+      # The runner has multicast, link-local IPv6, /dev/full and Chrome, so no test may skip itself.
+      BRUIT_NO_SKIP: 1
     steps:
       - uses: actions/checkout@v4
       - uses: dtolnay/rust-toolchain@stable

@@ -36,4 +36,3 @@ mod store;
 mod support;
 mod sweep;
 mod testing;
-mod vocabulary;
