@@ -1,5 +1,5 @@
 //! bruit-core beside foca on the same work, in one run: `tests/bench/peers/run` builds this, counts instructions with
-//! callgrind and prints the table of the README.
+//! callgrind and prints the table of `docs/internals/experiments.md`.
 //!
 //! `bruit-peers LIBRARY CASE N` prints one line: library, case, n, the nanoseconds and allocations of one round, the units of a
 //! round, and a checksum of the results. With `BRUIT_PEERS_ROUNDS` set it does exactly this many rounds once, for callgrind.
