@@ -84,7 +84,7 @@ impl Locks {
     /// Sends the state of these requests to the leader, as soon as the pace allows.
     pub(super) fn ask(&mut self, names: &[impl AsRef<str>], peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let is_paced = self.leader.is_some_and(|(id, _)| id != self.me) && !self.is_leaving();
-        if !is_paced {
+        if !is_paced || self.can_accompany_renewal(names, cx) {
             return self.ask_now(names, peers, cx);
         }
 
@@ -105,6 +105,22 @@ impl Locks {
 
         self.ask_now(&urgent, peers, cx);
         self.send_queued(peers, cx);
+    }
+
+    /// Whether all these requests fit into the datagram of a renewal that is sent immediately anyway.
+    fn can_accompany_renewal(&self, names: &[impl AsRef<str>], cx: &Ctx<'_>) -> bool {
+        let mut lists = Lists::new(cx.config);
+        let mut has_renewal = false;
+
+        for name in names.iter().map(AsRef::as_ref) {
+            let Some(request) = self.own.get(name) else { continue };
+            lists.add(request.entry(name, cx.now));
+            if request.is_queued || lists.all.len() > 1 {
+                return false;
+            }
+            has_renewal |= !request.is_internal && request.token(cx.now).is_some();
+        }
+        has_renewal
     }
 
     pub(super) fn send_queued(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {

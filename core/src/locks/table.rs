@@ -362,6 +362,11 @@ impl LockTable {
 
     /// The lines from a name on, without the first places of that name: as many as have room in a datagram.
     pub(super) fn list(&self, from: &str, mut skip: usize, room: usize, now: Time) -> Vec<u8> {
+        // The lock at which the previous page ended may have been released since.
+        if !from.is_empty() && !self.lines.contains_key(from) {
+            skip = 0;
+        }
+
         let mut words = Vec::new();
         for (name, line) in self.lines.range::<str, _>((Bound::Included(from), Bound::Unbounded)) {
             let mut places: Vec<(usize, &QueueEntry)> = line.places.iter().enumerate().collect();
