@@ -1,4 +1,4 @@
-//! HTML reports that show each member's view over time, the faults, and any failed check.
+//! HTML reports that show each member's view over time, its locks and shards, the faults, and any failed check.
 //!
 //! A [`Report`] is a check that never fails. Add a clone of the report to the simulation before the other
 //! checks, so that the report also records the event on which another check fails:
@@ -28,9 +28,11 @@ mod datagrams;
 mod events;
 mod faults;
 mod heat_map;
+mod holders;
 mod leases;
 mod opinions;
 mod page;
+mod reach;
 #[doc(hidden)]
 pub mod svg;
 #[cfg(test)]
@@ -51,9 +53,11 @@ use crate::process::Process;
 use datagrams::Datagrams;
 use events::Events;
 use faults::Faults;
+use holders::Holders;
 use leases::Leases;
 pub(crate) use opinions::Opinion;
 use opinions::Opinions;
+use reach::Reach;
 pub use views::Views;
 
 /// The maximum number of members in a report.
@@ -75,6 +79,8 @@ struct Record {
     events: Events,
     faults: Faults,
     leases: Leases,
+    holders: Holders,
+    reach: Reach,
     /// How it came to a failure, of a run with at most [`TOLD_MAX`] processes.
     story: Story,
 }
@@ -162,6 +168,8 @@ impl<P: Process> Check<Cluster<P>> for Report {
         record.events.observe(happening, cluster.now());
         record.faults.observe(happening, cluster.now());
         record.leases.observe(happening, cluster);
+        record.holders.observe(happening, cluster);
+        record.reach.observe(happening, cluster);
         if cluster.len() <= TOLD_MAX {
             record.story.observe(happening, cluster)?;
         }

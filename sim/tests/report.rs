@@ -35,13 +35,14 @@ fn temporary(name: &str) -> PathBuf {
     std::env::temp_dir().join(format!("bruit-{}-{name}", std::process::id()))
 }
 
-/// The page of a run in which a check fails.
-fn page() -> String {
-    let (scenario, file) = (temporary("late.toml"), temporary("late.html"));
-    std::fs::write(&scenario, SCENARIO).expect("written");
+/// Runs a scenario, which must exit with `code`, and returns its page.
+fn page(name: &str, text: &str, code: i32) -> String {
+    let scenario = temporary(&format!("{name}.toml"));
+    let file = temporary(&format!("{name}.html"));
+    std::fs::write(&scenario, text).expect("written");
     let path = |path: &PathBuf| path.to_str().expect("it is text").to_owned();
     let output = bruit_sim(&["run", &path(&scenario), "--report", &path(&file)]);
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
     let page = std::fs::read_to_string(&file).expect("the page was written");
     [scenario, file].iter().for_each(|path| std::fs::remove_file(path).expect("it was there"));
     page
@@ -72,8 +73,9 @@ fn a_run_that_the_page_cannot_show_is_refused_at_once() {
 }
 
 /// What a browser makes of a page; `None` if there is no browser.
-fn shown(page: &str) -> Option<String> {
-    let (file, profile) = (temporary("shown.html"), temporary("profile"));
+fn shown(name: &str, page: &str) -> Option<String> {
+    let file = temporary(&format!("{name}-shown.html"));
+    let profile = temporary(&format!("{name}-profile"));
     std::fs::write(&file, page).expect("written");
     let mut arguments = vec!["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"];
     arguments.extend(["--disable-background-networking", "--disable-component-update", "--disable-sync"]);
@@ -108,7 +110,7 @@ fn a_browser_shows_the_failure_and_answers_keys_and_clicks() {
         press("f"); press("ArrowDown"); tell("moved");
         detail.querySelector("[data-datagram]").click(); tell("datagram");
     </script></body>"##;
-    let Some(shown) = shown(&page().replace("</body>", user)) else {
+    let Some(shown) = shown("late", &page("late", SCENARIO, 1).replace("</body>", user)) else {
         return eprintln!("skipped: neither chromium nor google-chrome is on the PATH");
     };
     let told = |id: &str| {
@@ -122,4 +124,47 @@ fn a_browser_shows_the_failure_and_answers_keys_and_clicks() {
     assert!(told("moved").starts_with("n2 at 11.0"), "{}", told("moved"));
     assert!(told("moved").contains("Gone, but still seen as alive: n3"), "{}", told("moved"));
     assert!(told("datagram").contains("Its past") && told("datagram").contains("Its future"));
+}
+
+/// The holder of a lock and of some shards is isolated, and the others take over.
+const TAKEOVER: &str = r#"
+name = "takeover"
+about = "A partition moves a lock."
+nodes = 3
+preset = "local"
+for = "50s"
+step = [
+  { at = "0s", op = "set", setting = "election.mode", value = "lease" },
+  { at = "0s", op = "name-voters", voters = 3 },
+  { at = "1s", op = "open-shards", name = "work", count = 6 },
+  { at = "10s", op = "toggle-lock", node = "n1", name = "</script><img src=x>" },
+  { at = "15s", op = "toggle-lock", node = "n2", name = "</script><img src=x>" },
+  { at = "20s", op = "partition", partition.isolate.nodes = "n1" },
+  { at = "45s", op = "toggle-lock", node = "n2", name = "</script><img src=x>" },
+]
+"#;
+
+#[test]
+fn a_browser_shows_holders_and_a_detected_partition() {
+    let user = r#"<script>
+        const tell = (text) => html(document.body, "output", text);
+        const box = map.getBoundingClientRect();
+        const place = { clientX: box.left + x(18e6), clientY: box.top + tracks[0].y + 5 };
+        map.dispatchEvent(new MouseEvent("click", { ...place, bubbles: true }));
+        tell(detail.textContent);
+        choose(1, 48e6);
+        tell(detail.textContent);
+        tell(`${document.images.length} images, ${overlaps.length} overlaps, ${run.wrong.at(-1)} outdated`);
+    </script></body>"#;
+    let Some(shown) = shown("takeover", &page("takeover", TAKEOVER, 0).replace("</body>", user)) else {
+        return eprintln!("skipped: neither chromium nor google-chrome is on the PATH");
+    };
+
+    let outputs: Vec<&str> = shown.split("<output>").skip(1).collect();
+    let [lock, member, counts] = outputs[..] else { panic!("the script failed after {outputs:?}") };
+    assert!(lock.starts_with("lock \"&lt;/script&gt;") && lock.contains("Held by n1."), "{lock}");
+    assert!(lock.contains("to 45.000 s: n2, token"), "{lock}");
+    assert!(member.contains("Its locks and shards (3)"), "{member}");
+    assert!(member.contains("Behind a partition: n1") && !member.contains('✗'), "{member}");
+    assert!(counts.starts_with("0 images, 0 overlaps, 0 outdated"), "{counts}");
 }

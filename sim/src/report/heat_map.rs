@@ -6,6 +6,7 @@ use core::ops::Range;
 
 use bruit_core::Time;
 
+use super::reach::Reach;
 use super::svg::{Axis, Scale, escaped, opening};
 
 /// A run as a picture.
@@ -49,6 +50,8 @@ const TEXT: &str = "#f0f3f6";
 const FAINT: &str = "#a9b4c0";
 /// How many levels of knowledge a cell can show.
 pub(super) const LEVELS: usize = 9;
+/// The extra level of a member that sees exactly its side of a partition.
+pub(super) const SEPARATED: usize = LEVELS;
 /// From a member that knows the state of no other to one that knows all. People with colour blindness can
 /// tell orange from blue.
 const COLOURS: [&str; LEVELS] =
@@ -75,7 +78,8 @@ impl HeatMap<'_> {
         self.draw_axes(high, bottom, &mut svg);
         self.draw_events(&mut svg);
         svg.push_str("</g>\n");
-        let levels = levels(self.rows, self.end, COLUMNS);
+        // The picture shows how much of the whole cluster a member sees, so it ignores partitions.
+        let levels = levels(self.rows, &Reach::default(), self.end, COLUMNS);
         draw_cells(&levels, high, &mut svg);
         self.draw_splits(high, &mut svg);
         self.draw_legend(bottom + 44, &mut svg);
@@ -193,26 +197,52 @@ fn column(at: Time, end: Time, columns: usize) -> usize {
 
 /// How many members a process sees at the end of each column.
 fn by_column(row: &[(Time, usize)], end: Time, columns: usize) -> Vec<usize> {
-    let mut seen_in = vec![0; columns];
+    let mut seen_in = Vec::with_capacity(columns);
+    let mut current = 0;
     for (at, seen) in row {
-        seen_in[column(*at, end, columns).min(columns - 1)..].fill(*seen);
+        seen_in.resize(column(*at, end, columns).min(columns - 1), current);
+        current = *seen;
     }
+    seen_in.resize(columns, current);
     seen_in
 }
 
-/// For each row the level of each column: of how many others the member knows the state, in eighths. `None`
-/// while it is no member.
-pub(super) fn levels(rows: &[Vec<(Time, usize)>], end: Time, columns: usize) -> Vec<Vec<Option<usize>>> {
+/// Returns the [`level`] of each row in each column, or `None` while the process is no member.
+pub(super) fn levels(
+    rows: &[Vec<(Time, usize)>],
+    reach: &Reach,
+    end: Time,
+    columns: usize,
+) -> Vec<Vec<Option<usize>>> {
     let seen: Vec<Vec<usize>> = rows.iter().map(|row| by_column(row, end, columns)).collect();
-    let running = |column: usize| seen.iter().filter(|row| row[column] > 0).count();
-    let running: Vec<usize> = (0..columns).map(running).collect();
-    let level = |(seen, running): (&usize, &usize)| {
-        // A member that still sees one that has crashed is as wrong as one that misses one.
-        let others = running.saturating_sub(1).max(1);
-        let wrong = seen.abs_diff(*running).min(others);
-        (*seen > 0).then(|| (others - wrong) * (LEVELS - 1) / others)
-    };
-    seen.iter().map(|row| row.iter().zip(&running).map(level).collect()).collect()
+    let mut levels = vec![vec![None; columns]; rows.len()];
+
+    for column in 0..columns {
+        let sides = reach.sides_at(Time::from_nanos(end.as_nanos() / columns as u64 * (column as u64 + 1)));
+        let side = |row: usize| sides.get(row).copied().unwrap_or(0);
+        let members: Vec<usize> = (0..rows.len()).filter(|row| seen[*row][column] > 0).collect();
+
+        let mut side_sizes = vec![0; sides.len() + 1];
+        for &row in &members {
+            side_sizes[side(row)] += 1;
+        }
+        for &row in &members {
+            levels[row][column] = Some(level(seen[row][column], side_sizes[side(row)], members.len()));
+        }
+    }
+    levels
+}
+
+/// Returns the share of the other members whose state a member knows, in eighths, or [`SEPARATED`].
+fn level(seen: usize, reachable: usize, running: usize) -> usize {
+    if seen == reachable && reachable < running {
+        return SEPARATED;
+    }
+
+    // Still seeing a crashed member counts as much as missing a running one.
+    let others = running.saturating_sub(1).max(1);
+    let outdated = seen.abs_diff(running).min(seen.abs_diff(reachable)).min(others);
+    (others - outdated) * (LEVELS - 1) / others
 }
 
 /// Adds the cells of a row to the path of each level: one rectangle for equal neighbours.
@@ -220,7 +250,7 @@ pub(super) fn draw_row(
     row: &[Option<usize>],
     (left, top): (usize, usize),
     high: usize,
-    paths: &mut [String; LEVELS],
+    paths: &mut [String],
 ) {
     let mut x = left;
     for run in row.chunk_by(|one, next| one == next) {
@@ -257,7 +287,7 @@ mod tests {
     fn a_member_that_still_sees_a_crashed_one_does_not_know_all() {
         let (start, crash, noticed) = (Time::ZERO, Time::from_secs(4), Time::from_secs(6));
         let rows = [vec![(start, 2), (noticed, 1)], vec![(start, 2), (crash, 0)]];
-        let levels = levels(&rows, Time::from_secs(10), COLUMNS);
+        let levels = levels(&rows, &Reach::default(), Time::from_secs(10), COLUMNS);
         let row: Vec<Option<usize>> = levels[0].chunk_by(|one, next| one == next).map(|run| run[0]).collect();
         assert_eq!(row, [Some(8), Some(0), Some(8)]);
         assert_eq!(levels[1].last(), Some(&None), "a crashed member has no colour");

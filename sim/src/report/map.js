@@ -1,8 +1,8 @@
 // The map: where a member and a time lie on the screen, and what is drawn there.
 
 const marks = part("marks");
-/** What is shown: a time span, the place of the cursor, and a datagram. */
-const state = { from: 0, to: run.end || 1, member: -1, at: 0, datagram: -1 };
+/** What is shown: a time span, the place of the cursor, and a datagram or a track. */
+const state = { from: 0, to: run.end || 1, member: -1, at: 0, datagram: -1, track: null };
 const concerned = run.concerned.slice();
 const LANE = 18, LANES_MAX = 5, WRONG = 30, AXIS = 20, TALL = 22, ARROWS_MAX = 220;
 const FLAG = run.violation ? 20 : 4;
@@ -23,7 +23,8 @@ function clock(at, span = state.to - state.from) {
 function layOut() {
   const width = Math.max(map.clientWidth, 280);
   const longest = Math.max(...run.names.map((name, i) => (name ? Math.min(name.length, 14) : short(i).length)), 3);
-  left = Math.max(Math.min(longest * 7.2 + 12, width / 4), 70);
+  const longestLabel = tracks.reduce((most, track) => Math.max(most, Math.min(track.label.length, 18)), longest);
+  left = Math.max(Math.min(longestLabel * 7.2 + 12, width / 4), 70);
   wide = width - left - 12;
   const lanes = packLanes();
   top_ = FLAG + Math.min(lanes, LANES_MAX) * LANE + WRONG + AXIS;
@@ -34,7 +35,7 @@ function layOut() {
     y += high;
   };
   if (count <= 60) {
-    const high = clamp(Math.floor(620 / count), 12, 44);
+    const high = clamp(Math.floor((tracks.length ? 300 : 620) / count), 12, 44);
     for (let i = 0; i < count; i++) place(i, high);
   } else {
     concerned.forEach((member) => place(member, TALL));
@@ -42,7 +43,7 @@ function layOut() {
     const high = clamp(560 / (count - concerned.length), 1.2, 8);
     for (let i = 0; i < count; i++) if (!rows[i]) place(i, high);
   }
-  bottom = y;
+  bottom = layOutHolders(y);
   map.setAttribute("height", bottom + 22);
   const frame = { x: left, y: 0, width: wide, height: bottom + 22 };
   for (const [key, value] of Object.entries(frame)) part("frame").setAttribute(key, value);
@@ -75,6 +76,7 @@ function paint() {
   paintCuts();
   paintWrong();
   for (let i = 0; i < count; i++) if (rows[i].high >= 12) paintRow(i);
+  paintHolders();
   paintFailure();
   paintDatagrams();
   paintCursor();
@@ -130,16 +132,15 @@ function paintCuts() {
   }
 }
 
-/** How many members are wrong about others, as a curve. */
+/** How many members have an outdated view, as a curve. */
 function paintWrong() {
   const high = Math.max(...run.wrong, 1);
   const [base, width] = [top_ - AXIS - 3, run.end / run.wrong.length];
   const y = (wrong) => base - (wrong / high) * (WRONG - 14);
   const steps = run.wrong.map((wrong, i) => `L${x(i * width)} ${y(wrong)}H${x((i + 1) * width)}`);
   draw(marks, "path", { class: "wrong", d: `M${x(0)} ${base}${steps.join("")}V${base}z` });
-  const most = run.wrong.some(Boolean) ? `${high} wrong` : "0 wrong";
-  const label = draw(part("over"), "text", { class: "faint", x: left - 7, y: base - 4, "text-anchor": "end" }, most);
-  draw(label, "title", {}, "Number of members with an incorrect view, and its peak");
+  const label = draw(part("over"), "text", { class: "faint", x: left - 7, y: base - 4, "text-anchor": "end" }, "outdated");
+  draw(label, "title", {}, `Number of members with an outdated view. The peak is ${Math.max(...run.wrong, 0)}.`);
 }
 
 const steps = new Map();

@@ -29,10 +29,11 @@ function tellView(member, at) {
   html(detail, "h3", isMember(member, at) ? "Its view" : "Its last view");
   const held = view(member, at);
   const others = [...held.keys()].filter((other) => other !== member);
-  const wrong = isMember(member, at) ? mistakes(member, at, held) : [];
+  const wrong = isMember(member, at) ? outdated(member, at, held) : [];
   const tell = (text, members, name = "") => members.length && html(detail, "p", `${text} ${group(members)}`, { className: name });
   tell("✗ Running, but not seen as alive:", wrong.filter((other) => held[other] > SUSPECT), "is-wrong");
   tell("✗ Gone, but still seen as alive:", wrong.filter((other) => held[other] <= SUSPECT), "is-wrong");
+  if (isMember(member, at)) tell("Behind a partition:", others.filter((other) => isSeparated(member, other, at)));
   ["Alive:", "Suspected:", "Down:", "Left:"].forEach((text, opinion) => tell(text, others.filter((other) => held[other] === opinion)));
 }
 
@@ -72,6 +73,7 @@ function tellCell() {
   html(detail, "p", condition(member, at));
   if (run.opinions[member]) tellView(member, at);
   else html(detail, "p", "Its view was omitted to limit the size of the report. Run again with fewer members.");
+  tellHoldings(member, at);
   tellEvents(member, at);
   tellDatagrams(member, at);
 }
@@ -101,7 +103,8 @@ function tellRun() {
   detail.replaceChildren();
   html(detail, "h2", "How to read this");
   for (const text of [
-    "Each row is a member, and time runs from left to right. Coloured cells show when a member's view is incorrect.",
+    "Each row is a member, and time runs from left to right. Orange cells show when a member's view is outdated.",
+    ...(tracks.length ? ["Each lock and shard has a row in the colour of its holder. Select it to see the fencing tokens."] : []),
     "Select a cell to see the member's view. Select a datagram to see its causal past and future. Zoom in to see datagrams as arrows.",
     "Keys: arrows move, with Shift further; + and − zoom; 0 shows the whole run; N and P go to the next and to the previous fault; F goes to the failure.",
   ]) html(detail, "p", text);
@@ -121,6 +124,7 @@ function show() {
   const is_whole = state.to - state.from >= run.end;
   part("span").textContent = is_whole ? "" : `${clock(state.from)} to ${clock(state.to)} of ${clock(run.end, 1e8)}`;
   if (state.datagram >= 0) tellDatagram();
+  else if (state.track) tellTrack();
   else if (state.member >= 0) tellCell();
   else tellRun();
 }
@@ -140,7 +144,8 @@ function scaleBy(factor) {
 }
 
 /** Puts the cursor on a cell, and moves the span of time if that lies outside. */
-function choose(member, at) {
+function choose(member, at, track = null) {
+  state.track = track;
   state.member = clamp(member, 0, count - 1);
   state.at = clamp(at, 0, run.end);
   state.datagram = -1;
@@ -163,7 +168,7 @@ function chooseDatagram(which) {
 const culprit = (() => {
   if (!run.violation) return 0;
   const { at, node } = run.violation;
-  const wrong = [...concerned, ...rows.keys(), ...run.names.keys()].find((member) => isMember(member, at) && mistakes(member, at).length);
+  const wrong = [...concerned, ...rows.keys(), ...run.names.keys()].find((member) => isMember(member, at) && outdated(member, at).length);
   return node ?? wrong ?? concerned[0] ?? 0;
 })();
 
@@ -218,6 +223,10 @@ document.addEventListener("click", (event) => {
   const [px, py] = [event.clientX - box.left, event.clientY - box.top];
   const member = rows.findIndex(({ y, high }) => py >= y && py < y + high);
   if (member >= 0 && px >= left) choose(member, time(px));
+
+  const track = trackAt(py);
+  const at = time(Math.max(px, left));
+  if (track) choose(holdsAt(track, at)[0]?.member ?? state.member, at, track);
 });
 
 part("help").onclick = tellRun;
@@ -251,7 +260,7 @@ function tellMistakes(parent, at) {
   const members = run.names.map((_, member) => member).filter((member) => isMember(member, at) && run.opinions[member]);
   const wrong = new Map();
   for (const member of members) {
-    for (const other of mistakes(member, at)) wrong.set(other, (wrong.get(other) || 0) + 1);
+    for (const other of outdated(member, at)) wrong.set(other, (wrong.get(other) || 0) + 1);
   }
   const all = [...wrong].sort((one, other) => other[1] - one[1]);
   const tell = (begin, others) => {
@@ -324,19 +333,25 @@ function tellLegend() {
   };
   const box = { width: "100%", height: "100%" };
   sign("correct view", "rect", { ...box, class: "l8" });
-  sign("partly wrong", "rect", { ...box, class: "l5" });
-  sign("mostly wrong", "rect", { ...box, class: "l1" });
+  if (map.querySelector(".l9")) sign("partition detected", "rect", { ...box, class: "l9" });
+  sign("partly outdated", "rect", { ...box, class: "l5" });
+  sign("mostly outdated", "rect", { ...box, class: "l1" });
   const has = (kind) => run.faults.some((fault) => fault.kind === kind && fault.nodes.length <= 8);
   if (run.leases.length) sign("leads", "rect", { width: "100%", height: 4, class: "lease" });
   if (has("pause") || has("disk")) sign("paused, or disk failure", "rect", { ...box, class: "striped" });
   if (has("crash")) sign("has crashed", "path", { class: "gone", d: "M0 6h30" });
   if (has("cut")) sign("partitioned", "path", { class: "named", d: "M0 8h30" });
+
+  if (holds.length) sign("held, in the holder's colour", "rect", { ...box, fill: holderColour(holds[0].member) });
+  if (overlaps.length) sign("several holders", "rect", { ...box, class: "overlap" });
+  if (run.holders.omitted) html(part("legend"), "strong", `${run.holders.omitted} earlier holds are omitted.`);
 }
 
-/** The end of the last fault, or of the last time in which a member was wrong. */
+/** The time of the last fault, outdated view or change of holder. */
 function lastTrouble() {
   const wrong = run.wrong.findLastIndex(Boolean) + 1;
   const ends = run.faults.map((fault) => fault.until ?? fault.from);
+  for (const { from, until } of holds) ends.push(until === Infinity ? from : until);
   const last = Math.max((wrong / run.wrong.length) * run.end, ...ends, 0);
   return last > run.end / 2 || !last ? run.end : last;
 }

@@ -6,7 +6,8 @@ use bruit_core::Time;
 use serde::Serialize;
 
 use super::columns::{Columns, bytes, columns, micros};
-use super::heat_map::{LEVELS, draw_row, levels};
+use super::heat_map::{LEVELS, SEPARATED, draw_row, levels};
+use super::holders::HoldersData;
 use super::opinions::Change;
 use super::svg::escaped;
 use super::{About, MEMBERS_MAX, Record, TOLD_MAX};
@@ -16,9 +17,14 @@ use crate::checks::timeline::Line;
 
 /// The parts of the page, with a mark where another part belongs.
 const FRAME: &str = include_str!("page.html");
-const STYLE: &str = include_str!("page.css");
-const PROGRAM: &str =
-    concat!(include_str!("draw.js"), include_str!("run.js"), include_str!("map.js"), include_str!("page.js"));
+const STYLE: &str = concat!(include_str!("page.css"), include_str!("map.css"));
+const PROGRAM: &str = concat!(
+    include_str!("draw.js"),
+    include_str!("run.js"),
+    include_str!("map.js"),
+    include_str!("holders.js"),
+    include_str!("page.js")
+);
 
 /// The columns of the map, halved until all cells fit.
 const COLUMNS: usize = 2_400;
@@ -26,6 +32,7 @@ const COLUMNS: usize = 2_400;
 const CELLS_MAX: usize = 1_500_000;
 const OPINIONS_MAX: usize = 2_000_000;
 const EVENTS_MAX: usize = 1_000_000;
+const SIDES_MAX: usize = 200_000;
 const CAUSES_MAX: usize = 50_000;
 /// The most faults, leases and members with a tall row.
 const FAULTS_MAX: usize = 2_000;
@@ -56,6 +63,9 @@ struct Data<'a> {
     faults: Vec<Band<'a>>,
     /// Member, token, beginning and end.
     leases: Vec<(u32, u64, u64, u64)>,
+    holders: HoldersData,
+    /// From when each member was on which side of a partition.
+    sides: Vec<(u64, &'a [usize])>,
     /// Time, member or -1, and text.
     events: Vec<(u64, i64, &'a str)>,
     /// For each member its changes, see `opinions`; `None` if there was no room.
@@ -116,10 +126,10 @@ fn cells(record: &Record, end: Time) -> (String, Vec<usize>) {
     rows.truncate(MEMBERS_MAX);
     let mut columns = COLUMNS;
     loop {
-        let levels = levels(&rows, end, columns);
+        let levels = levels(&rows, &record.reach, end, columns);
         let mut svg = format!("<g id=\"cells\" data-columns=\"{columns}\">\n");
         for row in &levels {
-            let mut paths = [const { String::new() }; LEVELS];
+            let mut paths = [const { String::new() }; SEPARATED + 1];
             draw_row(row, (0, 0), 1, &mut paths);
             svg.push_str("<g>");
             for (level, path) in paths.iter().enumerate().filter(|(_, path)| !path.is_empty()) {
@@ -204,12 +214,27 @@ fn data<'a>(record: &'a Record, about: &'a About, concerned: &[Index], wrong: Ve
         wrong,
         faults: faults.collect(),
         leases: leases.collect(),
+        holders: record.holders.data(),
+        sides: sides(record),
         events: events(record),
         opinions: opinions(record, concerned, members),
         datagrams,
         texts,
         checks: about.judged.iter().map(|(id, count)| (*id, promise(id), *count)).collect(),
     }
+}
+
+/// The last changes of connectivity for which there is room.
+fn sides(record: &Record) -> Vec<(u64, &[usize])> {
+    let mut used = 0;
+    let last = record.reach.0.iter().rev().take_while(|sides| {
+        used += 16 + 4 * sides.of.len();
+        used <= SIDES_MAX
+    });
+
+    let mut sides: Vec<_> = last.map(|sides| (micros(sides.since), sides.of.as_slice())).collect();
+    sides.reverse();
+    sides
 }
 
 /// When a member began and ceased to be one, in turn.

@@ -99,6 +99,15 @@ const running = (() => {
 
 const valueAt = (steps, at) => (steps[first(steps.length, (i) => steps[i][0] > at) - 1] || [0, 0])[1];
 
+/** Whether a partition separated two running members at a time. */
+function isSeparated(member, other, at) {
+  const sides = valueAt(run.sides, at) || [];
+  return isMember(other, at) && (sides[member] ?? 0) !== (sides[other] ?? 0);
+}
+
+/** The members about which a view is outdated. It is correct to miss a member that is behind a partition. */
+const outdated = (member, at, held) => mistakes(member, at, held).filter((other) => !isSeparated(member, other, at));
+
 /** Who can know of a datagram, since when, and by which datagram: the future of it. */
 function future(which) {
   const known = new Map([[datagrams.from[which], { at: datagrams.sent[which], by: -1 }]]);

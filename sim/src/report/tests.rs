@@ -4,7 +4,9 @@ use bruit_core::{Broadcast, Command, Config, Node, Outbox, Time};
 
 use super::datagrams::Datagram;
 use super::events::Event;
+use super::holders::{Hold, Resource};
 use super::opinions::{Change, Opinion};
+use super::reach::Sides;
 use super::*;
 use crate::base::Index;
 use crate::process::{Input, Io, Spawn};
@@ -123,6 +125,12 @@ fn a_page_of_the_largest_run_stays_below_10_mb() {
     record.datagrams.ended = (0..120_000).map(datagram).collect();
     let event = |number| Event { at: at(number), node: None, text: "\"<".repeat(50) };
     record.events.0 = (0..50_000).map(event).collect();
+    for number in 0..5_000 {
+        let lock = Resource { name: format!("{number}{}", "<".repeat(200)), shard: None };
+        let hold = Hold { node: Index(0), token: u64::MAX, from: at(number) };
+        record.holders.ended.push_back((lock, hold, at(number + 1)));
+        record.reach.0.push(Sides { since: at(number), of: (0..MEMBERS_MAX).rev().collect() });
+    }
     let page = page::page(&record, &About::new("t", at(120_000)));
     assert!(page.len() < 10_000_000, "{} bytes", page.len());
     let data = data(&page);
