@@ -26,6 +26,7 @@ mod renewal;
 mod rosters;
 mod settings;
 pub mod trial;
+pub(crate) mod validate;
 mod wide;
 mod workload;
 mod writes;
@@ -39,10 +40,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::Index;
 use crate::kernel::{Memory, Op, Release, Sim, Violation};
-use crate::network::{Delay, Link, NETWORKS_MAX, NetworkConfig};
+use crate::network::{Delay, Link, NetworkConfig};
 use crate::process::host::INBOX_BYTES;
 use crate::process::resources::QUEUE_BYTES;
 use crate::process::{Epochs, Process};
+use validate::{LASTS_MAX, Schedule, duration_at_most};
 
 pub use generator::Generator;
 pub use kind::Kind;
@@ -173,45 +175,6 @@ pub struct Act {
 }
 
 impl Act {
-    /// Checks the operations that have rules about their time or their content.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "few operations have such rules")]
-    pub(crate) fn validate(&self) -> Result<(), &'static str> {
-        let is_repeatable = |op: &Op| {
-            op.births() == 0
-                && !matches!(
-                    op,
-                    Op::Every { .. }
-                        | Op::Set { .. }
-                        | Op::SetFor { .. }
-                        | Op::TinyLimits
-                        | Op::Former { .. }
-                        | Op::Downgrades
-                        | Op::NewCluster
-                )
-        };
-        match &self.op {
-            Op::Set { .. } | Op::SetFor { .. } | Op::TinyLimits | Op::Downgrades | Op::NewCluster
-                if !self.at.is_zero() =>
-            {
-                Err("`at` must be 0s, because it applies to the whole run")
-            }
-            Op::AwaitLeader { then, .. } if then.leader_fault_duration().is_none() => {
-                Err("`then` must be `leader`, `pause-leader`, `hand-over`, or `crash-loop` without `node`")
-            }
-            Op::LinkRate { kbit: 1.., queue_bytes: 0, .. } => Err("`queue_bytes` must be at least 1"),
-            Op::EventCost { cost, .. } if *cost > Op::EVENT_COST_MAX => Err("`cost` must be at most 1s"),
-            Op::Every { period, .. } if *period < Op::PERIOD_MIN => Err("`period` must be at least 1ms"),
-            Op::Every { ops, .. } if ops.is_empty() => Err("`do` must contain an operation"),
-            Op::Every { ops, .. } if !ops.iter().all(is_repeatable) => {
-                Err("`do` must not start processes, change settings or contain `every`")
-            }
-            Op::Every { until, .. } | Op::BreakLink { until, .. } if *until <= self.at => {
-                Err("`until` must be after `at`")
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Returns the end of a load or of a broken link, which may outlast the safety phase.
     const fn lasts_until(&self) -> Option<Duration> {
         if let Op::Every { until, .. } | Op::BreakLink { until, .. } = self.op { Some(until) } else { None }
@@ -300,31 +263,27 @@ impl Plan {
     /// Validates a plan that was written or edited by hand.
     ///
     /// # Errors
-    /// Fails if the plan names a process that is never started, or if the configuration is invalid.
+    /// Fails if a value is out of range, if the plan names a process that is never started, or if the
+    /// configuration is invalid.
     pub fn validate(&self) -> Result<(), String> {
-        let processes = self.processes();
-        if self.nodes == 0 {
-            return Err("`nodes` is 0, and must be at least 1".into());
-        }
-        for (number, act) in (1..).zip(&self.acts) {
-            act.validate().map_err(|error| format!("act {number} ({}): {error}", act.op.name()))?;
-            if let Op::Face { network, .. } = act.op
-                && network > NETWORKS_MAX
-            {
-                return Err(format!(
-                    "`network` is {network} in act {number}, and must be at most {NETWORKS_MAX}"
-                ));
-            }
-            if let Some(node) = act.op.subjects().into_iter().find(|node| node.0 >= processes) {
-                return Err(format!(
-                    "act {number} ({}) names {node}, and must name n1 to n{processes}",
-                    act.op.name()
-                ));
-            }
-        }
-        if let Some(node) = self.stay_down.iter().find(|node| node.0 >= processes) {
-            return Err(format!("`stay_down` is {node}, and must be n1 to n{processes}"));
-        }
+        let schedule = Schedule {
+            nodes: self.nodes,
+            network: &self.network,
+            acts: &self.acts,
+            act_noun: "act",
+            end: LASTS_MAX,
+        };
+        schedule.validate()?;
+        schedule.validate_members("stay_down", &self.stay_down)?;
+
+        // A plan runs until its last load has ended.
+        duration_at_most("safety", self.safety, LASTS_MAX)?;
+        schedule.validate_each(|act| {
+            duration_at_most("until", act.lasts_until().unwrap_or_default(), LASTS_MAX)
+        })?;
+
+        // Unlike a scenario, a plan may have a link to a missing process, or a TTL that its settings do not
+        // allow. Shrinking leaves both behind, and a shrunk plan must replay.
         self.checked_config().1
     }
 

@@ -26,9 +26,12 @@
 //! # Ok::<(), bruit_sim::scenario::ScenarioError>(())
 //! ```
 
+mod rejections;
 mod run;
 #[cfg(all(test, feature = "toml"))]
 mod topology;
+#[cfg(all(test, feature = "toml"))]
+mod validation_tests;
 
 use core::fmt;
 use core::time::Duration;
@@ -37,19 +40,16 @@ use bruit_core::broadcast::History;
 use bruit_core::limits::CLUSTER_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
+use crate::base::Index;
 use crate::base::names::print_group;
-use crate::base::{Index, MILLION, span};
+use crate::faults::validate::{Schedule, duration_at_most, validate_against_settings};
 use crate::faults::{Act, BroadcastPreset, Preset};
-use crate::kernel::Op;
-use crate::network::{Delay, Link, Loss, NETWORKS_MAX, NetworkConfig};
+use crate::network::NetworkConfig;
 
+pub use crate::faults::validate::{LASTS_MAX, NODES_MAX};
+pub use rejections::Rejections;
 pub use run::run;
 pub(crate) use run::run_listed;
-
-/// The maximum number of initial members in a scenario.
-pub const NODES_MAX: u32 = 100_000;
-/// The maximum duration of a scenario.
-pub const LASTS_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// The built-in scenarios, by name.
 #[cfg(feature = "toml")]
@@ -255,10 +255,6 @@ impl fmt::Display for ScenarioError {
 
 impl core::error::Error for ScenarioError {}
 
-fn limit<T>(key: &str, value: impl fmt::Display, limit: impl fmt::Display) -> Result<T, ScenarioError> {
-    Err(ScenarioError(format!("`{key}` is {value}, and must be {limit}")))
-}
-
 impl Scenario {
     /// Parses a scenario from TOML and validates it.
     ///
@@ -276,50 +272,42 @@ impl Scenario {
     /// # Errors
     /// Fails if a value is out of range.
     pub fn validate(&self) -> Result<(), ScenarioError> {
-        if self.nodes == 0 || self.nodes > NODES_MAX {
-            return limit("nodes", self.nodes, format_args!("1 to {NODES_MAX}"));
-        }
-        let span = span::print;
-        if self.lasts > LASTS_MAX {
-            return limit("for", span(self.lasts), format_args!("at most {}", span(LASTS_MAX)));
-        }
-        self.network_links().try_for_each(validate_link)?;
-        for (number, step) in (1..).zip(&self.steps) {
-            if step.at > self.lasts {
-                return limit(
-                    &format!("step {number}: at"),
-                    span(step.at),
-                    format_args!("at most {}", span(self.lasts)),
-                );
-            }
-            if let Op::Face { network, .. } = step.op
-                && network > NETWORKS_MAX
-            {
-                let key = format!("step {number}: network");
-                return limit(&key, network, format_args!("at most {NETWORKS_MAX}"));
-            }
-            if let Op::Expect { within, .. } = step.op
-                && step.at.saturating_add(within) > self.lasts
-            {
-                let (key, end) = (format!("step {number}: at + within"), step.at.saturating_add(within));
-                return limit(&key, span(end), format_args!("at most `for`, {}", span(self.lasts)));
-            }
-            step.validate().map_err(|error| ScenarioError(format!("step {number}: {error}")))?;
-            self.validate_nodes(&format!("step {number}"), step.op.subjects())?;
-        }
-        run::checked_config(self).1.map_err(ScenarioError)?;
-        self.validate_nodes("harmed", self.harmed.clone())?;
-        let links = self.network.links.iter().flat_map(|pair| [pair.from, pair.to]);
-        self.validate_nodes("network.links", links.collect())?;
-        for (number, expectation) in (1..).zip(&self.expectations) {
-            let end = expectation.after + expectation.within;
-            if end > self.lasts {
-                let key = format!("expect {number}: after + within");
-                return limit(&key, span(end), format_args!("at most `for`, {}", span(self.lasts)));
-            }
-            self.validate_nodes(&format!("expect {number}"), expectation.that.subjects())?;
+        self.validate_values().and_then(|()| self.validate_settings()).map_err(ScenarioError)
+    }
+
+    fn validate_values(&self) -> Result<(), String> {
+        duration_at_most("for", self.lasts, LASTS_MAX)?;
+
+        let schedule = self.schedule();
+        schedule.validate()?;
+        schedule.validate_members("harmed", &self.harmed)?;
+
+        let linked: Vec<Index> = self.network.links.iter().flat_map(|pair| [pair.from, pair.to]).collect();
+        schedule.validate_members("network.links", &linked)?;
+
+        for (number, Expectation { after, within, that }) in (1..).zip(&self.expectations) {
+            let end = after.saturating_add(*within);
+            duration_at_most(&format!("expect {number}: after + within"), end, self.lasts)?;
+            schedule.validate_members(&format!("expect {number}"), &that.subjects())?;
         }
         Ok(())
+    }
+
+    /// Checks the settings, and the limits that they put on the steps.
+    pub(crate) fn validate_settings(&self) -> Result<(), String> {
+        let (config, validity) = run::checked_config(self);
+        validity?;
+        self.schedule().validate_each(|step| validate_against_settings(&step.op, &config))
+    }
+
+    fn schedule(&self) -> Schedule<'_> {
+        Schedule {
+            nodes: self.nodes,
+            network: &self.network,
+            acts: &self.steps,
+            act_noun: "step",
+            end: self.lasts,
+        }
     }
 
     /// The name of the cluster: that of the scenario, as far as a cluster may have it.
@@ -329,56 +317,6 @@ impl Scenario {
             Some(end) => &self.name[..end],
             None => "scenario",
         }
-    }
-
-    fn network_links(&self) -> impl Iterator<Item = &Link> {
-        let stepped = self.steps.iter().filter_map(|step| {
-            if let Op::Network { network } = &step.op { Some(&network.link) } else { None }
-        });
-        let network = &self.network;
-        let zones = network.zones.iter().map(|zone| &zone.link);
-        let links = network.links.iter().map(|pair| &pair.link);
-        core::iter::once(&network.link).chain(zones).chain(links).chain(stepped)
-    }
-
-    fn validate_nodes(&self, key: &str, named: Vec<Index>) -> Result<(), ScenarioError> {
-        let born: u64 = self.steps.iter().map(|step| u64::from(step.op.births())).sum();
-        let nodes = u64::from(self.nodes) + born;
-        match named.into_iter().find(|node| u64::from(node.0) >= nodes) {
-            Some(node) => limit(key, node, format_args!("n1 to n{nodes}: the run has no other members")),
-            None => Ok(()),
-        }
-    }
-}
-
-fn validate_link(link: &Link) -> Result<(), ScenarioError> {
-    let loss = match link.loss {
-        Loss::None => 0,
-        Loss::Independent { ppm } => ppm,
-        Loss::Bursts { ppm, mean_burst } if ppm >= MILLION || mean_burst == 0 => {
-            let value = format_args!("{ppm} ppm in bursts of {mean_burst}").to_string();
-            return limit("link.loss.bursts", value, "below 1000000 ppm, in bursts of at least 1");
-        }
-        Loss::Bursts { ppm, .. } => ppm,
-    };
-    let shares = [
-        ("link.loss", loss),
-        ("link.duplicate_ppm", link.duplicate_ppm),
-        ("link.corrupt_ppm", link.corrupt_ppm),
-        ("link.reorder.ppm", link.reorder.ppm),
-    ];
-    for (key, ppm) in shares {
-        if ppm > MILLION {
-            return limit(key, ppm, format_args!("at most {MILLION}"));
-        }
-    }
-    match link.delay {
-        Delay::Uniform { min, max } if min > max => limit(
-            "link.delay.uniform.min",
-            span::print(min),
-            format_args!("at most max, {}", span::print(max)),
-        ),
-        Delay::Uniform { .. } | Delay::Constant(_) | Delay::Exponential { .. } => Ok(()),
     }
 }
 
@@ -442,19 +380,19 @@ mod tests {
         refused("nodes = 3\ncolour = 1", "unknown field `colour`");
         refused(
             "nodes = 3\n[[step]]\nat = '11s'\nop = 'heal-all'",
-            "`step 1: at` is 11s, and must be at most 10s",
+            "step 1 (heal-all): `at` is 11s, and must be at most 10s",
         );
         refused(
             "nodes = 3\n[[step]]\nat = '1s'\nop = 'crash'\nnode = 'n4'",
-            "`step 1` is n4, and must be n1 to n3",
+            "step 1 (crash): names n4, and must name n1 to n3",
         );
         refused(
             "nodes = 16\n[[step]]\nat = '1s'\nop = 'cut'\ncut = { isolate = { nodes = 'n2, n999' } }",
-            "`step 1` is n999, and must be n1 to n16",
+            "step 1 (cut): names n999, and must name n1 to n16",
         );
         refused(
             "nodes = 3\n[[step]]\nat = '1s'\nop = 'face'\nnodes = 'n1'\nnetwork = 81",
-            "`step 1: network` is 81, and must be at most 80",
+            "step 1 (face): `network` is 81, and must be at most 80",
         );
         refused("nodes = 3\nharmed = 'n4'", "`harmed` is n4, and must be n1 to n3");
         refused(

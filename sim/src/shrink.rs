@@ -59,7 +59,13 @@ pub fn scenario(
     progress: &mut dyn FnMut(&Progress),
 ) -> Option<Shrunk<Scenario>> {
     let first = Scenario { seed, ..scenario.clone() };
+    let was_valid = first.validate_settings().is_ok();
     Search::run(first, limit, progress, &mut |scenario, until| {
+        // The result must still load, so a setting stays while a step needs it.
+        if was_valid && scenario.validate_settings().is_err() {
+            return None;
+        }
+
         let checks: Vec<Box<dyn Check<Cluster<Node>>>> = vec![Box::new(Deadline(until))];
         let (outcome, lost) = scenario::run_listed(scenario, scenario.seed, checks);
         Some(Failed { violation: violated(outcome.verdict)?, lost })

@@ -32,6 +32,26 @@ fn refuses(arguments: &[&str], part: &str) {
 }
 
 #[test]
+fn a_rejected_step_is_reported_by_run_and_sweep() {
+    // Locks need leases, which this scenario does not enable.
+    let path = temporary("rejected.toml");
+    let step = "[[step]]\nat = '1s'\nop = 'toggle-lock'\nnode = 'n2'\nname = 'job'\n";
+    std::fs::write(&path, format!("name = 'x'\nabout = 'y'\nnodes = 2\nfor = '2s'\n{step}{step}"))
+        .expect("written");
+
+    let text = bruit_sim(&["run", &path]).stdout;
+    let json = bruit_sim(&["run", &path, "--json"]).stdout;
+    let sweep = bruit_sim(&["sweep", "--scenario", &path, "--seeds", "0..2"]).stderr;
+    std::fs::remove_file(&path).expect("it was there");
+
+    for output in [text, json, sweep] {
+        let output = String::from_utf8_lossy(&output);
+        assert_eq!(output.matches("and rejects it").count(), 1, "{output}");
+        assert!(output.contains("job") && output.contains("(2 times in this run)"), "{output}");
+    }
+}
+
+#[test]
 fn a_usage_error_names_the_mistake() {
     refuses(&["fly"], "unrecognized subcommand");
     refuses(&["sweep", "--seeds", "5..5"], "not a range of seeds");

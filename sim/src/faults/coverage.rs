@@ -11,6 +11,9 @@ use super::{Field, Kind, Plan};
 use crate::kernel::Op;
 use crate::network::DropReason;
 
+/// The operations of `check`, the shrinker and scenarios. Their rows would look like gaps in a sweep.
+const OPS_WITHOUT_ROW: [&str; 3] = ["request", "lose", "expect"];
+
 /// Coverage counts, summed over all seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
@@ -70,16 +73,15 @@ impl Coverage {
         for kind in &plan.kinds {
             self.count(Section::Kind, kind.name(), 1, u64::from(!idle.contains(kind)));
         }
-        let ops = plan.acts.iter().fold(BTreeMap::<_, u64>::new(), |mut ops, act| {
-            *ops.entry(act.op.name()).or_default() += 1;
-            if let Op::AwaitLeader { then, .. } = &act.op {
-                *ops.entry(then.name()).or_default() += 1;
-            }
-            ops
-        });
+
+        let mut ops = BTreeMap::<_, u64>::new();
+        for op in plan.acts.iter().flat_map(|act| act.op.flatten()) {
+            *ops.entry(op.name()).or_default() += 1;
+        }
         for (name, times) in ops {
             self.count(Section::Op, name, 1, times);
         }
+
         for setting in &plan.settings {
             self.count(Section::Setting, setting.field.name(), 1, 1);
         }
@@ -123,7 +125,8 @@ impl Coverage {
     /// Returns all rows, including those with zero counts, in an order that does not depend on the seeds.
     pub fn rows(&self) -> impl Iterator<Item = Row> {
         let kinds = Kind::all().map(|kind| (Section::Kind, kind.name().to_owned()));
-        let ops = Op::NAMES.into_iter().chain(Op::MORE_NAMES).map(|name| (Section::Op, name.to_owned()));
+        let ops = Op::ALL_NAMES.iter().copied().filter(|name| !OPS_WITHOUT_ROW.contains(name));
+        let ops = ops.map(|name| (Section::Op, name.to_owned()));
         let settings = Field::ALL.into_iter().map(|field| (Section::Setting, field.name().to_owned()));
         let none = crate::kernel::Applied::default();
         let effects: Vec<_> = none.counters().map(|(name, _)| (Section::Effect, name.to_owned())).collect();
@@ -139,7 +142,7 @@ impl Coverage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::faults::trial;
+    use crate::faults::{Generator, trial};
 
     #[test]
     #[ignore = "long"]
@@ -158,7 +161,27 @@ mod tests {
             let has = plan.kinds.iter().any(|kind| kind.name() == row.name);
             assert_eq!(row.plans, if has { 2 } else { 0 }, "{}", row.name);
         }
-        let ops = rows.iter().filter(|row| row.section == Section::Op).count();
-        assert_eq!(ops, Op::NAMES.len() + Op::MORE_NAMES.len());
+    }
+
+    #[test]
+    fn rows_count_every_operation_including_nested_ones() {
+        // Operations are counted from the plan, so the outcome of any short run will do.
+        let outcome = trial::run(&Plan { nodes: 1, acts: Vec::new(), ..Plan::draw(1) }, Vec::new());
+        let mut coverage = Coverage::default();
+        let mut written = BTreeMap::<String, u64>::new();
+
+        for plan in (0..10).map(|seed| Generator::Mixed.plan(seed)) {
+            coverage.add(&plan, &outcome);
+
+            // The serialized plan is independent of the table of names and of `flatten`.
+            let json = serde_json::to_string(&plan).expect("a plan can be serialized");
+            for (name, _) in json.split(r#""op":""#).skip(1).filter_map(|rest| rest.split_once('"')) {
+                *written.entry(name.to_owned()).or_default() += 1;
+            }
+        }
+
+        let counted = coverage.rows().filter(|row| row.section == Section::Op && row.total > 0);
+        assert_eq!(counted.map(|row| (row.name, row.total)).collect::<BTreeMap<_, _>>(), written);
+        assert!(written.contains_key("toggle-lock"), "no plan has a lock load");
     }
 }

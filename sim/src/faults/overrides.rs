@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bruit_core::{Config, ExtendedConfig, NodeId};
+use bruit_core::{BroadcastConfig, Config, ExtendedConfig, NodeId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -82,16 +82,73 @@ fn with<T: Serialize + DeserializeOwned>(config: &T, setting: &str, value: &Valu
     let tree = serde_json::to_value(config).map_err(|error| error.to_string())?;
     let read = |value: Value| {
         let mut tree = tree.clone();
-        let slot = tree.pointer_mut(&pointer(setting));
-        *slot.ok_or("unknown setting; use a path such as `election.mode`")? = value;
+        *find(&mut tree, setting)? = value;
+        serde_json::from_value::<T>(tree).map_err(|error| error.to_string())
+    };
+    let read_as_agent = || {
+        let mut tree = tree.clone();
+        merge(&mut tree, setting, value)?;
         serde_json::from_value::<T>(tree).map_err(|error| error.to_string())
     };
 
-    // TOML has no null, so `off` also stands for `None`.
+    // The forms of serde come first, because saved plans use them. TOML has no null, so `off` also stands
+    // for `None`.
     read(value.clone())
-        .or_else(|error| read(in_serde_form(value)).map_err(|_| error))
-        .or_else(|error| if value == "off" { read(Value::Null).map_err(|_| error) } else { Err(error) })
+        .or_else(|_| read(in_serde_form(value)))
+        .or_else(|error| if value == "off" { read(Value::Null) } else { Err(error) })
+        .or_else(|_| read_as_agent())
         .map_err(|error| format!("setting `{setting}`: {error}"))
+}
+
+/// Returns the value at a path. A path through a variant, such as `broadcast.first.push.fanout`, selects it.
+fn find<'a>(tree: &'a mut Value, setting: &str) -> Result<&'a mut Value, String> {
+    let unknown = || format!("unknown setting `{setting}`; use a path such as `election.mode`");
+    let Some((path, key)) = setting.rsplit_once('.') else {
+        return tree.get_mut(setting).ok_or_else(unknown);
+    };
+
+    let parent = find(tree, path)?;
+    if parent.get(key).is_none() {
+        *parent = default_variant(path, key).ok_or_else(unknown)?;
+    }
+    Ok(&mut parent[key])
+}
+
+/// Applies a value in the syntax of the agent's configuration file: a table changes only the settings that it
+/// lists, and the name of a variant selects it with its default settings.
+fn merge(tree: &mut Value, setting: &str, value: &Value) -> Result<(), String> {
+    if let Some(table) = value.as_object() {
+        find(tree, setting)?;
+        return table.iter().try_for_each(|(key, value)| merge(tree, &format!("{setting}.{key}"), value));
+    }
+
+    let text = value.as_str().unwrap_or_default();
+    if default_variant(setting, text).is_some_and(|variant| variant[text].is_object()) {
+        return find(tree, &format!("{setting}.{text}")).map(drop);
+    }
+
+    let duration = bruit_core::text::duration(text);
+    *find(tree, setting)? = duration.map_or_else(|_| value.clone(), |duration| json!(duration));
+    Ok(())
+}
+
+/// Returns a variant that has settings of its own, with the values of the broadcast preset that uses it.
+fn default_variant(setting: &str, name: &str) -> Option<Value> {
+    let key = setting.strip_prefix("broadcast.")?;
+    if key == "persist_seen" && name == "every" {
+        // The interval has no default.
+        return Some(json!({ name: null }));
+    }
+
+    // `bimodal` is first, because several presets use `tell` and the agent takes its values from this one.
+    let presets = [
+        BroadcastConfig::bimodal(),
+        BroadcastConfig::pull(),
+        BroadcastConfig::push_ack(),
+        BroadcastConfig::relay(),
+        BroadcastConfig::collected(),
+    ];
+    presets.iter().map(|preset| json!(preset)[key].clone()).find(|variant| variant.get(name).is_some())
 }
 
 /// Converts durations such as `2s` and variants such as `since-join` to the form that serde expects.
@@ -112,8 +169,26 @@ mod tests {
     use core::time::Duration;
 
     use bruit_core::ElectionMode;
+    use bruit_core::broadcast::{FirstPhase, PersistSeen};
 
     use super::*;
+
+    #[test]
+    fn the_syntax_of_the_agent_is_accepted() {
+        let set = |setting, value| with(&Config::lan("x"), setting, &value).map(|config| config.broadcast);
+        let first = |setting, value| set(setting, value).map(|broadcast| broadcast.first);
+        let every = Duration::from_secs(2);
+
+        assert_eq!(first("broadcast.first", json!("push")), Ok(BroadcastConfig::push_ack().first));
+        assert_eq!(first("broadcast.first.push.fanout", json!(7)), Ok(FirstPhase::Push { fanout: 7 }));
+        let section = json!({ "first": { "collect": { "every": "2s" } } });
+        assert_eq!(first("broadcast", section), Ok(FirstPhase::Collect { every }));
+        let persisted = set("broadcast.persist_seen", json!({ "every": "2s" }));
+        assert_eq!(persisted.map(|it| it.persist_seen), Ok(PersistSeen::Every(every)));
+
+        let misspelled = first("broadcast.first", json!({ "push": { "fanuot": 7 } }));
+        assert!(misspelled.is_err_and(|error| error.contains("broadcast.first.push.fanuot")));
+    }
 
     #[test]
     fn numbers_durations_and_variants_can_be_set() {

@@ -41,7 +41,7 @@ fn a_plan_that_names_a_process_that_is_never_started_is_refused() {
     let mut plan = Plan::draw(1);
     plan.nodes = 16;
     plan.acts = vec![Act { at: Duration::ZERO, op: Op::Crash { node: Index(998) } }];
-    assert_eq!(plan.validate(), Err("act 1 (crash) names n999, and must name n1 to n16".into()));
+    assert_eq!(plan.validate(), Err("act 1 (crash): names n999, and must name n1 to n16".into()));
     plan.acts = vec![Act { at: Duration::ZERO, op: Op::Replace { former: Index(16) } }];
     assert_eq!(plan.validate(), Ok(()), "n17 is started by this act");
 }

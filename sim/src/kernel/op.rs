@@ -1,5 +1,7 @@
 //! Operations on a cluster as data, so that scenarios and fault plans can be printed and replayed.
 
+mod members;
+mod names;
 mod properties;
 
 use core::time::Duration;

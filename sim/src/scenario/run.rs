@@ -18,7 +18,8 @@ use crate::process::Status;
 /// Runs a scenario with this seed. The run uses the caller's checks, and all built-in checks except those in
 /// the scenario's `without` list.
 ///
-/// A panic in a node or a check is reported as a violation with the id `panic`.
+/// A panic in a node or a check is reported as a violation with the id `panic`. To learn of steps that a
+/// member rejected, pass [`Rejections`](super::Rejections) as a check.
 #[must_use]
 pub fn run(scenario: &Scenario, seed: u64, more: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
     run_in(&mut simulation(scenario, seed), scenario, more)

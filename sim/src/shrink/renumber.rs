@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use crate::base::Index;
 use crate::faults::Act;
-use crate::kernel::{Assertion, Op};
-use crate::network::{CutId, Lost, Partition};
+use crate::kernel::Op;
+use crate::network::CutId;
 
 /// The new number of each process that is left.
 #[derive(Clone, Debug, Default)]
@@ -66,121 +66,20 @@ fn cuts(acts: &[Act], keeps_act: &impl Fn(usize) -> bool) -> BTreeMap<CutId, Cut
 /// The operation with the new numbers. `None` if it concerned only processes that are left out.
 fn renumber(op: &Op, map: &Map, cuts: &BTreeMap<CutId, CutId>) -> Option<Op> {
     let mut op = op.clone();
-    let one = |node: &mut Index| map.get(*node).map(|new| *node = new).is_some();
-    let some = |nodes: &mut Vec<Index>| {
-        *nodes = nodes.iter().filter_map(|node| map.get(*node)).collect();
-        !nodes.is_empty()
-    };
-    let stays = match &mut op {
-        Op::Crash { node }
-        | Op::Restart { node, .. }
-        | Op::Pause { node }
-        | Op::Resume { node, .. }
-        | Op::Move { node }
-        | Op::Clone { node, .. }
-        | Op::Save { node }
-        | Op::Copy { node }
-        | Op::WallClock { node, .. }
-        | Op::Disk { node, .. }
-        | Op::DiskDelay { node, .. }
-        | Op::LinkRate { node, .. }
-        | Op::EventCost { node, .. }
-        | Op::Inbox { node, .. }
-        | Op::ClockRate { node, .. }
-        | Op::LateTicks { node, .. }
-        | Op::Join { node }
-        | Op::SetMeta { node, .. }
-        | Op::Answers { node, .. }
-        | Op::Leave { node, .. }
-        | Op::Broadcast { node, .. }
-        | Op::Write { node, .. }
-        | Op::Kv { node, .. }
-        | Op::Query { node, .. }
-        | Op::Roster { node, .. }
-        | Op::Command { node, .. }
-        | Op::Slip { node }
-        | Op::Rotate { node, .. }
-        | Op::Translate { node, .. }
-        | Op::Request { node, .. }
-        | Op::Thief { node, .. }
-        | Op::ToggleLock { node, .. }
-        | Op::ShardWeight { node, .. }
-        | Op::Expect { that: Assertion::Holds { node, .. } | Assertion::Leads(node), .. }
-        | Op::Replace { former: node }
-        | Op::Spawn { through: Some(node), .. }
-        | Op::CrashLoop { node: Some(node), .. }
-        | Op::KeyFile { node: Some(node), .. } => one(node),
-        Op::AddPeer { node, peer: other }
-        | Op::RemovePeer { node, peer: other }
-        | Op::Admit { node, peer: other, .. }
-        | Op::TakeOver { node, former: other }
-        | Op::BreakLink { from: node, to: other, .. }
-        | Op::Voters { node, first: other, .. } => one(node) && one(other),
-        Op::Former { nodes }
-        | Op::SetFor { nodes, .. }
-        | Op::Face { nodes, .. }
-        | Op::Service { nodes }
-        | Op::Learn { nodes } => some(nodes),
-        Op::QueryTo { node, to, .. } => one(node) && some(to),
-        Op::Cut { cut, .. } => return renumber_cut(cut, map).then_some(op),
-        Op::Heal { cut } => cuts.get(cut).map(|new| *cut = *new).is_some(),
-        Op::Network { network } => {
-            network.links.retain_mut(|pair| one(&mut pair.from) && one(&mut pair.to));
-            true
-        }
-        Op::Lose { datagrams } => {
-            datagrams.retain_mut(|Lost { from, to, .. }| one(from) && one(to));
-            true
-        }
-        Op::Every { ops, .. } => {
-            *ops = ops.iter().filter_map(|op| renumber(op, map, cuts)).collect();
-            !ops.is_empty()
-        }
-        Op::Spawn { through: None, .. }
-        | Op::PauseLeader { .. }
-        | Op::Set { .. }
-        | Op::TinyLimits
-        | Op::NewCluster
-        | Op::HandOver { .. }
-        | Op::AwaitLeader { .. }
-        | Op::CrashLoop { node: None, .. }
-        | Op::Downgrades
-        | Op::OpenShards { .. }
-        | Op::NameVoters { .. }
-        | Op::Expect { .. }
-        | Op::KeyFile { node: None, .. }
-        | Op::HealAll
-        | Op::Leader { .. }
-        | Op::Replay { .. } => true,
-    };
-    stays.then_some(op)
+    let has_members = op.retain_members(&mut |node| map.get(*node).map(|new| *node = new).is_some());
+    (has_members && renumber_heals(&mut op, cuts)).then_some(op)
 }
 
-/// A cut without some processes. False if it cuts nothing any more.
-fn renumber_cut(cut: &mut Partition, map: &Map) -> bool {
-    let some = |nodes: &mut Vec<Index>| {
-        *nodes = nodes.iter().filter_map(|node| map.get(*node)).collect();
-        !nodes.is_empty()
-    };
-    match cut {
-        Partition::Split { groups } => {
-            groups.retain_mut(some);
-            !groups.is_empty()
+/// Updates the partition that a `heal` names. Returns false if the operation has nothing left to do.
+#[expect(clippy::wildcard_enum_match_arm, reason = "no other operation can contain a `heal`")]
+fn renumber_heals(op: &mut Op, cuts: &BTreeMap<CutId, CutId>) -> bool {
+    match op {
+        Op::Heal { cut } => cuts.get(cut).map(|new| *cut = *new).is_some(),
+        Op::Every { ops, .. } => {
+            ops.retain_mut(|op| renumber_heals(op, cuts));
+            !ops.is_empty()
         }
-        Partition::Isolate { nodes } | Partition::Egress { nodes } | Partition::Ingress { nodes } => {
-            some(nodes)
-        }
-        Partition::OneWay { from: left, to: right } | Partition::Bridge { left, right } => {
-            some(left) && some(right)
-        }
-        Partition::Pair { a, b } => match (map.get(*a), map.get(*b)) {
-            (Some(new_a), Some(new_b)) => {
-                (*a, *b) = (new_a, new_b);
-                true
-            }
-            _ => false,
-        },
-        Partition::Zone { .. } => true,
+        _ => true,
     }
 }
 
@@ -189,6 +88,7 @@ mod tests {
     use core::time::Duration;
 
     use super::*;
+    use crate::network::Partition;
 
     fn acts(ops: impl IntoIterator<Item = Op>) -> Vec<Act> {
         ops.into_iter().map(|op| Act { at: Duration::from_secs(1), op }).collect()

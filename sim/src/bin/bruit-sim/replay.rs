@@ -51,7 +51,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     let lines = Lines::default();
     let detail = if arguments.datagrams { Detail::Datagrams } else { Detail::Notices };
     let page = arguments.report.as_deref().map(|path| Page::open(path, plan.nodes)).transpose()?;
-    let mut observers = vec![lines.timeline(detail)];
+    let mut observers = lines.observers(detail);
     observers.extend(page.as_ref().map(Page::observer));
     let first = trial::run(&plan, observers);
     lines.print(out)?;

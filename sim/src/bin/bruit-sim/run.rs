@@ -12,7 +12,7 @@ use bruit_sim::faults::trial::{self, Outcome, Verdict};
 use bruit_sim::faults::{Generator, Plan};
 use bruit_sim::playground::Run;
 use bruit_sim::report::Views;
-use bruit_sim::scenario::{self, Scenario};
+use bruit_sim::scenario::{self, Rejections, Scenario};
 use bruit_sim::{Check, Cluster, checks};
 
 use super::canvas::{Canvas, Page};
@@ -61,7 +61,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     let canvas = arguments.svg.as_deref().map(Canvas::open).transpose()?;
     let views = Views::default();
     let page = arguments.report.as_deref().map(|path| Page::open(path, subject.members())).transpose()?;
-    let mut observers = vec![lines.timeline(detail)];
+    let mut observers = lines.observers(detail);
     observers.extend(page.as_ref().map(Page::observer));
     if canvas.is_some() {
         observers.push(Box::new(views.clone()));
@@ -200,16 +200,20 @@ const ALIKE_MAX: usize = 100;
 
 /// The lines of a timeline, which are printed when the run is over.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Lines(Rc<RefCell<Vec<Line>>>);
+pub(super) struct Lines {
+    timeline: Rc<RefCell<Vec<Line>>>,
+    rejections: Rejections,
+}
 
 impl Lines {
-    pub(super) fn timeline(&self, detail: Detail) -> Box<dyn Check<Cluster<Node>>> {
-        let lines = Rc::clone(&self.0);
-        Box::new(Timeline::new(detail, move |line| lines.borrow_mut().push(line)))
+    pub(super) fn observers(&self, detail: Detail) -> Vec<Box<dyn Check<Cluster<Node>>>> {
+        let lines = Rc::clone(&self.timeline);
+        let timeline = Timeline::new(detail, move |line| lines.borrow_mut().push(line));
+        vec![Box::new(timeline), Box::new(self.rejections.clone())]
     }
 
     pub(super) fn print(&self, out: &mut impl Write) -> Result<(), Failure> {
-        for alike in self.0.borrow().chunk_by(|one, next| one.text == next.text) {
+        for alike in self.timeline.borrow().chunk_by(|one, next| one.text == next.text) {
             match alike {
                 [first, between @ .., last] if alike.len() > ALIKE_MAX => {
                     writeln!(out, "{first}\n{:12}and {} similar lines\n{last}", "", between.len())?;
@@ -217,11 +221,25 @@ impl Lines {
                 _ => alike.iter().try_for_each(|line| writeln!(out, "{line}"))?,
             }
         }
+
+        // These come last, beside the verdict, because they would be overlooked in a long timeline.
+        let rejections = self.rejections.lines();
+        if !rejections.is_empty() {
+            writeln!(out, "\nrejected commands:")?;
+        }
+        for line in rejections {
+            writeln!(out, "{line}")?;
+        }
         Ok(())
     }
 
     fn print_json(&self, out: &mut impl Write) -> Result<(), Failure> {
-        for line in self.0.borrow().iter() {
+        let timeline = self.timeline.borrow();
+        let rejections = self.rejections.lines();
+        let mut lines: Vec<&Line> = timeline.iter().chain(&rejections).collect();
+        lines.sort_by_key(|line| line.at);
+
+        for line in lines {
             writeln!(out, "{}", serde_json::json!(line))?;
         }
         Ok(())

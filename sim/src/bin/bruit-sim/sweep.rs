@@ -4,6 +4,7 @@
 mod coverage;
 pub(super) mod merge;
 mod reach;
+mod rejected;
 mod result;
 mod shard;
 mod totals;
@@ -15,10 +16,11 @@ use std::sync::mpsc;
 use std::thread;
 
 use bruit_sim::faults::{Generator, trial};
-use bruit_sim::scenario;
+use bruit_sim::scenario::{self, Rejections};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{Exit, Failure, Jobs, Seeds};
+use rejected::RejectedSeeds;
 use result::{Result, Total};
 use shard::Shard;
 
@@ -53,8 +55,14 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::Result<Exit, Failure> {
     let scenario = arguments.scenario.as_deref().map(super::scenario).transpose()?;
+    let rejected = RejectedSeeds::default();
     let run_one = |seed| match &scenario {
-        Some(scenario) => Result::of(seed, None, &scenario::run(scenario, seed, Vec::new())),
+        Some(scenario) => {
+            let rejections = Rejections::default();
+            let outcome = scenario::run(scenario, seed, vec![Box::new(rejections.clone())]);
+            rejected.add(seed, rejections.lines());
+            Result::of(seed, None, &outcome)
+        }
         None => {
             let plan = arguments.plans.plan(seed);
             Result::of(seed, Some(&plan), &trial::run(&plan, Vec::new()))
@@ -96,6 +104,8 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> core::result::
         Ok::<(), Failure>(())
     })?;
     bar.finish_and_clear();
+    rejected.warn();
+
     let rerun = Rerun { scenario: arguments.scenario.clone(), plans: arguments.plans };
     total.print(arguments.json, &rerun, out)?;
     if !arguments.json && arguments.is_enough(total.violations.len()) {

@@ -1,0 +1,101 @@
+//! The validation that fault plans and scenarios share.
+//!
+//! It refuses what cannot work in any run: a number beyond a limit, or a process that never starts. A command
+//! that a member rejects because of its state can only be reported during the run.
+
+mod network;
+mod operation;
+mod range;
+
+use core::time::Duration;
+
+use super::Act;
+use crate::base::Index;
+use crate::kernel::Op;
+use crate::network::NetworkConfig;
+pub(crate) use operation::validate_against_settings;
+pub(crate) use range::duration_at_most;
+use range::out_of_range;
+pub use range::{LASTS_MAX, NODES_MAX};
+
+/// The parts that a fault plan and a scenario have in common.
+pub(crate) struct Schedule<'a> {
+    pub(crate) nodes: u32,
+    pub(crate) network: &'a NetworkConfig,
+    pub(crate) acts: &'a [Act],
+    /// What the file format calls an act.
+    pub(crate) act_noun: &'static str,
+    /// The latest time of an act.
+    pub(crate) end: Duration,
+}
+
+impl Schedule<'_> {
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        if !(1..=NODES_MAX).contains(&self.nodes) {
+            return out_of_range("nodes", self.nodes, format_args!("1 to {NODES_MAX}"));
+        }
+
+        let mut spawned = 0;
+        let processes = self.processes();
+        self.validate_each(|act| {
+            self.validate_time(act)?;
+            act.op.flatten().into_iter().try_for_each(operation::validate)?;
+
+            spawned += u64::from(act.op.births());
+            if spawned > NODES_MAX.into() {
+                return Err(format!("{spawned} processes are added, and at most {NODES_MAX} may be"));
+            }
+            match first_unknown(&act.op.subjects(), processes) {
+                Some(node) => Err(format!("names {node}, and must name n1 to n{processes}")),
+                None => Ok(()),
+            }
+        })?;
+
+        network::validate(self.network)
+    }
+
+    /// Applies a rule to every act, and names the first act that breaks it.
+    pub(crate) fn validate_each(
+        &self,
+        mut rule: impl FnMut(&Act) -> Result<(), String>,
+    ) -> Result<(), String> {
+        for (number, act) in (1..).zip(self.acts) {
+            rule(act).map_err(|error| format!("{} {number} ({}): {error}", self.act_noun, act.op.name()))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the run starts every process that `key` names.
+    pub(crate) fn validate_members(&self, key: &str, named: &[Index]) -> Result<(), String> {
+        let processes = self.processes();
+        match first_unknown(named, processes) {
+            Some(node) => {
+                out_of_range(key, node, format_args!("n1 to n{processes}: the run has no other members"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn processes(&self) -> u64 {
+        u64::from(self.nodes) + self.acts.iter().map(|act| u64::from(act.op.births())).sum::<u64>()
+    }
+
+    fn validate_time(&self, act: &Act) -> Result<(), String> {
+        duration_at_most("at", act.at, self.end)?;
+
+        if act.op.applies_to_whole_run() && !act.at.is_zero() {
+            return Err("`at` must be 0s, because it applies to the whole run".into());
+        }
+        if act.lasts_until().is_some_and(|until| until <= act.at) {
+            return Err("`until` must be after `at`".into());
+        }
+        if let Op::Expect { within, .. } = act.op {
+            duration_at_most("at + within", act.at.saturating_add(within), self.end)?;
+        }
+        Ok(())
+    }
+}
+
+fn first_unknown(named: &[Index], processes: u64) -> Option<Index> {
+    named.iter().copied().find(|node| u64::from(node.0) >= processes)
+}
