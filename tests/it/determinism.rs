@@ -11,7 +11,7 @@ use bruit_core::broadcast::{Order, PersistSeen};
 use bruit_core::{BroadcastConfig, Config, Node, Time};
 use bruit_sim::faults::trial::{self, Verdict};
 use bruit_sim::faults::{Generator, Plans};
-use bruit_sim::{Index, Memory, NetworkConfig, Partition, Random, Release, Sim, Violation};
+use bruit_sim::{Index, Memory, NetworkConfig, Op, Partition, Random, Release, Sim, Violation};
 
 use crate::support::{Checked, Notices, indices, link, millis, secs};
 
@@ -138,17 +138,72 @@ fn golden_hashes_of_broadcasts() -> Checked {
     golden("golden-broadcast.txt", 700..740, hash_of_broadcasts)
 }
 
-/// Runs the first seeds of every kind of plan with all checks, and pins their traces.
+/// The seeds whose traces are pinned. Together their plans contain every generated operation. Most have few
+/// members, because the running time grows with the size of the cluster.
+const PINNED: [(Generator, &[u64]); 8] = [
+    (Generator::Only(Plans::Basic), &[13, 15, 32]),
+    (Generator::Only(Plans::Wide), &[3, 106, 140]),
+    (Generator::Only(Plans::Elections), &[48]),
+    (Generator::Only(Plans::Lives), &[15, 78]),
+    (Generator::Only(Plans::Roads), &[64, 114, 117]),
+    (Generator::Only(Plans::Store), &[54]),
+    (Generator::Only(Plans::Locks), &[64]),
+    (Generator::Mixed, &[67, 81, 113, 182, 197, 309, 330]),
+];
+
+/// Returns the names of the operations in a seed's plan, including nested ones.
+fn operations(generator: Generator, seed: u64) -> BTreeSet<&'static str> {
+    let mut names = BTreeSet::new();
+    let mut pending: Vec<Op> = generator.plan(seed).acts.into_iter().map(|act| act.op).collect();
+
+    while let Some(op) = pending.pop() {
+        names.insert(op.name());
+        if let Op::Every { ops, .. } = op {
+            pending.extend(ops);
+        } else if let Op::AwaitLeader { then, .. } = op {
+            pending.push(*then);
+        }
+    }
+    names
+}
+
+#[test]
+fn pinned_plans_contain_every_generated_operation() {
+    let mut pinned = BTreeSet::new();
+    for (generator, seeds) in PINNED {
+        pinned.extend(seeds.iter().flat_map(|seed| operations(generator, *seed)));
+    }
+
+    // The rarest operations occur in about one plan in 40, so 800 plans show all of them.
+    for (generator, _) in PINNED {
+        for seed in 0..100 {
+            let missing = &operations(generator, seed) - &pinned;
+            assert!(missing.is_empty(), "no pinned plan has {missing:?}; pin one such as {generator} {seed}");
+        }
+    }
+}
+
+#[test]
+fn pinned_plans_are_distinct() {
+    let mut plans = Vec::new();
+    for (generator, seeds) in PINNED {
+        for &seed in seeds {
+            let plan = generator.plan(seed);
+            assert!(!plans.contains(&plan), "{generator} {seed} repeats another pinned plan");
+            plans.push(plan);
+        }
+    }
+}
+
+/// Runs the pinned plans with all checks, and compares their traces.
 #[test]
 #[ignore = "long"]
 fn golden_hashes_of_fault_plans() {
-    use Plans::{Basic, Elections, Lives, Locks, Roads, Store, Wide};
+    let mut hashes = String::new();
+    let mut exercised = BTreeSet::new();
 
-    let (mut hashes, mut exercised) = (String::new(), BTreeSet::new());
-    let focused =
-        [Basic, Wide, Elections, Lives, Roads, Store, Locks].map(|plans| (Generator::Only(plans), 2));
-    for (plans, seeds) in focused.into_iter().chain([(Generator::Mixed, 12)]) {
-        for seed in 0..seeds {
+    for (plans, seeds) in PINNED {
+        for &seed in seeds {
             let outcome = trial::run(&plans.plan(seed), Vec::new());
             if let Verdict::Violated(violation) = outcome.verdict {
                 panic!("check violated in `bruit-sim replay {seed} --plans {plans}`: {violation}");
@@ -157,9 +212,14 @@ fn golden_hashes_of_fault_plans() {
             hashes += &format!("{plans} {seed} {:016x}\n", outcome.trace.value());
         }
     }
-    for (check, feature) in
-        [("CK5", "the KV store"), ("CE1", "the election"), ("CE4", "locks"), ("CE8", "load")]
-    {
+
+    for (check, feature) in [
+        ("CK5", "the KV store"),
+        ("CE1", "the election"),
+        ("CE4", "locks"),
+        ("CE8", "load"),
+        ("CH1", "shards"),
+    ] {
         assert!(exercised.contains(check), "no pinned plan exercises {feature} ({check}); pin more seeds");
     }
     compare_or_write("golden-plans.txt", &hashes);
