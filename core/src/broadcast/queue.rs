@@ -277,9 +277,20 @@ impl Queue {
     }
 
     /// Notes that the last transmission for a member responds to its request.
-    pub(super) fn on_repair(&mut self, to: NodeId) {
+    pub(super) fn on_repair(&mut self, to: NodeId, now: Time) {
         let peer = self.peers.of(to);
+        if peer.last_repair <= peer.path.transmissions() {
+            peer.repair_since = now;
+        }
         peer.last_repair = peer.last();
+    }
+
+    /// Returns for how long responses to a member have waited for the window.
+    pub(super) fn repair_delay(&self, to: NodeId, now: Time) -> Duration {
+        match self.peers.get(to) {
+            Some(peer) if self.is_repairing(to, now) => now.since(peer.repair_since),
+            Some(_) | None => Duration::ZERO,
+        }
     }
 
     /// Whether an earlier response to a member waits for the window. A request would ask for the same data.

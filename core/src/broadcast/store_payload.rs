@@ -98,7 +98,7 @@ impl Broadcast {
         match to {
             Some(to) => {
                 machines.relay.give(payload, handle, &[to], false, tools);
-                tools.queue.on_repair(to);
+                tools.queue.on_repair(to, tools.cx.now);
             }
             None => machines.relay.submit(payload, handle, None, tools),
         }
@@ -109,6 +109,12 @@ impl Broadcast {
     /// Whether an earlier response to this member still waits for the congestion window (rule C17).
     pub(crate) fn is_repairing(&self, to: NodeId, now: Time) -> bool {
         self.queue.is_repairing(to, now)
+    }
+
+    /// Whether responses to this member have waited so long that its pull may be a retry. An earlier pull asks
+    /// for the next part of a map, or for another map (rule C17).
+    pub(crate) fn is_repair_overdue(&self, to: NodeId, cx: &Ctx<'_>) -> bool {
+        self.queue.repair_delay(to, cx.now) > cx.config.broadcast.request_timeout / 2
     }
 
     /// Whether a repair of the store is arriving. Another request would bring the same entries again.

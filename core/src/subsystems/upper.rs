@@ -192,7 +192,7 @@ impl UpperLayers {
             },
             Message::Gossip(message) => self.broadcast.on_message(from, message, peers, cx),
             Message::Queries(message) => self.queries.on_message(from, message, peers, cx),
-            Message::Scuttle(Scuttle::Pull(_)) if self.broadcast.is_repairing(from.id, cx.now) => {
+            Message::Scuttle(Scuttle::Pull(_)) if self.broadcast.is_repair_overdue(from.id, cx) => {
                 cx.stats.requests_ignored += 1;
             }
             Message::Scuttle(message) => self.store.on_message(from, message, peers, cx),

@@ -68,6 +68,8 @@ pub(super) struct PeerQueue {
     pub(super) awaited: u64,
     /// The last transmission that responds to a request.
     pub(super) last_repair: u64,
+    /// Since when responses have been queued without interruption.
+    pub(super) repair_since: Time,
     /// The last transmission that was dropped because the member was unreachable.
     pub(super) abandoned: u64,
     /// The first and the latest time of the current period in which data has waited for the window.

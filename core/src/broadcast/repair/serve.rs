@@ -81,7 +81,7 @@ fn queue_messages(
 
             let transmission = Transmission::repair(handle, cached.pieces() & request.pieces);
             tools.queue.send(from, transmission, now, &mut tools.log.cache);
-            tools.queue.on_repair(from);
+            tools.queue.on_repair(from, now);
             tools.cx.stats.broadcasts_served += 1;
             served += 1;
             left -= 1;
