@@ -526,6 +526,7 @@ impl Driver {
     /// Ends all subscriptions.
     pub(crate) fn end(&mut self) {
         self.readers.end();
+        self.has_changed = true;
         self.query_readers = QueryReaders::default();
         self.waiters.wake_all();
     }

@@ -183,7 +183,8 @@ impl Builder {
         executor: Executor,
     ) -> Result<((Bruit, Notices), EventLoop), StartError> {
         let (opened, sockets) = self.open(place).await?;
-        let (shared, notices) = opened.run(TaskWakeUp::new(executor))?;
+        let wake_up = TaskWakeUp::new(executor, opened.status());
+        let (shared, notices) = opened.run(wake_up)?;
         let event_loop = EventLoop::new(Turn::new(Arc::clone(&shared)), sockets);
         Ok(((Bruit::new(shared), notices.into()), event_loop))
     }

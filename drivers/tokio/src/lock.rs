@@ -18,7 +18,6 @@ use crate::wake::{TaskWakeUp, wait};
 /// A lock does not synchronise the KV store: a new holder may not yet see the previous holder's writes.
 #[doc(alias = "distributed lock", alias = "mutex")]
 #[derive(Debug)]
-#[must_use = "dropping the lock releases it"]
 pub struct Lock {
     inner: LockUse<TaskWakeUp>,
 }

@@ -1,11 +1,12 @@
 //! Wakes the loop's task, and lets other tasks wait for the node.
 
 use std::future::poll_fn;
+use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bruit_driver::Driver;
-use bruit_driver::udp::{Shared, Topic, Waiter, WakeUp};
+use bruit_driver::udp::{Shared, Status, Topic, Waiter, WakeUp};
 use tokio::sync::Notify;
 
 /// Whose runtime runs the node's task.
@@ -20,11 +21,17 @@ pub(crate) enum Executor {
 pub(crate) struct TaskWakeUp {
     woken: Notify,
     executor: Executor,
+    /// A copy of the status, so that a watch can be read while the driver is locked.
+    status: Mutex<Status>,
 }
 
 impl TaskWakeUp {
-    pub(crate) fn new(executor: Executor) -> Self {
-        Self { woken: Notify::new(), executor }
+    pub(crate) fn new(executor: Executor, status: Status) -> Self {
+        Self { woken: Notify::new(), executor, status: Mutex::new(status) }
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        *self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits until the loop is woken. A wake-up that came before the call is not lost.
@@ -36,6 +43,13 @@ impl TaskWakeUp {
 impl WakeUp for TaskWakeUp {
     fn wake_loop(&self) {
         self.woken.notify_one();
+    }
+
+    fn wake_callers(&self, driver: &Driver) {
+        // A stop is reported only after the last disk write, because the application may exit on it.
+        let mut status = Status::of(driver);
+        status.stopped = driver.has_ended();
+        *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
 
     fn shares_runtime(&self) -> bool {

@@ -3,7 +3,6 @@
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
-use bruit_driver::Driver;
 use bruit_driver::udp::{Shared, Status, Topic};
 
 use crate::wake::{TaskWakeUp, until};
@@ -22,21 +21,21 @@ impl RefUnwindSafe for Watch {}
 
 impl Watch {
     pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>) -> Self {
-        let seen = status(&shared.lock());
+        let seen = shared.wake_up().status();
         Self { shared, seen }
     }
 
     /// Returns the current status.
     #[must_use]
     pub fn latest(&self) -> Status {
-        status(&self.shared.lock())
+        self.shared.wake_up().status()
     }
 
     /// Waits until the status has changed since it was last read, and returns it.
     ///
     /// The final status has `stopped` set, and later calls return `None`. This method is cancel safe.
     pub async fn changed(&mut self) -> Option<Status> {
-        until(&self.shared, Topic::Status, |driver| status(driver) != self.seen).await;
+        until(&self.shared, Topic::Status, |_| self.latest() != self.seen).await;
         (!self.seen.stopped).then(|| self.see())
     }
 
@@ -54,11 +53,4 @@ impl Watch {
         self.seen = self.latest();
         self.seen
     }
-}
-
-/// Reports a stop only after the last disk write, because the application may exit on it.
-fn status(driver: &Driver) -> Status {
-    let mut status = Status::of(driver);
-    status.stopped = driver.has_ended();
-    status
 }

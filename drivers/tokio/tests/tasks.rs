@@ -56,6 +56,16 @@ async fn a_watch_shows_the_present_and_ends_with_the_node() {
 }
 
 #[tokio::test]
+async fn a_watch_works_inside_read() {
+    let (a, _notices) = start("a").await;
+    let watch = a.watch();
+    a.join(NOBODY).expect("joins");
+
+    let phases = a.read(|_| [watch.latest().phase, a.watch().latest().phase]);
+    assert_eq!(phases, [Phase::Running; 2]);
+}
+
+#[tokio::test]
 async fn notices_are_a_stream() {
     let [(a, mut notices), (b, _b_notices)] = two().await;
     let mut next = async || timeout(SOON, poll_fn(|cx| Pin::new(&mut notices).poll_next(cx))).await;

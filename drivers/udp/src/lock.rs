@@ -32,7 +32,6 @@ use crate::wake::{ThreadWakeUp, wait};
 /// ```
 #[doc(alias = "distributed lock", alias = "mutex")]
 #[derive(Debug)]
-#[must_use = "dropping the lock releases it"]
 pub struct Lock {
     inner: LockUse<ThreadWakeUp>,
 }
