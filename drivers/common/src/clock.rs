@@ -35,6 +35,11 @@ impl Clock {
         Self { origin: nanos_of(read()), read }
     }
 
+    /// Creates a clock that shows the readings of `read` unchanged.
+    pub(crate) const fn following(read: fn() -> Duration) -> Self {
+        Self { origin: 0, read }
+    }
+
     /// Returns the current time.
     #[must_use]
     pub fn now(&self) -> Time {

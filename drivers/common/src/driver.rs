@@ -28,6 +28,7 @@ use crate::view::View;
 use crate::waiters::{Topic, Waiters};
 
 mod locks;
+mod node_cell;
 mod queries;
 mod recorder;
 mod settings;
@@ -36,6 +37,7 @@ mod shards;
 mod wall_clock;
 
 use locks::LockUsers;
+use node_cell::NodeCell;
 use queries::QueryReaders;
 use recorder::Recorder;
 pub use settings::{Settings, Started};
@@ -76,7 +78,7 @@ enum RunState {
 /// datagrams.
 #[derive(Debug)]
 pub struct Driver {
-    node: Node,
+    pub(crate) node: NodeCell,
     clock: Clock,
     surroundings: Environment,
     wall_clock: WallClockWatch,
@@ -127,7 +129,7 @@ impl Driver {
         notices_max: usize,
     ) -> Self {
         Self {
-            node,
+            node: NodeCell(Some(Box::new(node))),
             clock,
             surroundings,
             wall_clock: WallClockWatch::default(),
@@ -187,7 +189,7 @@ impl Driver {
     /// Returns the node.
     #[must_use]
     pub const fn node(&self) -> &Node {
-        &self.node
+        self.node.get()
     }
 
     /// Returns the node's clock.
@@ -262,6 +264,10 @@ impl Driver {
     fn perform(&mut self, out: &mut Outbox, before: usize) -> Option<Result<Answer, Rejected>> {
         let (mut answered, mut reseed) = (None, false);
         for action in out.iter().skip(before) {
+            if let Some(simulator) = self.surroundings.simulator() {
+                simulator.on_action(&action);
+            }
+
             match action {
                 Action::Send { .. } | Action::WakeAt(_) => {}
                 Action::Reseed => reseed = true,

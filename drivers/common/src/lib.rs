@@ -47,6 +47,8 @@ mod peers;
 mod readers;
 mod responses;
 mod runtime;
+#[doc(hidden)]
+pub mod simulator;
 mod sources;
 pub mod state;
 mod store;

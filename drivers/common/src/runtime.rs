@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::clock::{Clock, calendar_nanos};
 use crate::entropy;
 use crate::error::StartError;
+use crate::simulator::Simulator;
 
 /// The future type of [`Runtime`] and [`Socket`] methods.
 pub type Waiting<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
@@ -48,6 +49,12 @@ pub trait Runtime: fmt::Debug + Send + Sync + 'static {
 
     /// Binds a socket to an address. Port 0 picks a free port.
     fn bind(&self, addr: SocketAddr) -> Waiting<'_, Arc<dyn Socket>>;
+
+    /// Returns the further interface that only `bruit-sim` implements.
+    #[doc(hidden)]
+    fn as_bruit_simulator(&self) -> Option<&dyn Simulator> {
+        None
+    }
 }
 
 /// A custom transport for a node's datagrams. Pass it to a driver's `Builder::socket`, or return it from a
@@ -103,7 +110,16 @@ pub(crate) struct Environment(pub(crate) Option<Arc<dyn Runtime>>);
 
 impl Environment {
     pub(crate) fn start_clock(&self) -> Clock {
-        self.0.as_ref().map_or_else(Clock::start, |runtime| Clock::start_on(runtime.clock()))
+        match &self.0 {
+            None => Clock::start(),
+            // The simulator evaluates leases on the clock of the process, which may start before the node.
+            Some(runtime) if self.simulator().is_some() => Clock::following(runtime.clock()),
+            Some(runtime) => Clock::start_on(runtime.clock()),
+        }
+    }
+
+    pub(crate) fn simulator(&self) -> Option<&dyn Simulator> {
+        self.0.as_ref()?.as_bruit_simulator()
     }
 
     /// The wall-clock time in nanoseconds since 1970.

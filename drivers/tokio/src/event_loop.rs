@@ -72,10 +72,14 @@ impl EventLoop {
         self.turn.shared().halt();
 
         // Dropping the loop waits for the disk. In a simulation, a thread would end at another time in each run.
-        if self.turn.shared().lock().runtime().is_none() {
+        let runtime = self.turn.shared().lock().runtime().cloned();
+        let Some(runtime) = runtime else {
             // If the runtime is shutting down, it drops the closure, and the loop with it.
             let _ = tokio::task::spawn_blocking(move || drop(self)).await;
-        }
+            return;
+        };
+        poll_fn(|cx| runtime.as_bruit_simulator().map_or(Poll::Ready(()), |host| host.poll_flushed(cx)))
+            .await;
     }
 
     /// Waits until a socket can be read, the time is over, or the loop is woken.

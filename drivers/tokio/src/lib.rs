@@ -71,8 +71,8 @@
 //!
 //! Do not pause Tokio's test clock. Timeouts would follow it, but the node uses the operating system's clock.
 //!
-//! A [`Runtime`] replaces the socket, the clock, the resolver and the source of randomness, so that a
-//! simulator such as turmoil can run an application unchanged. See [`use_runtime`].
+//! `bruit_sim::tokio::check` runs an application unchanged under simulated faults. For another simulator, such as
+//! turmoil, implement [`Runtime`] and call [`use_runtime`].
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 

@@ -89,7 +89,7 @@ impl Settings {
     ///
     /// See [`start`](Self::start).
     pub fn start_extended(
-        self,
+        mut self,
         extended: ExtendedConfig,
         runtime: Option<Arc<dyn Runtime>>,
     ) -> Result<Started, StartError> {
@@ -106,6 +106,13 @@ impl Settings {
         // A node without a past refuses what is out of range before the disk is touched.
         Node::new_extended(boot.clone(), self.config.clone(), extended.clone(), Time::ZERO)?;
 
+        // Simulated hosts would share the real directories.
+        let mut simulated_slots = None;
+        if let Some(simulator) = surroundings.simulator() {
+            simulated_slots = self.state_dir.take().map(|_| simulator.open_state_dir());
+            self.journal = None;
+        }
+
         if let Some(dir) = self.state_dir.as_ref().filter(|dir| journal::is_in(dir)) {
             return Err(StateError::HoldsJournal(dir.clone()).into());
         }
@@ -117,10 +124,13 @@ impl Settings {
         }
         let restored = state.as_mut().map(|state| state.take_over(&self.config.cluster, &self.name));
         let Restored { slots, left, damaged, mut refused } = restored.transpose()?.unwrap_or_default();
+        let has_disk = state.is_some() || simulated_slots.is_some();
+        let slots = simulated_slots.unwrap_or(slots);
+
         let calendar = surroundings.calendar_nanos();
         boot.epoch = next_epoch(&slots, calendar).ok_or(StartError::EpochEnd(calendar))?;
         let may_start = may_start_unwritten(&slots, calendar);
-        if state.is_some() {
+        if has_disk {
             let mut slots = slots;
             boot.restore(|slot| {
                 let place = slots.iter().position(|(restored, _)| *restored == slot)?;

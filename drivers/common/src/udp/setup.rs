@@ -188,6 +188,17 @@ impl Opened {
         let failed = |source| StartError::system("start a thread", source);
         let Started { driver, notices, state } = self.started;
         let shared = Arc::new_cyclic(|weak| Shared::new(driver, self.socket, wake_up, Weak::clone(weak)));
+
+        let runtime = shared.lock().runtime().cloned();
+        if let Some(simulator) = runtime.as_deref().and_then(Runtime::as_bruit_simulator) {
+            if self.peers_file.is_some() {
+                let source = io::Error::other("it is not simulated; pass `host.seeds()` to `join` instead");
+                return Err(StartError::system("read the peers file", source));
+            }
+            simulator.attach(Arc::<Shared<W>>::clone(&shared));
+            return Ok((shared, notices));
+        }
+
         if let Some(state) = state {
             let weak = Arc::downgrade(&shared);
             let done = move |slot, serial, written| {

@@ -5,6 +5,7 @@
 //! kernel never keeps another thread from the node.
 
 mod shutdown;
+mod simulated;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

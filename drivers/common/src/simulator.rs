@@ -1,0 +1,42 @@
+//! The interface between a driver and `bruit-sim`. It is not part of the stable API.
+
+use std::fmt;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bruit_core::{Action, Node, Slot, Time};
+
+use crate::trouble::Trouble;
+
+/// A simulated host. It replaces the state directory and observes the node, and the driver starts no thread.
+pub trait Simulator {
+    /// Opens the simulated state directory, and returns its contents.
+    fn open_state_dir(&self) -> Vec<(Slot, Vec<u8>)>;
+
+    /// Receives the node when it has started.
+    fn attach(&self, node: Arc<dyn SimulatedNode>);
+
+    /// Receives each action of the node, with the driver locked. The simulator must perform the disk writes.
+    fn on_action(&self, action: &Action<'_>);
+
+    /// Waits until no disk write is pending.
+    fn poll_flushed(&self, cx: &mut Context<'_>) -> Poll<()>;
+}
+
+/// The simulator's access to a running driver.
+pub trait SimulatedNode: fmt::Debug + Send + Sync {
+    /// Moves the node out of the driver, so that checks can borrow it. Also returns the time of the next tick.
+    fn lend(&self) -> (Box<Node>, Option<Time>);
+
+    /// Returns the node to the driver. This must precede any other use of the driver.
+    fn give_back(&self, node: Box<Node>);
+
+    /// Confirms a disk write.
+    fn confirm_write(&self, slot: Slot, serial: u64);
+
+    /// Notifies the application of a non-fatal error.
+    fn report(&self, trouble: Trouble);
+
+    /// Stops the node without a leave.
+    fn stop(&self);
+}
