@@ -300,7 +300,7 @@ fn shorten(lines: Vec<Line>) -> Vec<Line> {
         return lines;
     }
     let is_turn = |line: &Line| {
-        matches!(line.kind, "crash" | "restart" | "pause" | "resume" | "cut" | "heal")
+        matches!(line.kind, "crash" | "restart" | "pause" | "resume" | "cut" | "heal" | "signal")
             || ["holds the lock", "has lost the lock"].iter().any(|words| line.text.starts_with(words))
     };
     let turns = (0..lines.len()).rev().filter(|at| is_turn(&lines[*at]));

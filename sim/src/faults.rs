@@ -9,6 +9,7 @@
 
 pub(crate) mod app;
 pub mod coverage;
+mod deployment;
 mod draw;
 mod effect;
 mod generator;

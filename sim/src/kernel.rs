@@ -21,6 +21,8 @@ pub(crate) mod queries;
 mod recorder;
 mod resources;
 mod shards;
+mod shared_state;
+mod shutdown;
 mod sim;
 mod step;
 #[cfg(test)]
@@ -36,6 +38,7 @@ pub use happening::{Happening, Memory};
 pub(crate) use keys::calendar;
 pub(crate) use load::lock_command;
 pub use op::{LeaderFault, Op, Release};
+pub(crate) use shared_state::SharedState;
 pub use sim::Sim;
 
 pub use crate::process::Answers;

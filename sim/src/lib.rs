@@ -26,8 +26,8 @@
 //! # Ok::<(), bruit_sim::Violation>(())
 //! ```
 //!
-//! To test an application, implement [`App`] and call [`check`]. The test runs clusters of the application
-//! under faults that it generates from seeds. If a run fails, the test shrinks it to a minimal failing run.
+//! To test a Tokio service unchanged, call `tokio::check`. For a state machine, implement [`App`] and call
+//! [`check`]. Both run clusters under faults that they generate from seeds, and shrink a failing run.
 //!
 //! A [`Check`] observes every trace event (such as a crash, a datagram or a notice) and reports invariant
 //! violations. [`checks`] contains the built-in checks, which cover membership, broadcast, the key-value
@@ -44,7 +44,8 @@
 //! bruit-sim = { version = "0.1.3", default-features = false }
 //! ```
 //!
-//! The `toml` feature adds [`scenario::Scenario`] files and the built-in scenarios.
+//! The `toml` feature adds [`scenario::Scenario`] files and the built-in scenarios. The `tokio` feature adds
+//! the module `tokio`.
 //!
 //! # Modules
 //!
@@ -63,6 +64,7 @@
 //! | [`report`] | images and HTML reports of runs |
 //! | `playground` | interactive runs in a browser |
 //! | [`testing`] | application testing: [`check`], the [`App`] trait and its [`Context`] |
+//! | `tokio` | tests of Tokio services |
 
 mod base;
 #[doc(hidden)]
@@ -79,6 +81,8 @@ pub mod report;
 pub mod scenario;
 pub mod shrink;
 pub mod testing;
+#[cfg(feature = "tokio")]
+pub mod tokio;
 
 pub use base::{Index, MILLION, Random, TraceHash, span};
 pub use checks::{Bounds, BroadcastBounds};
@@ -94,4 +98,4 @@ pub use network::{
     Lost, NetworkConfig, PairLink, Partition, Passing, Port, Reorder, Translation, ZoneLink, forge,
 };
 pub use process::{Epochs, Input, Io, Join, Note, Process, Spawn, Status, WallClock};
-pub use testing::{App, Context, Hosted, check};
+pub use testing::{App, Context, Hosted, check, check_with};

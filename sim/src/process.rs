@@ -109,6 +109,13 @@ pub trait Process {
         let _ = (file, now, io);
     }
 
+    /// Handles the shutdown signal of a rolling restart in [`check`](crate::check).
+    #[doc(hidden)]
+    fn on_shutdown_signal(&mut self, now: Time, io: &mut Io<'_>) {
+        let _ = now;
+        io.exit();
+    }
+
     /// Serialises the whole process, like a snapshot of a virtual machine.
     ///
     /// The default returns `None`, which means that snapshots are not supported. Operations that need a

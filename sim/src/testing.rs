@@ -34,25 +34,27 @@ mod app;
 mod ends;
 mod failure;
 mod hosted;
-mod run;
+pub(crate) mod options;
+pub(crate) mod run;
+mod target;
 mod watch;
 
 use core::fmt;
 use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
-use std::io::Write as _;
 use std::sync::Arc;
 
-use bruit_core::{Config, ExtendedConfig, Time};
+use bruit_core::{Config, ExtendedConfig};
 
 use crate::faults::Kind;
-use crate::kernel::{Check, Cluster, Happening};
+use crate::kernel::{Check, Cluster, Happening, SharedState};
 
 pub use app::{App, Context};
 pub use failure::Failure;
 pub use hosted::Hosted;
 use hosted::Workload;
-use watch::{Always, Whenever};
+use options::Options;
+use run::Runner;
 
 /// The default kinds of fault, which every distributed application encounters.
 pub const FAULTS: &[Kind] = &[
@@ -72,6 +74,21 @@ pub const FAULTS: &[Kind] = &[
     Kind::LateTicks,
 ];
 
+/// The faults of a deployment. A test of a Tokio service has them by default, and a test of an [`App`] adds
+/// them with [`Test::with`].
+///
+/// They are rolling restarts, late joins, full stops, failing or slow disks, steps of the wall clock, thin
+/// links, and faults of the leader.
+pub const DEPLOYMENT_FAULTS: &[Kind] = &[
+    Kind::Leaves,
+    Kind::LateJoins,
+    Kind::FullStops,
+    Kind::DiskFailures,
+    Kind::ClockSteps,
+    Kind::NarrowLinks,
+    Kind::Elections,
+];
+
 /// Creates a test of an application. `new` creates the application each time a process starts, and
 /// [`Test::run`] runs the test.
 ///
@@ -79,10 +96,25 @@ pub const FAULTS: &[Kind] = &[
 /// crashed processes restart.
 #[must_use = "a test does nothing until `run`"]
 pub fn check<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Test<A> {
+    check_with(|| (), move |()| new())
+}
+
+/// Creates a test like [`check`], with state that all processes of a run share, such as a fake database.
+///
+/// `new_state` is called once per run. `new` receives a clone at each start of a process, so the state should
+/// contain an `Arc`. Properties read it with [`Cluster::shared`].
+pub fn check_with<S, A>(
+    new_state: impl Fn() -> S + Send + Sync + 'static,
+    new: impl Fn(S) -> A + Send + Sync + 'static,
+) -> Test<A>
+where
+    S: Clone + fmt::Debug + Send + Sync + 'static,
+    A: App,
+{
     Test {
-        new: Arc::new(new),
-        nodes: 3..=5,
-        seeds: 0..100,
+        new_state: Arc::new(move || SharedState::new(new_state())),
+        new: Arc::new(move |state| new(state.get::<S>().clone())),
+        options: Options::new(FAULTS.to_vec(), Some(Duration::ZERO)),
         config: Config::lan("test"),
         extended: ExtendedConfig::default(),
         has_config: false,
@@ -90,25 +122,16 @@ pub fn check<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Test<A> {
         is_stressed: false,
         link_kbit: 0,
         event_cost: Duration::ZERO,
-        faults: FAULTS.to_vec(),
-        within: Duration::from_secs(60),
-        shrinks_for: Duration::from_secs(30),
         workload: None,
-        checks: Vec::new(),
-        finally: Vec::new(),
     }
 }
-
-/// Creates a user's check for each run.
-type NewCheck<A> = Arc<dyn Fn(&watch::Healing) -> Box<dyn Check<Cluster<Hosted<A>>>> + Send + Sync>;
-type Condition<A> = Arc<dyn Fn(&Cluster<Hosted<A>>) -> bool + Send + Sync>;
 
 /// A test of an application; see [`check`].
 #[must_use = "a test does nothing until `run`"]
 pub struct Test<A> {
-    new: Arc<dyn Fn() -> A + Send + Sync>,
-    nodes: RangeInclusive<u32>,
-    seeds: Range<u64>,
+    new_state: Arc<dyn Fn() -> SharedState + Send + Sync>,
+    new: Arc<dyn Fn(&SharedState) -> A + Send + Sync>,
+    options: Options<Hosted<A>>,
     config: Config,
     extended: ExtendedConfig,
     /// Whether the test has given its own configuration.
@@ -117,20 +140,15 @@ pub struct Test<A> {
     is_stressed: bool,
     link_kbit: u32,
     event_cost: Duration,
-    faults: Vec<Kind>,
-    within: Duration,
-    shrinks_for: Duration,
     workload: Option<Workload<A>>,
-    checks: Vec<NewCheck<A>>,
-    finally: Vec<(&'static str, Condition<A>)>,
 }
 
 impl<A> Clone for Test<A> {
     fn clone(&self) -> Self {
         Self {
+            new_state: Arc::clone(&self.new_state),
             new: Arc::clone(&self.new),
-            nodes: self.nodes.clone(),
-            seeds: self.seeds.clone(),
+            options: self.options.clone(),
             config: self.config.clone(),
             extended: self.extended.clone(),
             has_config: self.has_config,
@@ -138,19 +156,17 @@ impl<A> Clone for Test<A> {
             is_stressed: self.is_stressed,
             link_kbit: self.link_kbit,
             event_cost: self.event_cost,
-            faults: self.faults.clone(),
-            within: self.within,
-            shrinks_for: self.shrinks_for,
             workload: self.workload.clone(),
-            checks: self.checks.clone(),
-            finally: self.finally.clone(),
         }
     }
 }
 
 impl<A> fmt::Debug for Test<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Test").field("nodes", &self.nodes).field("seeds", &self.seeds).finish_non_exhaustive()
+        f.debug_struct("Test")
+            .field("nodes", &self.options.nodes)
+            .field("seeds", &self.options.seeds)
+            .finish_non_exhaustive()
     }
 }
 
@@ -160,8 +176,7 @@ impl<A: App> Test<A> {
     /// # Panics
     /// Panics if the range is empty or starts at 0.
     pub fn nodes(mut self, nodes: RangeInclusive<u32>) -> Self {
-        assert!(!nodes.is_empty() && *nodes.start() > 0, "a cluster needs at least one member: {nodes:?}");
-        self.nodes = nodes;
+        self.options.set_nodes(nodes);
         self
     }
 
@@ -170,8 +185,7 @@ impl<A: App> Test<A> {
     /// # Panics
     /// Panics if the range is empty.
     pub fn seeds(mut self, seeds: Range<u64>) -> Self {
-        assert!(!seeds.is_empty(), "the seed range {seeds:?} is empty");
-        self.seeds = seeds;
+        self.options.set_seeds(seeds);
         self
     }
 
@@ -234,14 +248,28 @@ impl<A: App> Test<A> {
     }
 
     /// Sets the kinds of fault to inject; [`FAULTS`] by default. Each run uses a subset.
+    ///
+    /// The test supports [`Kind::BASIC`] and [`DEPLOYMENT_FAULTS`], and prints a warning for any other kind.
     pub fn faults(mut self, faults: impl IntoIterator<Item = Kind>) -> Self {
-        self.faults = faults.into_iter().collect();
+        self.options.faults = faults.into_iter().collect();
+        self
+    }
+
+    /// Adds kinds of fault, such as [`DEPLOYMENT_FAULTS`].
+    pub fn with(mut self, faults: &[Kind]) -> Self {
+        self.options.add_faults(faults);
+        self
+    }
+
+    /// Lets the cluster run for this long before the faults and requests begin; zero by default.
+    pub const fn warm_up(mut self, duration: Duration) -> Self {
+        self.options.warm_up = Some(duration);
         self
     }
 
     /// Disables one kind of fault.
     pub fn without(mut self, fault: Kind) -> Self {
-        self.faults.retain(|kind| *kind != fault);
+        self.options.faults.retain(|kind| *kind != fault);
         self
     }
 
@@ -254,12 +282,12 @@ impl<A: App> Test<A> {
 
     /// Adds a safety property, which must be true after every trace event.
     pub fn always(
-        self,
+        mut self,
         name: &'static str,
         holds: impl Fn(&Cluster<Hosted<A>>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let holds: Condition<A> = Arc::new(holds);
-        self.add(move |_| Box::new(Always { name, holds: Arc::clone(&holds) }))
+        self.options.add_always(name, Arc::new(holds));
+        self
     }
 
     /// Adds a response property: after a triggering event, a condition must become true within a time limit.
@@ -267,25 +295,23 @@ impl<A: App> Test<A> {
     /// `event` is called for each trace event, and returns `Some(value)` if the event is a trigger. `holds`
     /// then tests the condition for that value. The time limit is suspended while faults are active.
     pub fn whenever<W: 'static>(
-        self,
+        mut self,
         name: &'static str,
         within: Duration,
         event: impl Fn(&Happening<'_>, &Cluster<Hosted<A>>) -> Option<W> + Send + Sync + 'static,
         holds: impl Fn(&W, &Cluster<Hosted<A>>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let (event, holds) = (Arc::new(event), Arc::new(holds));
-        self.add(move |healing| {
-            let (event, holds) = (Arc::clone(&event), Arc::clone(&holds));
-            Box::new(Whenever { name, within, event, holds, healing: healing.clone(), awaited: Vec::new() })
-        })
+        self.options.add_whenever(name, within, event, holds);
+        self
     }
 
     /// Adds a [`Check`], which observes every trace event. `new` creates a fresh check for each run.
     pub fn check<C: Check<Cluster<Hosted<A>>> + 'static>(
-        self,
+        mut self,
         new: impl Fn() -> C + Send + Sync + 'static,
     ) -> Self {
-        self.add(move |_| Box::new(new()))
+        self.options.add_check(new);
+        self
     }
 
     /// Adds a liveness property, which must become true and stay true after all faults have healed.
@@ -295,27 +321,29 @@ impl<A: App> Test<A> {
         name: &'static str,
         holds: impl Fn(&Cluster<Hosted<A>>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.finally.push((name, Arc::new(holds)));
+        self.options.add_finally(name, Arc::new(holds));
+        self
+    }
+
+    /// Adds a liveness property: a count of completed work must increase after all faults have healed.
+    pub fn progress(
+        mut self,
+        name: &'static str,
+        count: impl Fn(&Cluster<Hosted<A>>) -> u64 + Send + Sync + 'static,
+    ) -> Self {
+        self.options.add_progress(name, count);
         self
     }
 
     /// Sets the time limit for [`finally`](Self::finally) properties, measured from healing; 60 s by default.
     pub fn within(mut self, within: Duration) -> Self {
-        self.within = within;
+        self.options.within = within;
         self
     }
 
     /// Sets the maximum time spent shrinking a failure; 30 s by default.
     pub fn shrink_for(mut self, limit: Duration) -> Self {
-        self.shrinks_for = limit;
-        self
-    }
-
-    fn add(
-        mut self,
-        new: impl Fn(&watch::Healing) -> Box<dyn Check<Cluster<Hosted<A>>>> + Send + Sync + 'static,
-    ) -> Self {
-        self.checks.push(Arc::new(new));
+        self.options.shrinks_for = limit;
         self
     }
 
@@ -344,20 +372,13 @@ impl<A: App> Test<A> {
             .validate(&self.config)
             .unwrap_or_else(|error| panic!("the configuration is invalid: {error}"));
 
-        let asked = std::env::var("BRUIT_SEED").ok();
-        let seeds = asked.map_or_else(|| self.seeds.clone(), |text| run::seeds(&text));
-        if let Some(seed) = run::first_failure(self, seeds.clone()) {
-            return Err(Box::new(self.explain(seed)));
+        if let Some(text) = self.options.unsupported_faults(&[&Kind::BASIC, DEPLOYMENT_FAULTS].concat()) {
+            failure::warn(&text);
         }
-        if let Some(seed) = self.first_that_changes(seeds) {
-            // Not by `eprintln!`, which the test harness hides for a test that passes.
-            let _ = writeln!(std::io::stderr(), "warning: seed {seed}: {}", failure::changes::<A>());
-        }
-        Ok(())
+        self.runner().try_run()
     }
-}
 
-/// Where the time of [`Test::whenever`] begins: when everything has healed.
-fn since_healing(healed: Option<Time>, event: Time) -> Option<Time> {
-    healed.map(|healed| healed.max(event))
+    fn runner(&self) -> Runner<'_, Hosted<A>> {
+        Runner { options: &self.options, target: self }
+    }
 }

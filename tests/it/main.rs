@@ -30,6 +30,7 @@ mod regressions;
 mod released;
 mod rotation;
 mod sealed;
+mod services;
 mod settings;
 mod shards;
 mod store;

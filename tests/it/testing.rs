@@ -3,12 +3,13 @@
 use core::net::SocketAddr;
 use core::sync::atomic::{AtomicU32, Ordering};
 use core::time::Duration;
+use std::sync::Arc;
 
-use bruit_core::{Config, Node, Notice, Time, Write};
+use bruit_core::{Command, Config, Node, Notice, Time, Write};
 use bruit_sim::explain;
 use bruit_sim::faults::Kind;
 use bruit_sim::testing::Test;
-use bruit_sim::{App, Context, Happening, Hosted, Index, Memory, Port, Sim, check};
+use bruit_sim::{App, Context, Happening, Hosted, Index, Memory, Port, Sim, check, check_with};
 
 use crate::support::{Checked, millis, secs};
 
@@ -331,4 +332,56 @@ fn the_story_of_work_without_a_lock_tells_who_has_got_it() {
     let text = test.try_run().expect_err("two work").to_string();
     assert!(text.contains("has requested the lock \"job\", but does not hold it yet"), "{text}");
     assert!(text.matches("holds the lock \"job\"").count() > 1 && !text.contains("Tally"), "{text}");
+}
+
+/// Counts the shutdowns of a run, and drains for a second before it leaves.
+#[derive(Debug)]
+struct Draining(Arc<AtomicU32>);
+
+impl App for Draining {
+    fn on_shutdown(&mut self, cx: &mut Context<'_>) {
+        cx.wake_in(secs(1));
+    }
+
+    fn wake(&mut self, cx: &mut Context<'_>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        cx.command(Command::Leave { within: secs(1) }).expect("the node runs");
+    }
+}
+
+#[test]
+fn a_rolling_restart_waits_for_each_application_and_keeps_the_shared_state() {
+    let test =
+        check_with(Arc::default, Draining).nodes(2..=2).faults([Kind::Leaves]).shrink_for(Duration::ZERO);
+    let test =
+        test.always("one drains", |cluster| cluster.shared::<Arc<AtomicU32>>().load(Ordering::Relaxed) < 2);
+
+    let failure = test.try_run().expect_err("both drain");
+    let kinds = failure.story.iter().map(|line| line.kind);
+    let steps = kinds.filter(|kind| ["signal", "exit", "crash", "restart"].contains(kind));
+    assert!(steps.eq(["signal", "exit", "restart", "signal"]), "{failure}");
+    assert!(failure.to_string().contains("shared: 2"), "{failure}");
+}
+
+#[test]
+fn the_wall_clock_continues_across_a_restart() {
+    #[derive(Debug)]
+    struct NotesEpoch;
+    impl App for NotesEpoch {
+        fn start(&mut self, cx: &mut Context<'_>) {
+            cx.note(cx.node().incarnation().epoch.to_string());
+        }
+    }
+
+    let test = check(|| NotesEpoch).nodes(1..=1).seeds(0..10).faults([Kind::Crashes]);
+    test.finally("epochs follow the true time", |cluster| {
+        let origin = |note: &bruit_sim::Note| {
+            note.text.parse::<i128>().expect("an epoch") - i128::from(note.at.as_nanos())
+        };
+        cluster
+            .notes()
+            .windows(2)
+            .all(|pair| origin(&pair[0]).abs_diff(origin(&pair[1])) < secs(1).as_nanos())
+    })
+    .run();
 }

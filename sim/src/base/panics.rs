@@ -11,6 +11,8 @@ thread_local! {
     static QUIET: Cell<bool> = const { Cell::new(false) };
     /// The place in the source of the latest panic of this thread.
     static PLACE: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// The place and message of the first panic since `first_in` cleared it.
+    static FIRST: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 static HOOK: Once = Once::new();
@@ -21,6 +23,9 @@ fn watch() {
         let before = take_hook();
         set_hook(Box::new(move |info| {
             let place = info.location().map(|place| format!("{}:{}", place.file(), place.line()));
+            let describe =
+                || format!("{}: {}", place.as_deref().unwrap_or_default(), text_of(info.payload()));
+            FIRST.with_borrow_mut(|first| _ = first.get_or_insert_with(describe));
             PLACE.with_borrow_mut(|latest| *latest = place);
             if !QUIET.get() {
                 before(info);
@@ -37,6 +42,14 @@ pub(crate) fn catch<R>(f: impl FnOnce() -> R) -> Result<R, String> {
         let text = text_of(&*panic);
         place.map_or_else(|| text.clone(), |place| format!("{place}: {text}"))
     })
+}
+
+/// Calls `f`, and returns its first panic, even one that `f` catches, as Tokio does for a task.
+#[cfg(feature = "tokio")]
+pub(crate) fn first_in(f: impl FnOnce()) -> Option<String> {
+    FIRST.set(None);
+    let result = catch(f);
+    FIRST.take().or(result.err())
 }
 
 /// Calls `f`, whose panics print nothing: they are expected, as when a run that panics is run again and again.

@@ -36,7 +36,7 @@ pub(crate) fn draw(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], has_
     let (stay_down, acts, busy) = (Vec::new(), Vec::new(), Vec::new());
     let mut drawing = PlanBuilder { random, nodes, safety, stay_down, acts, busy };
     let network = NetworkConfig::uniform(drawing.link(&kinds));
-    kinds.iter().for_each(|kind| drawing.acts_of(*kind));
+    kinds.iter().for_each(|kind| drawing.application_acts_of(*kind));
     if has_requests {
         requests(&mut drawing);
     }
@@ -55,6 +55,27 @@ pub(crate) fn draw(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], has_
         safety,
         stay_down: Vec::new(),
         acts,
+    }
+}
+
+/// Adapts a plan to a service that holds locks or shards.
+#[cfg(feature = "tokio")]
+pub(crate) fn adapt_to_locks(plan: &mut Plan) {
+    // Locks are exclusive only while no clock drifts by more than 1%.
+    for act in &mut plan.acts {
+        if let Op::ClockRate { ppm, .. } = &mut act.op {
+            *ppm /= 2;
+        }
+    }
+
+    // The ordinary pauses are too short for a lock of the preset `lan` to expire.
+    let mut random = Random::of(plan.seed, Purpose::Requests, 1);
+    if plan.kinds.contains(&Kind::Pauses) && random.chance(500_000) {
+        let node = Index::new(random.position(plan.nodes as usize));
+        let at = plan.safety - Duration::from_millis(random.below(5_000));
+        plan.acts.push(Act { at, op: Op::Pause { node } });
+        plan.acts.sort_by_key(|act| act.at);
+        plan.safety = at + Duration::from_secs(random.between(25, 35));
     }
 }
 

@@ -71,7 +71,8 @@ kinds! {
         Twins = "twins",
     ]
     WIDE: [
-        /// Members leave permanently. Some processes keep running, and some exit.
+        /// Members leave permanently. Some processes keep running, and some exit. In an application test:
+        /// a rolling restart with shutdown signals.
         Leaves = "leaves",
         /// Members leave and join again in the same process.
         Rejoins = "rejoins",
@@ -105,7 +106,7 @@ kinds! {
         /// The wall clock of a member is set, and the member restarts. That of a running member jumps
         /// and is corrected.
         ClockSteps = "clock-steps",
-        /// All disk writes fail for a while.
+        /// All disk writes fail for a while. In an application test, disks may be slow instead.
         DiskFailures = "disk-failures",
         /// Very few datagrams are lost.
         RareLoss = "rare-loss",
@@ -115,7 +116,8 @@ kinds! {
         EarlyFaults = "early-faults",
         /// Ticks are delivered later than the node tolerates (`membership.late_slack`).
         LongLateTicks = "long-late-ticks",
-        /// Links have an MTU that drops the largest datagrams.
+        /// Links have an MTU that drops the largest datagrams. In an application test, a link has a low rate
+        /// instead.
         NarrowLinks = "narrow-links",
         /// The small inbox of a paused member overflows.
         FullInboxes = "full-inboxes",
@@ -139,7 +141,7 @@ kinds! {
         FirstRosters = "first-rosters",
         /// An operator forces a new roster (list of voters), without the agreement of a majority.
         ForcedRosters = "forced-rosters",
-        /// All members stop, and start in any order. Some have lost their disks.
+        /// All members stop, and start in any order. Some have lost their disks, except in an application test.
         FullStops = "full-stops",
         /// All members stop, and most lose their disks. An operator creates a new first roster (list of
         /// voters). The remaining members then return with their old disks.

@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use bruit_core::{Config, MemberState, Node, NodeId, Phase, Time};
 
+use super::shared_state::SharedState;
 use crate::base::Index;
 use crate::network::{AddressBook, Counters, Datagrams, Network, NetworkConfig};
 use crate::process::host::Host;
@@ -35,6 +36,7 @@ pub struct Cluster<P> {
     /// The process that did not know all others when [`Cluster::all_know_all`] was last evaluated. It is asked first, as
     /// it probably still does not.
     pub(crate) ignorant: Cell<Index>,
+    pub(crate) state: Option<SharedState>,
 }
 
 impl<P: Process> Cluster<P> {
@@ -49,6 +51,7 @@ impl<P: Process> Cluster<P> {
             notes: Vec::new(),
             has_twins: false,
             ignorant: Cell::new(Index(0)),
+            state: None,
         }
     }
 
@@ -63,6 +66,16 @@ impl<P: Process> Cluster<P> {
     #[must_use]
     pub fn notes(&self) -> &[Note] {
         &self.notes
+    }
+
+    /// Returns the state that the processes of this run share; see [`check_with`](crate::check_with).
+    ///
+    /// # Panics
+    /// Panics if the run has no shared state of type `S`.
+    #[must_use]
+    #[track_caller]
+    pub fn shared<S: 'static>(&self) -> &S {
+        self.state.as_ref().expect("the run has no shared state; create the test with `check_with`").get()
     }
 
     /// Returns the number of processes that were ever spawned, including crashed ones.
@@ -142,7 +155,7 @@ impl<P: Process> Cluster<P> {
     /// Returns the first process with this id.
     #[must_use]
     pub fn find(&self, id: NodeId) -> Option<Index> {
-        let default = usize::try_from(id.0).ok().and_then(|number| number.checked_sub(1)).map(Index::new);
+        let default = u32::try_from(id.0).ok().and_then(|number| number.checked_sub(1)).map(Index);
         if let Some(index) = default.filter(|index| index.get() < self.len() && self.id(*index) == id) {
             return Some(index);
         }

@@ -237,6 +237,18 @@ pub enum Happening<'a> {
         /// Whether a limit now affects the process.
         is_limited: bool,
     },
+    /// A process is about to receive the shutdown signal of a rolling restart.
+    Signalled {
+        /// The process.
+        node: Index,
+    },
+    /// A process exited, and will be restarted. A [`Crashed`](Self::Crashed) event follows.
+    Exited {
+        /// The process.
+        node: Index,
+        /// Whether the process was killed, because it did not exit within the grace period of a shutdown.
+        was_killed: bool,
+    },
 }
 
 /// The state that a restarted process retains from its earlier boots.

@@ -59,6 +59,7 @@ impl<P: Process> Sim<P> {
             pushed: 0,
             boots: 0,
             started: self.cluster.now,
+            shutdown: None,
             id,
             name: spawn.name.unwrap_or_else(|| id.to_string()),
             zone: spawn.zone,
@@ -95,6 +96,7 @@ impl<P: Process> Sim<P> {
         place.process = Some(process);
         place.host.status = Status::Running;
         place.host.started = self.cluster.now;
+        place.host.shutdown = None;
         place.host.unschedule();
         self.begin_with_keys(index);
         self.input(index, 4, Input::Start)
@@ -180,7 +182,7 @@ impl<P: Process> Sim<P> {
     /// # Errors
     /// Returns the violation if a check fails.
     pub fn command(&mut self, index: Index, command: Command) -> Result<(), Violation> {
-        if self.cluster.status(index) != Status::Running {
+        if self.cluster.status(index) != Status::Running || !self.sends_commands {
             return Ok(());
         }
         self.observe(&Happening::Command { node: index, command: &command })?;
@@ -202,7 +204,11 @@ impl<P: Process> Sim<P> {
         if host.status == Status::Crashed {
             return Ok(());
         }
-        *process = None;
+        let process = process.take();
+        if let Some(crashed) = &mut self.crashed {
+            crashed.extend(process);
+        }
+
         host.status = Status::Crashed;
         host.unschedule();
         host.disk.forget_refused();

@@ -131,7 +131,7 @@ impl<P: Process> Sim<P> {
         }
     }
 
-    fn schedule_for(&mut self, node: Index, at: Time, due: Due) {
+    pub(super) fn schedule_for(&mut self, node: Index, at: Time, due: Due) {
         self.engine.push(at, node, &mut self.cluster.places[node.get()].host, due);
     }
 }

@@ -12,6 +12,7 @@ use super::cluster::Cluster;
 use super::keys::Keys;
 use super::op::Op;
 use super::recorder::Recorder;
+use super::shared_state::SharedState;
 use crate::base::{Index, Purpose, Random, Streams, TraceHash, mix};
 use crate::network::{CutId, DatagramId, Filter, Lost};
 use crate::process::engine::Engine;
@@ -58,6 +59,10 @@ pub struct Sim<P> {
     pub(super) serial: u64,
     pub(super) keys: Keys,
     pub(super) recorder: Option<Box<Recorder>>,
+    /// False if only the application commands its node.
+    pub(crate) sends_commands: bool,
+    /// If set, crashed processes stay here, so that their destructors cannot affect the run.
+    pub(crate) crashed: Option<Vec<P>>,
 }
 
 /// Creates the process of each start. It must depend on nothing but its argument.
@@ -100,6 +105,8 @@ impl<P: Process + Clone> Clone for Sim<P> {
             serial: self.serial,
             keys: self.keys.clone(),
             recorder: self.recorder.clone(),
+            sends_commands: self.sends_commands,
+            crashed: self.crashed.clone(),
         }
     }
 }
@@ -137,6 +144,8 @@ impl<P: Process> Sim<P> {
             serial: 0,
             keys: Keys::default(),
             recorder: None,
+            sends_commands: true,
+            crashed: None,
         }
     }
 
@@ -158,6 +167,10 @@ impl<P: Process> Sim<P> {
     /// happens when one kind of message never arrives.
     pub fn set_filter(&mut self, filter: Option<Filter>) {
         self.engine.filter = filter;
+    }
+
+    pub(crate) fn share(&mut self, state: SharedState) {
+        self.cluster.state = Some(state);
     }
 
     /// Lists the datagrams that are lost at random from now on, for [`losses`](Self::losses).

@@ -31,6 +31,7 @@ impl<P: Process> Sim<P> {
             Due::Dequeued(id) => self.arrive(id)?,
             Due::Read(index) => self.read_inbox(index)?,
             Due::Drained(index) => self.report_limits(index)?,
+            Due::Exit(index) => self.exit_if_due(index)?,
             Due::Durable(number) => self.durable(number)?,
             Due::File(number) => self.file_durable(number)?,
             Due::Op(number) => {

@@ -20,7 +20,7 @@ const NETWORK: u8 = 10;
 pub(super) const SOCKET_PORT: u16 = 7_569;
 
 impl AddressNumber {
-    pub(super) const fn new(number: u32) -> Option<Self> {
+    pub(crate) const fn new(number: u32) -> Option<Self> {
         if number > 0 && number < 1 << 24 { Some(Self(number)) } else { None }
     }
 

@@ -41,6 +41,15 @@ pub enum Status {
     Crashed,
 }
 
+/// The progress of a process's shutdown. It lasts until the next start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shutdown {
+    /// The process has received the signal, and is killed at this time.
+    Requested { deadline: Time },
+    /// The process has asked to exit.
+    Exited,
+}
+
 /// The machine that a process runs on.
 ///
 /// Every event of a large cluster finds its host outside the caches of the processor. So the fields that each
@@ -65,6 +74,7 @@ pub(crate) struct Host {
     pub(crate) boots: u32,
     /// The true time of the latest start.
     pub(crate) started: Time,
+    pub(crate) shutdown: Option<Shutdown>,
     pub(crate) id: NodeId,
     pub(crate) name: String,
     pub(crate) zone: String,
@@ -146,6 +156,11 @@ impl Disk {
     pub(crate) fn refuse(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>) {
         self.refused.retain(|(refused, ..)| *refused != slot);
         self.refused.push((slot, serial, bytes));
+    }
+
+    #[cfg(feature = "tokio")]
+    pub(crate) const fn has_refused(&self) -> bool {
+        !self.refused.is_empty()
     }
 
     /// Forgets the writes that are to be tried again, because the process that asked for them has crashed.

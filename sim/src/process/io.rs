@@ -8,7 +8,7 @@ use bruit_core::{Action, Answer, Event, MemberChange, Node, Notice, Outbox, Reje
 use super::digest;
 use super::engine::{Engine, Output, Write};
 use super::files::FileWrite;
-use super::host::Host;
+use super::host::{Host, Shutdown};
 use super::queue::Due;
 use crate::base::{Index, Purpose, Random, mix, of_bytes};
 use crate::network::{AddressBook, BRUIT_PORT, Datagrams, Network, Port};
@@ -64,7 +64,7 @@ impl Io<'_> {
     ) {
         let mut out = self.engine.outbox.take().unwrap_or_default();
         self.handle(node, event, now, &mut out);
-        let wants_seed = self.act(BRUIT_PORT, &out);
+        let wants_seed = self.act(BRUIT_PORT, out.iter());
         if let Some(heard) = &mut heard {
             heard.hear(&out);
         }
@@ -112,6 +112,17 @@ impl Io<'_> {
         self.host.files.read(file)
     }
 
+    /// Returns whether a write of the node is in flight and can succeed.
+    pub(crate) fn is_writing(&self) -> bool {
+        !self.host.disk.fails() && self.engine.writes.of(self.me, self.host.boots).next().is_some()
+    }
+
+    /// Ends the process after this input. The simulator restarts it, like a service manager.
+    pub(crate) fn exit(&mut self) {
+        self.host.shutdown = Some(Shutdown::Exited);
+        self.engine.push(self.now, self.me, self.host, Due::Exit(self.me));
+    }
+
     /// The same access for a shorter time.
     pub(crate) const fn reborrow(&mut self) -> Io<'_> {
         Io {
@@ -133,7 +144,7 @@ impl Io<'_> {
     /// This method sends datagrams, writes to the simulated disk, and reports command results and notices to
     /// the checks. A later [`Input::Stored`](crate::Input::Stored) confirms each write.
     pub fn perform<'o>(&mut self, port: Port, out: &'o Outbox) -> impl Iterator<Item = Notice<'o>> + use<'o> {
-        self.act(port, out);
+        self.act(port, out.iter());
         out.iter().filter_map(notice)
     }
 
@@ -171,9 +182,9 @@ impl Io<'_> {
     }
 
     /// Carries out all actions but [`Action::Reseed`]. Returns whether there is one.
-    fn act(&mut self, port: Port, out: &Outbox) -> bool {
+    pub(crate) fn act<'o>(&mut self, port: Port, actions: impl Iterator<Item = Action<'o>>) -> bool {
         let mut wants_seed = false;
-        for action in out.iter() {
+        for action in actions {
             match action {
                 Action::Send { to, bytes } => self.transmit(port, to, &bytes),
                 Action::Answer(answer) => self.answered(&answer),

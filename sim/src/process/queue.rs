@@ -28,6 +28,8 @@ pub(crate) enum Due {
     Read(Index),
     /// The queues of a process whose limits were lifted may be empty.
     Drained(Index),
+    /// A process exits, or its grace period may have ended.
+    Exit(Index),
     /// A write becomes durable; the number is that of [`Writes`](super::engine::Writes).
     Durable(u32),
     /// A file of an application becomes durable; the number is that of the write.

@@ -45,6 +45,15 @@ pub trait App: fmt::Debug + 'static {
     fn written(&mut self, file: &str, cx: &mut Context<'_>) {
         let _ = (file, cx);
     }
+
+    /// Called for the shutdown signal of a rolling restart ([`Kind::Leaves`](crate::faults::Kind::Leaves)).
+    ///
+    /// Finish your work and send [`Command::Leave`], now or later. The process exits when its node has left,
+    /// or is killed after 30 s. The default leaves immediately, with a limit of 5 s.
+    fn on_shutdown(&mut self, cx: &mut Context<'_>) {
+        // Only a node that is not running, or is already leaving, rejects the command.
+        drop(cx.command(Command::Leave { within: Duration::from_secs(5) }));
+    }
 }
 
 /// Gives an application callback access to its node, its disk, random numbers, the network and the timeline.

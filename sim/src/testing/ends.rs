@@ -13,7 +13,7 @@ use crate::kernel::{Check, Cluster, Happening, Violation};
 
 /// The applications as they were last seen.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ends(Rc<RefCell<(Keys, Vec<End>)>>);
+pub(crate) struct Ends(Rc<RefCell<(Keys, Vec<End>)>>);
 
 #[derive(Debug, Default)]
 struct End {

@@ -1,22 +1,26 @@
 //! The failure of a test: what its text tells.
 
-use core::any::type_name;
 use core::fmt;
+use std::io::Write as _;
 use std::path::PathBuf;
 
 use super::ends::Ends;
-use super::{App, Test};
+use super::run::{self, Runner};
+use crate::base::panics;
 use crate::checks::timeline::Line;
 use crate::explain::{self, Story};
 use crate::faults::Plan;
-use crate::kernel::Violation;
+use crate::kernel::{Cluster, Violation};
+use crate::process::Process;
 use crate::report::{About, Report};
-use crate::shrink::{Deadline, Search, Shrunk};
+use crate::shrink::{Deadline, Failed, Search, Shrunk};
 
 /// The check that an application breaks that does not do the same in two runs.
 const CHANGES: &str = "the same again";
 /// So often is a run repeated that fails, to see whether it is always the same.
 const REPEATED: u32 = 4;
+/// The shared state is truncated to this many characters.
+const STATE_CHARS_MAX: usize = 1_000;
 
 /// The failure of a test.
 #[derive(Clone, Debug)]
@@ -26,11 +30,12 @@ pub struct Failure {
     pub seed: u64,
     /// The violation in the smallest failing run.
     pub violation: Violation,
-    /// The smallest plan that still fails.
+    /// The smallest plan that still fails. Its times start at the end of the warm-up, and each `leave` is a
+    /// shutdown signal.
     pub shrunk: Shrunk<Plan>,
     /// The events that led to the violation.
     pub story: Vec<Line>,
-    /// The process name and final state of each application that is still running.
+    /// The process name and final state of each application that is still running, and then the shared state.
     pub apps: Vec<(String, String)>,
     /// The path of the HTML report of the smallest run, or `None` if it could not be written.
     pub report: Option<PathBuf>,
@@ -38,56 +43,86 @@ pub struct Failure {
     pub test: String,
 }
 
-impl<A: App> Test<A> {
-    /// Shrinks the run of a seed that fails, and tells what happens in it.
-    pub(super) fn explain(&self, seed: u64) -> Failure {
-        let plan = self.plan(seed);
-        let shrunk = if self.is_repeatable(&plan) { self.shrink(plan.clone()) } else { None };
-        let Some(shrunk) = shrunk else { return Failure::of_changing_app::<A>(seed, plan) };
-        let (story, report) = (Story::default(), Report::new());
-        let ends = Ends::default();
-        crate::base::panics::quietly(|| {
-            self.run_plan(
-                &shrunk.smallest,
-                vec![Box::new(story.clone()), Box::new(report.clone()), Box::new(ends.clone())],
-            )
-        });
-        let (violation, test) = (shrunk.violation.clone(), name());
-        let title = format!("{test}: {}", violation.check);
-        let about = About::new(title, violation.at).again(again(seed, &test)).violation(Some(&violation));
-        let report = page(&test, seed).filter(|path| report.write(path, &about).is_ok());
-        let mut story = story.tell(&violation);
-        let last = story.len() - 1;
-        story.splice(last..last, ends.stale(violation.at));
-        Failure { seed, story, apps: ends.apps(), violation, shrunk, report, test }
-    }
-}
+impl<P: Process + 'static> Runner<'_, P> {
+    /// Runs all seeds, and explains the first failure.
+    pub(crate) fn try_run(&self) -> Result<(), Box<Failure>> {
+        let requested = std::env::var("BRUIT_SEED").ok();
+        let seeds = requested.map_or_else(|| self.options.seeds.clone(), |text| run::seeds(&text));
+        if let Some((seed, violation)) = self.first_failure(seeds.clone()) {
+            return Err(Box::new(panics::quietly(|| self.failure(seed, &violation))));
+        }
 
-impl<A: App> Test<A> {
-    /// Whether the application does the same in each run of a plan.
+        if let Some(seed) = self.first_that_changes(seeds) {
+            warn(&format!("seed {seed}: {}", self.target.nondeterminism()));
+        }
+        Ok(())
+    }
+
+    fn failure(&self, seed: u64, violation: &Violation) -> Failure {
+        let plan = self.target.plan(seed);
+        if self.is_repeatable(&plan)
+            && let Some(shrunk) = self.shrink(plan.clone())
+        {
+            return self.explain(seed, shrunk);
+        }
+
+        let text = format!("{}\n  The first run failed with: {violation}", self.target.nondeterminism());
+        Failure::unexplained(plan, Violation::new(CHANGES, bruit_core::Time::ZERO, text))
+    }
+
+    /// Returns whether each run of a plan fails in the same way.
     fn is_repeatable(&self, plan: &Plan) -> bool {
-        let run = || {
-            let (trace, failed) = self.run_traced(plan, Vec::new());
-            (trace, failed.map(|failed| failed.violation))
-        };
-        crate::base::panics::quietly(|| {
-            let first = run();
-            first.1.is_some() && (0..REPEATED).all(|_| run() == first)
-        })
+        let first = self.run_traced(plan);
+        first.1.is_err() && (0..REPEATED).all(|_| self.run_traced(plan) == first)
     }
 
     fn shrink(&self, plan: Plan) -> Option<Shrunk<Plan>> {
-        Search::run(plan, self.shrinks_for, &mut |_| {}, &mut |plan, until| {
-            let failed = self.run_plan(plan, vec![Box::new(Deadline(until))])?;
-            (failed.violation.check != crate::shrink::DEADLINE).then_some(failed)
+        Search::run(plan, self.options.shrinks_for, &mut |_| {}, &mut |plan, until| {
+            if plan.nodes < self.target.members_min() {
+                return None;
+            }
+
+            let (sim, result) = self.run(plan, vec![Box::new(Deadline(until))]);
+            let violation = result.err().filter(|violation| violation.check != crate::shrink::DEADLINE)?;
+            Some(Failed { violation, lost: sim.losses() })
         })
+    }
+
+    /// Repeats the smallest run to record its story and its report.
+    fn explain(&self, seed: u64, shrunk: Shrunk<Plan>) -> Failure {
+        let story = Story::default();
+        let report = Report::new();
+        let ends = Ends::default();
+        let mut observers = self.target.recorders(&ends);
+        observers.push(Box::new(story.clone()));
+        observers.push(Box::new(report.clone()));
+        let (sim, _) = self.run(&shrunk.smallest, observers);
+
+        let violation = shrunk.violation.clone();
+        let test = name();
+        let title = format!("{test}: {}", violation.check);
+        let about = About::new(title, violation.at).again(again(seed, &test)).violation(Some(&violation));
+        let html = with_names(report.page(&about), sim.cluster());
+        let report = page(&test, seed).filter(|path| std::fs::write(path, html).is_ok());
+
+        let mut story = story.tell(&violation);
+        let last = story.len() - 1;
+        story.splice(last..last, ends.stale(violation.at));
+        story.dedup_by(|line, previous| previous.kind == "exit" && line.kind == "crash");
+        for line in &mut story {
+            line.text = with_names(core::mem::take(&mut line.text), sim.cluster());
+        }
+
+        let mut apps = ends.apps();
+        apps.extend(shared_state(sim.cluster()).map(|text| ("shared".to_owned(), text)));
+        Failure { seed, story, apps, violation, shrunk, report, test }
     }
 }
 
 impl Failure {
-    /// The failure of an application that does not do the same in two runs of one seed, so that no story would be true.
-    fn of_changing_app<A>(seed: u64, plan: Plan) -> Self {
-        let violation = Violation::new(CHANGES, bruit_core::Time::ZERO, changes::<A>());
+    /// Creates the failure of a run that cannot be repeated, and so has no story.
+    pub(crate) fn unexplained(plan: Plan, violation: Violation) -> Self {
+        let seed = plan.seed;
         let size = crate::shrink::size(&plan, &violation);
         let shrunk = Shrunk {
             smallest: plan,
@@ -101,13 +136,27 @@ impl Failure {
     }
 }
 
-/// What is told of an application that does not do the same in two runs of a seed.
-pub(super) fn changes<A>() -> String {
-    format!(
-        "{} is not deterministic: two runs of this seed differ. Look for HashMap iteration order, the \
-         wall clock, threads, or random numbers that do not come from `Context::random`",
-        type_name::<A>()
-    )
+/// Prints a warning. The test harness would hide `eprintln!` in a test that passes.
+pub(super) fn warn(text: &str) {
+    let line = match name().as_str() {
+        "" => format!("warning: {text}\n"),
+        test => format!("warning: {text} (in {test})\n"),
+    };
+    let _ = std::io::stderr().write_all(line.as_bytes());
+}
+
+/// Replaces the long ids that the drivers derive from member names with the names of their processes.
+fn with_names<P: Process>(text: String, cluster: &Cluster<P>) -> String {
+    let hashed = cluster.indices().filter(|index| cluster.id(*index).0 > u32::MAX.into());
+    hashed.fold(text, |text, index| text.replace(&cluster.id(index).to_string(), &index.to_string()))
+}
+
+fn shared_state<P>(cluster: &Cluster<P>) -> Option<String> {
+    let mut text = format!("{:?}", cluster.state.as_ref()?);
+    if let Some((end, _)) = text.char_indices().nth(STATE_CHARS_MAX) {
+        text.replace_range(end.., " ..");
+    }
+    (text != "()").then_some(text)
 }
 
 /// The command that runs a seed again.
@@ -137,7 +186,7 @@ impl fmt::Display for Failure {
         let Self { seed, violation, shrunk, story, apps, report, test } = self;
         writeln!(f, "seed {seed} fails: {}", violation.check)?;
         writeln!(f, "  {}\n", violation.text)?;
-        if violation.check == CHANGES {
+        if story.is_empty() {
             return write!(f, "Run this seed again: {}", again(*seed, test));
         }
         writeln!(f, "The smallest run that fails: {}", shrunk.after)?;

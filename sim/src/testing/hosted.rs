@@ -6,7 +6,7 @@ use core::ops::Deref;
 use core::time::Duration;
 use std::sync::Arc;
 
-use bruit_core::{Event, Node, Time};
+use bruit_core::{Event, Node, Phase, Time};
 
 use super::app::{App, Context};
 use crate::base::{Index, Purpose, Random};
@@ -71,6 +71,11 @@ impl<A: App> Hosted<A> {
                 app.notice(notice, &mut cx);
             }
         }
+
+        let has_left = matches!(self.node.phase(), Phase::Idle | Phase::Left | Phase::Ended);
+        if has_left && io.host.shutdown.is_some() && !io.is_writing() {
+            io.exit();
+        }
     }
 
     /// Ends a run that would go on without end, because time does not.
@@ -128,6 +133,10 @@ impl<A: App> Process for Hosted<A> {
         let before = io.host.random.replace(Box::new(own));
         self.call(now, io, |app, cx| workload(app, cx));
         io.host.random = before;
+    }
+
+    fn on_shutdown_signal(&mut self, now: Time, io: &mut Io<'_>) {
+        self.call(now, io, A::on_shutdown);
     }
 
     fn written(&mut self, file: &str, now: Time, io: &mut Io<'_>) {

@@ -5,16 +5,23 @@ use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::thread::{self, available_parallelism};
 
-use bruit_core::{ElectionMode, Node, Time};
+use bruit_core::Time;
 
+use super::ends::Ends;
 use super::hosted::RESTLESS;
+use super::options::Options;
 use super::watch::Healing;
-use super::{App, Hosted, Test};
-use crate::base::{Index, mix, of_bytes, panics};
-use crate::faults::{Act, Plan, app, trial};
+use crate::base::{mix, of_bytes, panics};
+use crate::faults::{Act, DELAY, Plan, trial};
 use crate::kernel::{Check, Cluster, Op, Sim, Violation};
-use crate::process::resources::QUEUE_BYTES;
-use crate::shrink::Failed;
+use crate::network::{Link, NetworkConfig};
+use crate::process::{Epochs, Process};
+
+/// The default warm-up, in leases. A new cluster grants its first locks after a little more than five.
+const WARM_UP_LEASES: u32 = 6;
+
+/// How long the default warm-up waits for the first node to start.
+const STARTS_WITHIN: Duration = Duration::from_secs(60);
 
 /// How long what is demanded in the end must stay true.
 const STAYS: Duration = Duration::from_secs(2);
@@ -43,128 +50,165 @@ fn violation_of_panic(text: &str, now: Time) -> Violation {
     }
 }
 
-/// The lowest seed that fails. All cores look for it, and the result does not depend on their number.
-pub(super) fn first_failure<A: App>(test: &Test<A>, seeds: Range<u64>) -> Option<u64> {
-    let (next, lowest) = (AtomicU64::new(seeds.start), AtomicU64::new(u64::MAX));
-    let work = || {
-        panics::quietly(|| {
-            loop {
-                let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= seeds.end || seed > lowest.load(Ordering::Relaxed) {
-                    return;
-                }
-                if test.run_plan(&test.plan(seed), Vec::new()).is_some() {
-                    lowest.fetch_min(seed, Ordering::Relaxed);
-                }
-            }
-        });
-    };
-    let threads = available_parallelism().map_or(1, usize::from);
-    thread::scope(|scope| (0..threads).for_each(|_| _ = scope.spawn(work)));
-    Some(lowest.into_inner()).filter(|seed| *seed < u64::MAX)
-}
+pub(crate) type Observers<P> = Vec<Box<dyn Check<Cluster<P>>>>;
 
-impl<A: App> Test<A> {
-    pub(super) fn plan(&self, seed: u64) -> Plan {
-        let mut plan = app::draw(seed, &self.nodes, &self.faults, self.workload.is_some());
-        plan.broadcast = self.config.broadcast.clone();
-        if self.is_stressed {
-            app::stress(&mut plan, &self.config, self.faults.contains(&crate::faults::Kind::Pauses));
-        }
+/// The parts of a test that differ between an `App` and a Tokio service.
+pub(crate) trait Target<P>: Sync {
+    fn plan(&self, seed: u64) -> Plan;
 
-        for node in (0..plan.nodes).map(Index) {
-            if self.link_kbit > 0 {
-                let op = Op::LinkRate { node, kbit: self.link_kbit, queue_bytes: QUEUE_BYTES };
-                plan.acts.insert(0, Act { at: Duration::ZERO, op });
-            }
-            if !self.event_cost.is_zero() {
-                let op = Op::EventCost { node, cost: self.event_cost };
-                plan.acts.insert(0, Act { at: Duration::ZERO, op });
-            }
-        }
-        plan
+    /// Creates the empty simulation for a plan.
+    fn simulation(&self, plan: &Plan) -> Sim<P>;
+
+    /// Returns the message for two runs of a seed that differ.
+    fn nondeterminism(&self) -> String;
+
+    /// Returns the smallest cluster to which a failure may be shrunk.
+    fn members_min(&self) -> u32 {
+        1
     }
 
-    /// One of the first seeds whose runs differ.
+    /// Returns the checks that record the applications in `ends`.
+    fn recorders(&self, _ends: &Ends) -> Observers<P> {
+        Vec::new()
+    }
+}
+
+/// Runs the seeds of a test.
+pub(crate) struct Runner<'a, P> {
+    pub(crate) options: &'a Options<P>,
+    pub(crate) target: &'a dyn Target<P>,
+}
+
+impl<P: Process + 'static> Runner<'_, P> {
+    /// Returns the lowest seed that fails. All cores search, and the result does not depend on their number.
+    pub(super) fn first_failure(&self, seeds: Range<u64>) -> Option<(u64, Violation)> {
+        let next = AtomicU64::new(seeds.start);
+        let end = AtomicU64::new(seeds.end);
+        let search = || {
+            loop {
+                let seed = next.fetch_add(1, Ordering::Relaxed);
+                if seed >= end.load(Ordering::Relaxed) {
+                    return None;
+                }
+                if let (_, Err(violation)) = self.run(&self.target.plan(seed), Vec::new()) {
+                    end.fetch_min(seed, Ordering::Relaxed);
+                    return Some((seed, violation));
+                }
+            }
+        };
+
+        let cores = available_parallelism().map_or(1, usize::from);
+        thread::scope(|scope| {
+            let workers: Vec<_> =
+                (0..cores).map(|_| scope.spawn(|| panics::quietly(|| panics::catch(search)))).collect();
+            let results = workers.into_iter().map(|worker| worker.join().expect("it catches its panics"));
+            results
+                .filter_map(|found| {
+                    found.unwrap_or_else(|text| panic!("the test panicked outside a run: {text}"))
+                })
+                .min_by_key(|(seed, _)| *seed)
+        })
+    }
+
+    /// Returns one of the first seeds whose runs differ.
     pub(super) fn first_that_changes(&self, seeds: Range<u64>) -> Option<u64> {
-        let trace = |seed| self.run_traced(&self.plan(seed), Vec::new()).0;
+        let trace = |seed| self.run_traced(&self.target.plan(seed));
         panics::quietly(|| seeds.take(REPEATED_SEEDS).find(|seed| trace(*seed) != trace(*seed)))
     }
 
-    /// Runs a plan. `None` if everything that is demanded is true.
-    pub(super) fn run_plan(
-        &self,
-        plan: &Plan,
-        more: Vec<Box<dyn Check<Cluster<Hosted<A>>>>>,
-    ) -> Option<Failed> {
-        self.run_traced(plan, more).1
+    /// Runs a plan, and returns the hash of its trace and notes with its result.
+    pub(super) fn run_traced(&self, plan: &Plan) -> (u64, Result<(), Violation>) {
+        let (sim, result) = self.run(plan, Vec::new());
+        let notes = sim.cluster().notes().iter().map(|note| of_bytes(note.text.as_bytes()));
+        (notes.fold(sim.trace().value(), mix), result)
     }
 
-    /// The same, with a number that is equal for two runs in which the same happens.
-    pub(super) fn run_traced(
-        &self,
-        plan: &Plan,
-        more: Vec<Box<dyn Check<Cluster<Hosted<A>>>>>,
-    ) -> (u64, Option<Failed>) {
-        let (new, mut config, workload) = (self.new.clone(), self.config.clone(), self.workload.clone());
-        plan.settings.iter().for_each(|setting| setting.apply(&mut config));
-        let voters = self.voters.min(plan.nodes);
-        if voters > 0 {
-            config.election.mode = ElectionMode::Lease;
-        }
-        let durable_voters = if self.has_config { 0 } else { u64::from(voters) };
-        let extended = self.extended.clone();
-        let mut sim = Sim::new(plan.seed, move |boot| {
-            let mut config = config.clone();
-            config.election.durable |= boot.id.0 <= durable_voters;
-            let node = Node::new_extended(boot, config, extended.clone(), Time::ZERO)
-                .expect("the configuration was validated");
-            Hosted::new(new(), node).with(workload.clone())
-        });
-        (sim.voters, sim.is_new_cluster) = (voters, voters > 0);
+    /// Runs a plan, and returns the simulation as it ended.
+    pub(super) fn run(&self, plan: &Plan, observers: Observers<P>) -> (Sim<P>, Result<(), Violation>) {
+        let mut sim = self.target.simulation(plan);
+        sim.applier = Sim::apply_managed;
         sim.list_losses();
-        more.into_iter().for_each(|check| sim.check(check));
+
         let healing = Healing::default();
-        self.checks.iter().for_each(|new| sim.check(new(&healing)));
+        for check in observers.into_iter().chain(self.options.checks.iter().map(|new| new(&healing))) {
+            sim.check(check);
+        }
+
         let result = panics::catch(|| self.phases(&mut sim, plan, &healing));
         let result = result.unwrap_or_else(|text| Err(violation_of_panic(&text, sim.now())));
-        let failed = result.err().map(|violation| Failed { violation, lost: sim.losses() });
-        let notes = sim.cluster().notes().iter().map(|note| of_bytes(note.text.as_bytes()));
-        (notes.fold(sim.trace().value(), mix), failed)
+        (sim, result)
     }
 
-    fn phases(&self, sim: &mut Sim<Hosted<A>>, plan: &Plan, healing: &Healing) -> Result<(), Violation> {
-        trial::begin(sim, plan)?;
+    fn phases(&self, sim: &mut Sim<P>, plan: &Plan, healing: &Healing) -> Result<(), Violation> {
+        self.begin(sim, plan)?;
         sim.run_for(plan.safety)?;
-        plan.healing().into_iter().try_for_each(|op| sim.apply(op))?;
-        healing.at.set(Some(sim.now()));
-        let end = sim.now() + self.within;
-        let holds = |cluster: &Cluster<Hosted<A>>| self.finally.iter().all(|(_, holds)| holds(cluster));
-        loop {
-            let left = end.since(sim.now());
-            if sim.run_until(left, holds)?.is_none() {
-                return Err(self.missing(sim));
-            }
-            sim.run_for(STAYS)?;
-            if holds(sim.cluster()) {
-                break;
-            }
+
+        for op in plan.healing() {
+            sim.apply(op)?;
         }
-        // Each demand with a bound of its own objects when its time is over.
+        sim.finish_restarts()?;
+        healing.at.set(Some(sim.now()));
+
+        self.await_liveness(sim)?;
+        // Each response property fails by itself when its time limit has passed.
         while healing.awaited.get() > 0 {
             sim.run_for(STAYS)?;
         }
         sim.conclude()
     }
 
-    /// The violation of the first demand that did not become true.
-    fn missing(&self, sim: &Sim<Hosted<A>>) -> Violation {
-        let missing = self.finally.iter().find(|(_, holds)| !holds(sim.cluster()));
-        // None is missing now if something is true only from time to time.
-        let missing = missing.or_else(|| self.finally.last());
-        let name = missing.map_or("finally", |(name, _)| *name);
-        let within = crate::span::print(self.within);
-        Violation::new(name, sim.now(), format!("still false {within} after all faults healed"))
+    /// Starts the processes, runs the warm-up, and schedules the faults. The wall clock and the warm-up are
+    /// not part of the plan, so that shrinking cannot remove them.
+    fn begin(&self, sim: &mut Sim<P>, plan: &Plan) -> Result<(), Violation> {
+        let mut start = Plan { epochs: Epochs::Clock, ..plan.clone() };
+        if self.options.warm_up == Some(Duration::ZERO) {
+            return trial::begin(sim, &start);
+        }
+
+        start.network = NetworkConfig::uniform(Link::with_delay(DELAY));
+        let faults: Vec<Act> = start.acts.extract_if(.., |act| !act.op.is_for_starts()).collect();
+        trial::begin(sim, &start)?;
+        self.warm_up(sim)?;
+
+        sim.set_network(plan.network.clone())?;
+        for Act { at, mut op } in faults {
+            if let Op::Every { until, .. } = &mut op {
+                *until += sim.now().since(Time::ZERO);
+            }
+            sim.schedule(sim.now() + at, op);
+        }
+        Ok(())
+    }
+
+    fn warm_up(&self, sim: &mut Sim<P>) -> Result<(), Violation> {
+        if let Some(duration) = self.options.warm_up {
+            return sim.run_for(duration);
+        }
+
+        sim.run_until(STARTS_WITHIN, |cluster| cluster.config().is_some())?;
+        let lease = sim.cluster().config().map_or(Duration::ZERO, |config| config.election.lease);
+        sim.run_for(lease * WARM_UP_LEASES)
+    }
+
+    /// Runs until all liveness properties are true, and are still true a little later.
+    fn await_liveness(&self, sim: &mut Sim<P>) -> Result<(), Violation> {
+        let properties: Vec<_> =
+            self.options.finally.iter().map(|(name, new)| (*name, new(sim.cluster()))).collect();
+        let first_false = |cluster: &Cluster<P>| {
+            properties.iter().find(|(_, holds)| !holds(cluster)).map(|(name, _)| *name)
+        };
+
+        let end = sim.now() + self.options.within;
+        while sim.run_until(end.since(sim.now()), |cluster| first_false(cluster).is_none())?.is_some() {
+            sim.run_for(STAYS)?;
+            if first_false(sim.cluster()).is_none() {
+                return Ok(());
+            }
+        }
+
+        let name = first_false(sim.cluster()).unwrap_or("finally");
+        let within = crate::span::print(self.options.within);
+        Err(Violation::new(name, sim.now(), format!("still false {within} after all faults healed")))
     }
 }
 
@@ -176,13 +220,14 @@ mod tests {
     fn an_application_that_changes_is_noticed_also_if_it_passes() {
         #[derive(Debug)]
         struct Counts(&'static AtomicU64, u64);
-        impl App for Counts {
+        impl crate::App for Counts {
             fn start(&mut self, cx: &mut crate::Context<'_>) {
                 cx.note(self.0.fetch_add(self.1, Ordering::Relaxed).to_string());
             }
         }
         static RUNS: AtomicU64 = AtomicU64::new(0);
-        let changes = |step| crate::check(move || Counts(&RUNS, step)).nodes(1..=1).first_that_changes(5..9);
+        let changes =
+            |step| crate::check(move || Counts(&RUNS, step)).nodes(1..=1).runner().first_that_changes(5..9);
         assert_eq!([changes(0), changes(1)], [None, Some(5)]);
     }
 

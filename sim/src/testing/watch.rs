@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use bruit_core::Time;
 
-use super::{App, Condition, Hosted, since_healing};
 use crate::kernel::{Check, Cluster, Happening, Violation};
+use crate::process::Process;
+
+pub(super) type Condition<P> = Arc<dyn Fn(&Cluster<P>) -> bool + Send + Sync>;
 
 /// What a run tells the demands with a bound in time, and what they tell it.
 #[derive(Clone, Debug, Default)]
@@ -20,13 +22,13 @@ pub(super) struct Healing {
 }
 
 /// Something that is always true.
-pub(super) struct Always<A> {
+pub(super) struct Always<P> {
     pub(super) name: &'static str,
-    pub(super) holds: Condition<A>,
+    pub(super) holds: Condition<P>,
 }
 
-impl<A: App> Check<Cluster<Hosted<A>>> for Always<A> {
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Hosted<A>>) -> Result<(), Violation> {
+impl<P: Process> Check<Cluster<P>> for Always<P> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
         let Happening::Handled { node } = happening else { return Ok(()) };
         if (self.holds)(cluster) {
             return Ok(());
@@ -35,22 +37,22 @@ impl<A: App> Check<Cluster<Hosted<A>>> for Always<A> {
     }
 }
 
-type Event<A, W> = Arc<dyn Fn(&Happening<'_>, &Cluster<Hosted<A>>) -> Option<W> + Send + Sync>;
-type Holds<A, W> = Arc<dyn Fn(&W, &Cluster<Hosted<A>>) -> bool + Send + Sync>;
+type Event<P, W> = Arc<dyn Fn(&Happening<'_>, &Cluster<P>) -> Option<W> + Send + Sync>;
+type Holds<P, W> = Arc<dyn Fn(&W, &Cluster<P>) -> bool + Send + Sync>;
 
 /// Something that becomes true in time after an event.
-pub(super) struct Whenever<A, W> {
+pub(super) struct Whenever<P, W> {
     pub(super) name: &'static str,
     pub(super) within: Duration,
-    pub(super) event: Event<A, W>,
-    pub(super) holds: Holds<A, W>,
+    pub(super) event: Event<P, W>,
+    pub(super) holds: Holds<P, W>,
     pub(super) healing: Healing,
     /// What is awaited, with the times of the events.
     pub(super) awaited: Vec<(Time, W)>,
 }
 
-impl<A: App, W> Check<Cluster<Hosted<A>>> for Whenever<A, W> {
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Hosted<A>>) -> Result<(), Violation> {
+impl<P: Process, W> Check<Cluster<P>> for Whenever<P, W> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
         let now = cluster.now();
         if let Some(awaited) = (self.event)(happening, cluster) {
             self.awaited.push((now, awaited));
@@ -63,8 +65,7 @@ impl<A: App, W> Check<Cluster<Hosted<A>>> for Whenever<A, W> {
         self.awaited.retain(|(_, awaited)| !(self.holds)(awaited, cluster));
         self.healing.awaited.set(self.healing.awaited.get() + self.awaited.len() - before);
         let healed = self.healing.at.get();
-        let is_late =
-            |since: Time| since_healing(healed, since).is_some_and(|since| now > since + self.within);
+        let is_late = |since: Time| healed.is_some_and(|healed| now > healed.max(since) + self.within);
         match self.awaited.iter().find(|(since, _)| is_late(*since)) {
             Some((since, _)) => {
                 let within = crate::span::print(self.within);

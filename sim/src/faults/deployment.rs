@@ -1,0 +1,111 @@
+//! The faults of a deployment, for application tests. No process loses its disk or stays down.
+
+use core::time::Duration;
+
+use super::draw::PlanBuilder;
+use super::{Kind, mixed};
+use crate::base::Index;
+use crate::kernel::{LeaderFault, Memory, Op};
+use crate::process::WallClock;
+
+/// The time from a shutdown signal until the process is killed. It is the default of Kubernetes.
+const GRACE: Duration = Duration::from_secs(30);
+
+impl PlanBuilder {
+    /// Generates the operations of one kind for an application test.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other kinds are those of basic plans")]
+    pub(super) fn application_acts_of(&mut self, kind: Kind) {
+        match kind {
+            Kind::Leaves => self.rolling_restart(),
+            Kind::LateJoins => self.late_join(),
+            Kind::FullStops => self.power_failure(),
+            Kind::DiskFailures => self.bad_disks(),
+            Kind::ClockSteps => self.clock_step(),
+            Kind::NarrowLinks => self.thin_link(),
+            Kind::Elections => self.leader_fault(),
+            _ => self.acts_of(kind),
+        }
+    }
+
+    fn millis(&mut self, min: u64, max: u64) -> Duration {
+        Duration::from_millis(self.random.between(min, max))
+    }
+
+    /// Schedules a fault and, some seconds later, its end.
+    fn temporarily(&mut self, fault: Op, repair: Op) {
+        let lasts = self.lasting().min(self.safety / 2);
+        let at = self.moment(lasts);
+        self.act(at, fault);
+        self.act(at + lasts, repair);
+    }
+
+    fn rolling_restart(&mut self) {
+        let mut nodes: Vec<Index> = (0..self.nodes).map(Index).collect();
+        self.random.shuffle(&mut nodes);
+
+        let interval = self.millis(2_000, 8_000).min(self.safety * 3 / 4 / self.nodes);
+        let start = self.moment(interval * self.nodes);
+        for (turn, node) in (0..).zip(nodes) {
+            self.act(start + interval * turn, Op::Leave { node, within: GRACE });
+        }
+    }
+
+    fn late_join(&mut self) {
+        let at = self.moment(Duration::ZERO);
+        let count = 1 + u32::from(self.random.chance(300_000));
+        self.act(at, Op::Spawn { count, through: None, seeds: 3 });
+    }
+
+    /// Crashes the initial members together, and restarts them in any order.
+    fn power_failure(&mut self) {
+        let at = self.moment(Duration::from_secs(8));
+        for node in (0..self.nodes).map(Index) {
+            let down = self.millis(500, 8_000);
+            self.act(at, Op::Crash { node });
+            self.act(at + down, Op::Restart { node, memory: Memory::Disk });
+        }
+    }
+
+    fn bad_disks(&mut self) {
+        for node in self.some() {
+            if self.random.chance(500_000) {
+                self.temporarily(Op::Disk { node, fails: true }, Op::Disk { node, fails: false });
+            } else {
+                let delay = self.millis(50, 2_000);
+                self.temporarily(
+                    Op::DiskDelay { node, delay },
+                    Op::DiskDelay { node, delay: Duration::ZERO },
+                );
+            }
+        }
+    }
+
+    fn clock_step(&mut self) {
+        let node = self.node();
+        let by = Duration::from_secs(self.random.between(1, 60));
+        let clock = if self.random.chance(500_000) { WallClock::Ahead(by) } else { WallClock::Behind(by) };
+        self.temporarily(Op::WallClock { node, clock }, Op::WallClock { node, clock: WallClock::Right });
+    }
+
+    fn thin_link(&mut self) {
+        let node = self.node();
+        let kbit = 64 << self.random.below(4);
+        let queue_bytes = 2_048 << self.random.below(4);
+        self.temporarily(
+            Op::LinkRate { node, kbit, queue_bytes },
+            Op::LinkRate { node, kbit: 0, queue_bytes },
+        );
+    }
+
+    fn leader_fault(&mut self) {
+        let lasts = self.millis(1_000, 30_000).min(self.safety * 3 / 4);
+        let op = match self.random.below(3) {
+            0 => Op::Leader { fault: LeaderFault::Crash, lasts },
+            1 => Op::Leader { fault: LeaderFault::Isolate, lasts },
+            _ => Op::PauseLeader { lasts, release: mixed::release(&mut self.random), isolated: None },
+        };
+
+        let at = self.moment(lasts);
+        self.act(at, op);
+    }
+}

@@ -1,0 +1,74 @@
+//! The service manager of an application test. It sends shutdown signals, kills a process that ignores one,
+//! and restarts each process that exits.
+
+use core::time::Duration;
+
+use super::{Cluster, Happening, Memory, Op, Sim, Violation};
+use crate::base::{Index, mix};
+use crate::process::host::Shutdown;
+use crate::process::queue::Due;
+use crate::process::{Process, Status};
+
+/// How often a postponed signal is tried again.
+const POLL: Duration = Duration::from_millis(500);
+
+/// The range of the time from an exit to the restart, in milliseconds.
+const DOWN_MIN: u64 = 100;
+const DOWN_MAX: u64 = 3_000;
+
+/// The longest wait for the last restarts. It exceeds the grace period and the faults of the leader.
+const RESTARTS_WITHIN: Duration = Duration::from_secs(40);
+
+impl<P: Process> Sim<P> {
+    /// Applies an operation of an application test. An application decides itself how it leaves, so
+    /// [`Op::Leave`] is a shutdown signal with a grace period.
+    pub(crate) fn apply_managed(&mut self, op: Op) -> Result<(), Violation> {
+        let Op::Leave { node, within } = op else { return self.apply(op) };
+
+        // A rolling restart waits for the previous process.
+        if self.cluster.status(node) != Status::Running || self.cluster.has_shutdown() {
+            self.schedule(self.cluster.now + POLL, op);
+            return Ok(());
+        }
+
+        let deadline = self.cluster.now + within;
+        self.cluster.places[node.get()].host.shutdown = Some(Shutdown::Requested { deadline });
+        self.schedule_for(node, deadline, Due::Exit(node));
+
+        self.observe(&Happening::Signalled { node })?;
+        self.with(node, 6, P::on_shutdown_signal);
+        self.after_input(node)
+    }
+
+    pub(super) fn exit_if_due(&mut self, node: Index) -> Result<(), Violation> {
+        let host = &self.cluster.places[node.get()].host;
+        let was_killed = match host.shutdown.filter(|_| host.status != Status::Crashed) {
+            Some(Shutdown::Exited) => false,
+            Some(Shutdown::Requested { deadline }) if deadline <= self.cluster.now => true,
+            // The entry belongs to a boot that has already ended.
+            Some(Shutdown::Requested { .. }) | None => return Ok(()),
+        };
+
+        let draw = mix(self.seed, mix(node.0.into(), host.boots.into()));
+        let down = Duration::from_millis(DOWN_MIN + draw % (DOWN_MAX - DOWN_MIN));
+        self.schedule(self.cluster.now + down, Op::Restart { node, memory: Memory::Disk });
+
+        self.observe(&Happening::Exited { node, was_killed })?;
+        self.crash(node)
+    }
+
+    /// Cancels the remaining signals, and runs until every process has been restarted.
+    pub(crate) fn finish_restarts(&mut self) -> Result<(), Violation> {
+        self.applier = |sim, op| if matches!(op, Op::Leave { .. }) { Ok(()) } else { sim.apply(op) };
+
+        let all_run =
+            |cluster: &Cluster<P>| cluster.running().count() == cluster.len() && !cluster.has_shutdown();
+        self.run_until(RESTARTS_WITHIN, all_run).map(drop)
+    }
+}
+
+impl<P> Cluster<P> {
+    fn has_shutdown(&self) -> bool {
+        self.places.iter().any(|entry| entry.host.shutdown.is_some())
+    }
+}

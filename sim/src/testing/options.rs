@@ -1,0 +1,123 @@
+//! The options and properties that all application tests have.
+
+use core::ops::{Range, RangeInclusive};
+use core::time::Duration;
+use std::sync::Arc;
+
+use super::watch::{Always, Condition, Healing, Whenever};
+use crate::faults::Kind;
+use crate::kernel::{Check, Cluster, Happening};
+use crate::process::Process;
+
+/// Creates a check for each run.
+type NewCheck<P> = Arc<dyn Fn(&Healing) -> Box<dyn Check<Cluster<P>>> + Send + Sync>;
+
+/// Creates a liveness condition from the cluster at the time of healing.
+type NewCondition<P> = Arc<dyn Fn(&Cluster<P>) -> Condition<P> + Send + Sync>;
+
+pub(crate) struct Options<P> {
+    pub(crate) nodes: RangeInclusive<u32>,
+    pub(crate) seeds: Range<u64>,
+    pub(crate) faults: Vec<Kind>,
+    /// `None` derives the warm-up from the configuration of the nodes.
+    pub(crate) warm_up: Option<Duration>,
+    pub(crate) within: Duration,
+    pub(crate) shrinks_for: Duration,
+    pub(super) checks: Vec<NewCheck<P>>,
+    pub(super) finally: Vec<(&'static str, NewCondition<P>)>,
+}
+
+impl<P> Clone for Options<P> {
+    fn clone(&self) -> Self {
+        Self {
+            nodes: self.nodes.clone(),
+            seeds: self.seeds.clone(),
+            faults: self.faults.clone(),
+            checks: self.checks.clone(),
+            finally: self.finally.clone(),
+            ..*self
+        }
+    }
+}
+
+impl<P: Process + 'static> Options<P> {
+    pub(crate) fn new(faults: Vec<Kind>, warm_up: Option<Duration>) -> Self {
+        Self {
+            nodes: 3..=5,
+            seeds: 0..100,
+            faults,
+            warm_up,
+            within: Duration::from_secs(60),
+            shrinks_for: Duration::from_secs(30),
+            checks: Vec::new(),
+            finally: Vec::new(),
+        }
+    }
+
+    pub(crate) fn set_nodes(&mut self, nodes: RangeInclusive<u32>) {
+        assert!(!nodes.is_empty() && *nodes.start() > 0, "a cluster needs at least one member: {nodes:?}");
+        self.nodes = nodes;
+    }
+
+    pub(crate) fn set_seeds(&mut self, seeds: Range<u64>) {
+        assert!(!seeds.is_empty(), "the seed range {seeds:?} is empty");
+        self.seeds = seeds;
+    }
+
+    pub(crate) fn add_faults(&mut self, faults: &[Kind]) {
+        self.faults.retain(|kind| !faults.contains(kind));
+        self.faults.extend(faults);
+    }
+
+    /// Returns a message that names the requested kinds of fault that are not in `supported`.
+    pub(crate) fn unsupported_faults(&self, supported: &[Kind]) -> Option<String> {
+        let unsupported: Vec<&Kind> = self.faults.iter().filter(|kind| !supported.contains(kind)).collect();
+        (!unsupported.is_empty())
+            .then(|| format!("this test cannot inject the faults {unsupported:?}; choose from {supported:?}"))
+    }
+
+    pub(crate) fn add_check<C: Check<Cluster<P>> + 'static>(
+        &mut self,
+        new: impl Fn() -> C + Send + Sync + 'static,
+    ) {
+        self.checks.push(Arc::new(move |_| Box::new(new())));
+    }
+
+    pub(crate) fn add_always(&mut self, name: &'static str, holds: Condition<P>) {
+        self.add_check(move || Always { name, holds: Arc::clone(&holds) });
+    }
+
+    pub(crate) fn add_whenever<W: 'static>(
+        &mut self,
+        name: &'static str,
+        within: Duration,
+        event: impl Fn(&Happening<'_>, &Cluster<P>) -> Option<W> + Send + Sync + 'static,
+        holds: impl Fn(&W, &Cluster<P>) -> bool + Send + Sync + 'static,
+    ) {
+        let event = Arc::new(event);
+        let holds = Arc::new(holds);
+        self.checks.push(Arc::new(move |healing| {
+            let event = Arc::clone(&event);
+            let holds = Arc::clone(&holds);
+            Box::new(Whenever { name, within, event, holds, healing: healing.clone(), awaited: Vec::new() })
+        }));
+    }
+
+    pub(crate) fn add_finally(&mut self, name: &'static str, holds: Condition<P>) {
+        self.finally.push((name, Arc::new(move |_| Arc::clone(&holds))));
+    }
+
+    pub(crate) fn add_progress(
+        &mut self,
+        name: &'static str,
+        count: impl Fn(&Cluster<P>) -> u64 + Send + Sync + 'static,
+    ) {
+        let count = Arc::new(count);
+        let new = move |healed: &Cluster<P>| -> Condition<P> {
+            let before = count(healed);
+            let count = Arc::clone(&count);
+            Arc::new(move |cluster| count(cluster) > before)
+        };
+        self.finally.push((name, Arc::new(new)));
+    }
+}

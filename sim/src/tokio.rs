@@ -1,0 +1,289 @@
+//! Tests of Tokio services: [`check`] runs the code that you ship under faults generated from seeds.
+//!
+//! ```no_run
+//! use std::sync::Arc;
+//! use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+//! use std::{error::Error, time::Duration};
+//!
+//! use bruit_sim::tokio::{Host, check};
+//! use bruit_tokio::{Bruit, Config};
+//!
+//! async fn service(host: Host, jobs: Arc<AtomicU64>) -> Result<(), Box<dyn Error>> {
+//!     let builder = Bruit::builder(host.name(), Config::local("jobs")).voters(["n1", "n2", "n3"]);
+//!     let (bruit, _) = builder.start(host.addr()).await?;
+//!     bruit.join(host.seeds())?;
+//!     loop {
+//!         let _lock = bruit.acquire("job", Duration::MAX).await?;
+//!         tokio::time::sleep(Duration::from_secs(1)).await;
+//!         jobs.fetch_add(1, Relaxed);
+//!     }
+//! }
+//!
+//! check(Arc::default, service).progress("jobs run", |run| run.state().load(Relaxed)).run();
+//! ```
+//!
+//! Each process has a paused, single-threaded runtime, whose timers fire up to 10 ms late. Its node uses the
+//! simulator's clocks, network, DNS, randomness and disk. The service's own sockets, files and threads are
+//! **not simulated**: replace them with fakes in the shared state.
+
+mod executor;
+mod host;
+mod machine;
+mod process;
+mod target;
+mod watchdog;
+
+use core::fmt;
+use core::marker::PhantomData;
+use core::ops::{Deref, Range, RangeInclusive};
+use core::time::Duration;
+use std::sync::Arc;
+
+use crate::faults::Kind;
+use crate::kernel::{Check, Cluster, Happening, SharedState};
+use crate::testing::Failure;
+
+pub use host::Host;
+pub use process::Service;
+use target::ServiceTest;
+
+/// Creates a test of a Tokio service. [`Test::run`] runs it.
+///
+/// `new_state` creates the state that the processes of one run share, such as a fake database. `service` is
+/// the main function of a process. It receives a clone of the state, which should therefore contain an `Arc`.
+///
+/// When the service returns, its process exits and is restarted. An error, or a panic in any task, fails the
+/// seed. A crash runs no destructors.
+pub fn check<S, F>(
+    new_state: impl Fn() -> S + Send + Sync + 'static,
+    service: impl Fn(Host, S) -> F + Send + Sync + 'static,
+) -> Test<S>
+where
+    S: Clone + fmt::Debug + Send + Sync + 'static,
+    F: Future<Output: Exit> + 'static,
+{
+    let inner = ServiceTest::new(
+        Arc::new(move || SharedState::new(new_state())),
+        Arc::new(move |host, state| {
+            let main = service(host, state.get::<S>().clone());
+            Box::pin(async { main.await.into_result() })
+        }),
+    );
+    Test { inner, state: PhantomData }
+}
+
+/// The return type of a service: `()` or a `Result`.
+pub trait Exit {
+    /// Converts the value to a result.
+    ///
+    /// # Errors
+    /// Returns the message of a service that has failed.
+    fn into_result(self) -> Result<(), String>;
+}
+
+impl Exit for () {
+    fn into_result(self) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+impl<E: fmt::Debug> Exit for Result<(), E> {
+    fn into_result(self) -> Result<(), String> {
+        self.map_err(|error| format!("{error:?}"))
+    }
+}
+
+/// A run, as a property sees it. It dereferences to the [`Cluster`], which has the nodes, notes and time.
+#[derive(Debug)]
+pub struct Run<'a, S> {
+    cluster: &'a Cluster<Service>,
+    state: &'a S,
+}
+
+impl<'a, S: 'static> Run<'a, S> {
+    fn new(cluster: &'a Cluster<Service>) -> Self {
+        Self { cluster, state: cluster.shared() }
+    }
+
+    /// Returns the state that the processes share.
+    #[must_use]
+    pub const fn state(&self) -> &'a S {
+        self.state
+    }
+}
+
+impl<S> Deref for Run<'_, S> {
+    type Target = Cluster<Service>;
+
+    fn deref(&self) -> &Self::Target {
+        self.cluster
+    }
+}
+
+/// A test of a Tokio service with the shared state `S`; see [`check`].
+#[derive(Clone)]
+#[must_use = "a test does nothing until `run`"]
+pub struct Test<S> {
+    inner: ServiceTest,
+    state: PhantomData<fn() -> S>,
+}
+
+impl<S> fmt::Debug for Test<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let options = &self.inner.options;
+        f.debug_struct("Test")
+            .field("nodes", &options.nodes)
+            .field("seeds", &options.seeds)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<S: 'static> Test<S> {
+    /// Sets the initial cluster size; 3 to 5 members by default. The minimum should include all voters.
+    ///
+    /// # Panics
+    /// Panics if the range is empty or starts at 0.
+    pub fn nodes(mut self, nodes: RangeInclusive<u32>) -> Self {
+        self.inner.options.set_nodes(nodes);
+        self
+    }
+
+    /// Sets the seeds; 0 to 99 by default. The environment variable `BRUIT_SEED` overrides them.
+    ///
+    /// # Panics
+    /// Panics if the range is empty.
+    pub fn seeds(mut self, seeds: Range<u64>) -> Self {
+        self.inner.options.set_seeds(seeds);
+        self
+    }
+
+    /// Sets the kinds of fault to inject. Each run uses a subset.
+    ///
+    /// The default is [`FAULTS`](crate::testing::FAULTS) and
+    /// [`DEPLOYMENT_FAULTS`](crate::testing::DEPLOYMENT_FAULTS). The test also supports [`Kind::Damage`] and
+    /// [`Kind::Amnesia`], and fails for any other kind.
+    pub fn faults(mut self, faults: impl IntoIterator<Item = Kind>) -> Self {
+        self.inner.options.faults = faults.into_iter().collect();
+        self
+    }
+
+    /// Adds kinds of fault.
+    pub fn with(mut self, faults: &[Kind]) -> Self {
+        self.inner.options.add_faults(faults);
+        self
+    }
+
+    /// Disables one kind of fault.
+    pub fn without(mut self, fault: Kind) -> Self {
+        self.inner.options.faults.retain(|kind| *kind != fault);
+        self
+    }
+
+    /// Lets the cluster run for this long before the faults begin. The default is six times the service's
+    /// `election.lease`, by which time a new cluster has granted its first locks.
+    pub const fn warm_up(mut self, duration: Duration) -> Self {
+        self.inner.options.warm_up = Some(duration);
+        self
+    }
+
+    /// Adds a safety property, which must be true whenever the tasks of a process have become idle.
+    pub fn always(
+        mut self,
+        name: &'static str,
+        holds: impl Fn(&Run<'_, S>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.inner.options.add_always(name, Arc::new(move |cluster| holds(&Run::new(cluster))));
+        self
+    }
+
+    /// Adds a liveness property, which must become true and stay true after all faults have healed.
+    pub fn finally(
+        mut self,
+        name: &'static str,
+        holds: impl Fn(&Run<'_, S>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.inner.options.add_finally(name, Arc::new(move |cluster| holds(&Run::new(cluster))));
+        self
+    }
+
+    /// Adds a liveness property: a count of completed work must increase after all faults have healed.
+    ///
+    /// Most tests need one, because a service that does nothing satisfies every safety property.
+    pub fn progress(
+        mut self,
+        name: &'static str,
+        count: impl Fn(&Run<'_, S>) -> u64 + Send + Sync + 'static,
+    ) -> Self {
+        self.inner.options.add_progress(name, move |cluster| count(&Run::new(cluster)));
+        self
+    }
+
+    /// Adds a response property, like [`whenever`](crate::testing::Test::whenever) for an `App`.
+    pub fn whenever<W: 'static>(
+        mut self,
+        name: &'static str,
+        within: Duration,
+        event: impl Fn(&Happening<'_>, &Run<'_, S>) -> Option<W> + Send + Sync + 'static,
+        holds: impl Fn(&W, &Run<'_, S>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.inner.options.add_whenever(
+            name,
+            within,
+            move |happening, cluster| event(happening, &Run::new(cluster)),
+            move |awaited, cluster| holds(awaited, &Run::new(cluster)),
+        );
+        self
+    }
+
+    /// Adds a [`Check`], which observes every trace event. `new` creates a fresh check for each run.
+    pub fn check<C: Check<Cluster<Service>> + 'static>(
+        mut self,
+        new: impl Fn() -> C + Send + Sync + 'static,
+    ) -> Self {
+        self.inner.options.add_check(new);
+        self
+    }
+
+    /// Sets the time limit for liveness properties, measured from healing; 60 s by default.
+    pub const fn within(mut self, within: Duration) -> Self {
+        self.inner.options.within = within;
+        self
+    }
+
+    /// Sets the maximum real time spent shrinking a failure; 30 s by default.
+    pub const fn shrink_for(mut self, limit: Duration) -> Self {
+        self.inner.options.shrinks_for = limit;
+        self
+    }
+
+    /// Sets the real time for which the tasks of a process may run without becoming idle; 10 s by default.
+    ///
+    /// After that time the test fails. The task cannot be stopped, and keeps its thread until all tests end.
+    pub const fn step_limit(mut self, limit: Duration) -> Self {
+        self.inner.step_limit = limit;
+        self
+    }
+
+    /// Runs the test with all its seeds, on all cores.
+    ///
+    /// # Panics
+    /// Panics if a seed fails. The message describes the smallest failing run, and how to reproduce it.
+    #[track_caller]
+    pub fn run(self) {
+        if let Err(failure) = self.try_run() {
+            panic!("{failure}");
+        }
+    }
+
+    /// Like [`run`](Self::run), but returns a failure instead of panicking.
+    ///
+    /// # Errors
+    /// Returns the failure of the lowest failing seed, or of the first one that exceeds the step limit.
+    ///
+    /// # Panics
+    /// Panics if `BRUIT_SEED` is invalid, or if the test cannot inject one of its [faults](Self::faults).
+    #[track_caller]
+    pub fn try_run(&self) -> Result<(), Box<Failure>> {
+        self.inner.try_run()
+    }
+}

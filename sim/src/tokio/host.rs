@@ -1,0 +1,95 @@
+//! What a service knows about its simulated host.
+
+use core::fmt;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use bruit_driver::Runtime as _;
+
+use super::machine::{Machine, Output, Signal, addr_of};
+use crate::base::Index;
+
+/// The number of hosts that serve as seeds.
+const SEEDS: u32 = 3;
+
+/// The host of a simulated process. It supplies what `main` takes from its arguments and the operating system.
+#[derive(Clone)]
+pub struct Host {
+    pub(super) index: Index,
+    /// The initial size of the cluster.
+    pub(super) members: u32,
+    pub(super) machine: Arc<Machine>,
+}
+
+impl Host {
+    /// Returns the host name: `n1`, `n2` and so on. The simulated DNS resolves these names.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.index.to_string()
+    }
+
+    /// Returns the index of the process, which is 0 for `n1`.
+    #[must_use]
+    pub const fn index(&self) -> Index {
+        self.index
+    }
+
+    /// Returns an address to bind, such as `n4:7569`. A service may instead bind any port of `0.0.0.0`.
+    #[must_use]
+    pub fn addr(&self) -> String {
+        named_addr(self.index)
+    }
+
+    /// Returns the [addresses](Self::addr) of the first three hosts, to pass to `join`.
+    #[must_use]
+    pub fn seeds(&self) -> Vec<String> {
+        (0..self.members.min(SEEDS)).map(Index).map(named_addr).collect()
+    }
+
+    /// Returns a future that completes at the shutdown signal of a rolling restart.
+    ///
+    /// The service must then return within 30 s, or it is killed. Like SIGTERM, the signal immediately kills
+    /// a process that has never called this method.
+    #[doc(alias = "SIGTERM")]
+    pub fn shutdown(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut state = self.machine.state();
+        if state.signal == Signal::Unhandled {
+            state.signal = Signal::Awaited;
+        }
+
+        let machine = Arc::clone(&self.machine);
+        async move {
+            // The signal arrives only between steps, so it cannot be missed here.
+            if machine.state().signal != Signal::Received {
+                machine.signalled.notified().await;
+            }
+        }
+    }
+
+    /// Returns the host's wall clock, which replaces `SystemTime::now`.
+    #[must_use]
+    pub fn wall_clock(&self) -> SystemTime {
+        self.machine.calendar()
+    }
+
+    /// Returns a random number that is derived from the seed of the run.
+    #[must_use]
+    pub fn random(&self) -> u64 {
+        self.machine.state().random.next_u64()
+    }
+
+    /// Adds a line to the explanation of a failure, and to [`Cluster::notes`](crate::Cluster::notes).
+    pub fn note(&self, text: impl Into<String>) {
+        self.machine.state().outputs.push(Output::Note(text.into()));
+    }
+}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Host({})", self.index)
+    }
+}
+
+fn named_addr(index: Index) -> String {
+    format!("{index}:{}", addr_of(index).expect("each process has an address").port())
+}

@@ -1,0 +1,281 @@
+//! One boot of a Tokio service.
+//!
+//! Each input is a step: the process returns the node to its driver, runs the tasks until they are idle,
+//! takes the node for the checks, and performs the I/O that the tasks have queued.
+
+use core::net::{IpAddr, SocketAddr};
+use core::time::Duration;
+use core::{fmt, iter, mem};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bruit_core::{Action, Boot, Node, Slot, Time};
+use bruit_driver::Trouble;
+use bruit_driver::simulator::SimulatedNode;
+
+use super::executor::{Executor, Main};
+use super::host::Host;
+use super::machine::{Machine, NodeState, Output, Signal, lock};
+use super::watchdog::{CurrentStep, Step};
+use crate::base::{Index, Purpose, Random, of_bytes, panics};
+use crate::kernel::{Check, Cluster, Happening, SharedState, Violation};
+use crate::network::BRUIT_PORT;
+use crate::process::{Input, Io, Process};
+
+/// Tokio does not expose its next deadline, so the runtime is polled at this interval, in nanoseconds.
+const POLL_NANOS: u64 = 10_000_000;
+
+/// Tokio rounds deadlines up to whole milliseconds.
+const TIMER_NANOS: u64 = 1_000_000;
+
+pub(super) type NewMain = Arc<dyn Fn(Host, &SharedState) -> Main + Send + Sync>;
+
+/// What the processes of one run have in common.
+pub(super) struct World {
+    pub(super) seed: u64,
+    pub(super) members: u32,
+    pub(super) state: SharedState,
+    pub(super) new_main: NewMain,
+    pub(super) step: Arc<CurrentStep>,
+    /// The port that each node has bound. The simulated network has only one port per host.
+    pub(super) ports: Mutex<BTreeMap<IpAddr, u16>>,
+}
+
+/// A [`Process`] that runs a Tokio service; see [`check`](super::check).
+pub struct Service {
+    world: Arc<World>,
+    machine: Arc<Machine>,
+    /// `None` before the start, and after the service has returned.
+    executor: Option<Executor>,
+    driver: Option<Arc<dyn SimulatedNode>>,
+    /// The driver's node, between steps.
+    node: Option<Box<Node>>,
+    node_wake: Option<Time>,
+    /// The local time of the latest step.
+    now: Time,
+    last_step: Step,
+    is_disk_failure_reported: bool,
+    violation: Option<Violation>,
+}
+
+impl Service {
+    pub(super) fn new(world: Arc<World>, boot: Boot) -> Self {
+        let random = Random::of(of_bytes(&boot.seed), Purpose::App, 0);
+        Self {
+            last_step: Step { seed: world.seed, node: Index(0), at: Time::ZERO, age: Duration::ZERO },
+            world,
+            machine: Arc::new(Machine::new(boot.addr, boot.restored, random)),
+            executor: None,
+            driver: None,
+            node: None,
+            node_wake: None,
+            now: Time::ZERO,
+            is_disk_failure_reported: false,
+            violation: None,
+        }
+    }
+
+    fn fail(&mut self, check: &'static str, text: String) {
+        let Step { at, node, .. } = self.last_step;
+        self.violation.get_or_insert_with(|| Violation::new(check, at, text).at_node(node));
+    }
+
+    /// Calls `f` in the environment that the service's code needs, and records a panic as a violation.
+    fn enter(&mut self, f: impl FnOnce(&mut Self)) {
+        let _runtime = self.machine.enter(self.now);
+        if let Some((driver, node)) = self.driver.as_ref().zip(self.node.take()) {
+            driver.give_back(node);
+        }
+
+        *lock(&self.world.step) = Some(self.last_step);
+        let panic = panics::first_in(|| f(self));
+        *lock(&self.world.step) = None;
+
+        if let Some(text) = panic {
+            self.fail("panic", text);
+        }
+    }
+
+    /// Creates the runtime. The tasks wait for the first tick, so that the checks see the start before them.
+    fn start(&mut self, index: Index) {
+        let world = Arc::clone(&self.world);
+        let host = Host { index, members: world.members, machine: Arc::clone(&self.machine) };
+        let seed = self.machine.state().random.seed();
+
+        // The user's closure may already spawn tasks, so it must run inside the runtime.
+        let main = async move { (world.new_main)(host, &world.state).await };
+        self.executor = Some(Executor::new(seed, Box::pin(main)));
+    }
+
+    fn apply(&self, input: Input<'_>) {
+        match (input, &self.driver) {
+            (Input::Datagram { mut from, bytes, .. }, Some(_)) => {
+                if let Some(port) = lock(&self.world.ports).get(&from.ip()) {
+                    from.set_port(*port);
+                }
+                self.machine.state().receive(from, bytes);
+            }
+            (Input::Stored { slot, serial }, Some(driver)) => driver.confirm_write(slot, serial),
+            _ => {}
+        }
+    }
+
+    fn run_tasks(&mut self, io: &mut Io<'_>) {
+        let result = self.executor.as_mut().and_then(|executor| executor.run(self.now));
+        if self.driver.is_none() {
+            self.adopt_node(io);
+        }
+        self.report_disk_failure(io);
+
+        if let Some(result) = result {
+            if let Err(error) = result {
+                self.fail("the service returns no error", error);
+            }
+            self.drop_tasks();
+        }
+    }
+
+    /// Takes over the driver if the service has started its node.
+    fn adopt_node(&mut self, io: &mut Io<'_>) {
+        let mut state = self.machine.state();
+        let NodeState::Started(driver) = &state.node else { return };
+
+        let (node, _) = driver.lend();
+        io.host.id = node.id();
+        lock(&self.world.ports).insert(state.addr.ip(), state.addr.port());
+
+        // A real start also makes the epoch durable before the first datagram.
+        if state.has_state_dir && !io.host.disk.fails() {
+            let epoch = node.incarnation().epoch.to_le_bytes();
+            io.host.disk.write(Slot::Epoch, (io.host.boots, 0), epoch.to_vec());
+        }
+
+        driver.give_back(node);
+        self.driver = Some(Arc::clone(driver));
+        state.node = NodeState::Taken;
+    }
+
+    /// Reports the first of several failed writes, as the driver's writer thread does.
+    fn report_disk_failure(&mut self, io: &Io<'_>) {
+        let has_failed = io.host.disk.has_refused();
+        let was_reported = mem::replace(&mut self.is_disk_failure_reported, has_failed);
+        if has_failed
+            && !was_reported
+            && let Some(driver) = &self.driver
+        {
+            driver.report(Trouble::Store { error: "the simulated disk has failed".to_owned() });
+        }
+    }
+
+    /// Tokio drops tasks in an arbitrary order. Stopping the node first is the worst case, and is reproducible.
+    fn drop_tasks(&mut self) {
+        if let Some(driver) = &self.driver {
+            driver.stop();
+        }
+        if let Some(executor) = self.executor.take() {
+            executor.shut_down();
+        }
+    }
+
+    fn perform_outputs(&mut self, io: &mut Io<'_>) {
+        let outputs = mem::take(&mut self.machine.state().outputs);
+        for output in outputs {
+            match output {
+                Output::Action(Action::Send { to, bytes }) => self.send(to, &bytes, io),
+                Output::Action(action) => _ = io.act(BRUIT_PORT, iter::once(action)),
+                Output::Note(text) => io.note(text),
+            }
+        }
+    }
+
+    fn send(&mut self, to: SocketAddr, bytes: &[u8], io: &mut Io<'_>) {
+        // With wrong seed addresses no cluster would form, and every safety property would hold.
+        let bound = lock(&self.world.ports).get(&to.ip()).copied();
+        if let Some(port) = bound.filter(|port| *port != to.port()) {
+            let text = format!(
+                "the node sends to {to}, but that host has bound port {port}; bind `host.addr()`, or join \
+                 through addresses such as `n1:{port}`"
+            );
+            return self.fail("the seeds are reachable", text);
+        }
+
+        io.send(BRUIT_PORT, SocketAddr::new(to.ip(), io.addr().port()), bytes);
+    }
+}
+
+impl Process for Service {
+    fn handle(&mut self, input: Input<'_>, now: Time, io: &mut Io<'_>) {
+        self.now = now;
+        self.last_step = Step { node: io.me, at: io.now, ..self.last_step };
+        if matches!(input, Input::Start) {
+            return self.start(io.me);
+        }
+
+        let mut state = self.machine.state();
+        state.wall_nanos = io.host.wall.nanos(io.now, io.host.boots);
+        state.update_disk(|| io.is_writing());
+        drop(state);
+
+        self.enter(|service| {
+            service.apply(input);
+            service.run_tasks(io);
+        });
+        if let Some(driver) = &self.driver {
+            let (node, wake) = driver.lend();
+            self.node = Some(node);
+            self.node_wake = wake;
+        }
+
+        self.perform_outputs(io);
+        if self.executor.is_none() && !io.is_writing() {
+            io.exit();
+        }
+    }
+
+    fn next_wake(&self) -> Option<Time> {
+        let soonest = self.now.as_nanos() + 1;
+        let poll = soonest.next_multiple_of(POLL_NANOS);
+        let wake = self.node_wake.map_or(poll, |wake| wake.as_nanos().clamp(soonest, poll));
+        Some(Time::from_nanos(wake.next_multiple_of(TIMER_NANOS)))
+    }
+
+    fn node(&self) -> Option<&Node> {
+        self.node.as_deref()
+    }
+
+    fn on_shutdown_signal(&mut self, now: Time, io: &mut Io<'_>) {
+        if mem::replace(&mut self.machine.state().signal, Signal::Received) == Signal::Unhandled {
+            return io.exit();
+        }
+
+        self.machine.signalled.notify_waiters();
+        self.handle(Input::Tick, now, io);
+    }
+}
+
+/// Runs after the end of the run, even for a process that has crashed.
+impl Drop for Service {
+    fn drop(&mut self) {
+        self.enter(Self::drop_tasks);
+
+        // After a panic in the node's first step, the machine and the driver still refer to each other.
+        let unadopted = mem::replace(&mut self.machine.state().node, NodeState::Taken);
+        drop(unadopted);
+    }
+}
+
+impl fmt::Debug for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Service({})", self.last_step.node)
+    }
+}
+
+/// Fails the run if a service has panicked or returned an error. The outputs of its last step come first.
+pub(super) struct NoServiceFails;
+
+impl Check<Cluster<Service>> for NoServiceFails {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Service>) -> Result<(), Violation> {
+        let Happening::Handled { node } = happening else { return Ok(()) };
+        cluster.process(*node).and_then(|service| service.violation.clone()).map_or(Ok(()), Err)
+    }
+}

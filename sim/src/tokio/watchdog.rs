@@ -1,0 +1,89 @@
+//! Detects a step that never ends. A thread cannot be interrupted, so the test runs on other threads, and its
+//! own thread watches them.
+
+use core::sync::atomic::{AtomicBool, Ordering};
+use core::time::Duration;
+use std::panic::resume_unwind;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Arc, Mutex, Weak};
+use std::thread;
+
+use bruit_core::Time;
+
+use super::machine::lock;
+use crate::base::Index;
+
+/// The watchdog counts intervals instead of reading a clock, so that a stopped test process raises no alarm.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// A step of a process that is in progress.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Step {
+    pub(super) seed: u64,
+    pub(super) node: Index,
+    pub(super) at: Time,
+    /// The real time for which the watchdog has seen this step.
+    pub(super) age: Duration,
+}
+
+/// The current step of one run.
+pub(super) type CurrentStep = Mutex<Option<Step>>;
+
+#[derive(Debug, Default)]
+pub(super) struct Watchdog {
+    runs: Mutex<Vec<Weak<CurrentStep>>>,
+    has_fired: AtomicBool,
+}
+
+impl Watchdog {
+    /// Registers a run. After an alarm, ends the calling thread instead, because its result is not needed.
+    pub(super) fn add_run(&self) -> Arc<CurrentStep> {
+        if self.has_fired.load(Ordering::Relaxed) {
+            resume_unwind(Box::new("the test has already failed"));
+        }
+
+        let step = Arc::default();
+        lock(&self.runs).push(Arc::downgrade(&step));
+        step
+    }
+
+    /// Returns the result of `test`, or the first step that exceeds `limit`. The thread of that step is leaked.
+    pub(super) fn watch<R: Send + 'static>(
+        &self,
+        limit: Duration,
+        test: impl FnOnce() -> R + Send + 'static,
+    ) -> Result<R, Step> {
+        // A failure takes the name of its test from the thread.
+        let name = thread::current().name().unwrap_or_default().to_owned();
+        let (running, ended) = channel::<()>();
+        let worker = thread::Builder::new().name(name).spawn(move || {
+            let _running = running;
+            test()
+        });
+        let worker = worker.expect("the test needs a thread");
+
+        while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            if let Some(step) = self.age_steps(limit) {
+                self.has_fired.store(true, Ordering::Relaxed);
+                return Err(step);
+            }
+        }
+        Ok(worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    }
+
+    /// Adds an interval to the age of each step, and returns one that exceeds the limit.
+    fn age_steps(&self, limit: Duration) -> Option<Step> {
+        let mut runs = lock(&self.runs);
+        runs.retain(|run| run.strong_count() > 0);
+
+        for run in runs.iter().filter_map(Weak::upgrade) {
+            if let Some(step) = &mut *lock(&run) {
+                if step.age >= limit {
+                    return Some(*step);
+                }
+                step.age += INTERVAL;
+            }
+        }
+        None
+    }
+}

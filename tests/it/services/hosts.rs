@@ -1,0 +1,209 @@
+//! The behaviour of a simulated host, and the messages for a service that misbehaves.
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Barrier, Mutex};
+use std::time::Duration;
+
+use bruit::tokio::{Bruit, Config, NodeId};
+use bruit_sim::checks::timeline::{Detail, Line, Timeline};
+use bruit_sim::faults::Kind;
+use bruit_sim::testing::DEPLOYMENT_FAULTS;
+use bruit_sim::tokio::{Host, Test, check};
+use bruit_sim::{Index, Status};
+use tokio::time::sleep;
+
+use crate::support::{millis, secs};
+
+async fn start(host: &Host) -> Bruit {
+    let builder = Bruit::builder(host.name(), Config::local("hosts")).voters(["n1", "n2", "n3"]);
+    let (bruit, _) = builder.state_dir("/dev/null/state").start(host.addr()).await.unwrap();
+    bruit.join(host.seeds()).unwrap();
+    bruit
+}
+
+fn failure_of<S: 'static>(test: Test<S>) -> String {
+    test.shrink_for(Duration::ZERO).try_run().expect_err("the test fails").to_string()
+}
+
+/// Runs a test that passes, and returns the timelines of all its runs.
+fn timeline_of<S: 'static>(test: Test<S>) -> Vec<Line> {
+    let lines = Arc::new(Mutex::new(Vec::new()));
+    let sink = Arc::clone(&lines);
+    let timeline = move || {
+        let sink = Arc::clone(&sink);
+        Timeline::new(Detail::Verdicts, move |line| sink.lock().unwrap().push(line))
+    };
+
+    test.check(timeline).run();
+    lines.lock().unwrap().clone()
+}
+
+#[test]
+fn a_panic_in_a_detached_task_fails_the_seed() {
+    let service = |host: Host, ()| async move {
+        tokio::spawn(async move {
+            host.note("last note");
+            panic!("out of ink");
+        });
+        pending::<()>().await;
+    };
+
+    let text = failure_of(check(|| (), service));
+    assert!(
+        text.contains("hosts.rs:") && text.contains(": out of ink") && text.contains("last note"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_task_that_never_yields_ends_the_test() {
+    static RELEASE: Barrier = Barrier::new(2);
+    let service = |_, ()| async {
+        RELEASE.wait();
+        Err("released")
+    };
+
+    let text = failure_of(check(|| (), service).nodes(1..=1).seeds(7..8).step_limit(millis(300)));
+    RELEASE.wait();
+    assert!(text.starts_with("seed 7 fails: time advances") && text.contains("a task of n1"), "{text}");
+}
+
+#[test]
+fn a_random_select_is_seeded_or_its_remedy_is_named() {
+    let service = |host: Host, ()| async move {
+        for _ in 0..64 {
+            host.note(tokio::select! { () = async {} => "heads", () = async {} => "tails" });
+        }
+        Err("out of coins")
+    };
+
+    let text = failure_of(check(|| (), service));
+    assert!(text.contains("out of coins"), "{text}");
+    assert_eq!(
+        text.contains(r#"RUSTFLAGS="--cfg tokio_unstable" cargo test"#),
+        !cfg!(tokio_unstable),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_wrong_address_is_named() {
+    for (bind, seed, expected) in [
+        ("127.0.0.1:7569", "n1:7569", "bind `host.addr()` or 0.0.0.0"),
+        ("0.0.0.0:7000", "n1:7569", "has bound port 7000"),
+        ("0.0.0.0:7000", "db.invalid:7000", "the simulated hosts are n1, n2"),
+        // With matching ports, the members join.
+        ("0.0.0.0:7000", "n1:7000", "joined: true"),
+    ] {
+        let service = move |host: Host, ()| async move {
+            let (bruit, _) = Bruit::bind(bind, host.name(), Config::local("hosts")).await?;
+            bruit.join([seed])?;
+            Err::<(), Box<dyn std::error::Error>>(format!("joined: {}", bruit.joined(secs(1)).await).into())
+        };
+
+        let text = failure_of(check(|| (), service));
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[test]
+#[should_panic = "cannot inject the faults [Thieves]"]
+fn an_unsupported_fault_fails_the_test() {
+    check(|| (), |_, ()| async {}).faults([Kind::Loss, Kind::Thieves]).run();
+}
+
+#[test]
+fn a_stop_waits_for_the_disk_and_the_next_boot_reads_it() {
+    let service = |host: Host, ()| async move {
+        let bruit = start(&host).await;
+        if bruit.kv().get("key").is_some() {
+            return Err("restored");
+        }
+
+        bruit.kv().put("key", "value").unwrap();
+        let written = host.wall_clock();
+        bruit.leave(Duration::ZERO).await.unwrap();
+        assert!(host.wall_clock() > written);
+        Ok(())
+    };
+
+    let text = failure_of(check(|| (), service).nodes(1..=1).faults([]));
+    assert!(text.contains("restored") && text.contains("exits") && !text.contains("crashes"), "{text}");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_crash_runs_no_destructor() {
+    struct Guard(Arc<AtomicU64>);
+    impl Drop for Guard {
+        fn drop(&mut self) {
+            self.0.fetch_add(1, Relaxed);
+        }
+    }
+
+    let service = |host: Host, drops| async move {
+        let _held = (start(&host).await, Guard(drops));
+        pending::<()>().await;
+    };
+    let test = check(Arc::default, service).nodes(1..=1).seeds(0..8).faults([Kind::Crashes]);
+    let test = test.always("nothing is dropped", |run| run.state().load(Relaxed) == 0);
+    assert!(timeline_of(test).iter().any(|line| line.kind == "crash"));
+}
+
+#[test]
+#[ignore = "long"]
+fn deployment_faults_follow_the_warm_up_and_a_stubborn_process_is_killed() {
+    let service = |host: Host, ()| async move {
+        host.shutdown().await;
+        pending::<()>().await;
+    };
+    let test = check(|| (), service).nodes(2..=2).seeds(0..16).faults([]).with(DEPLOYMENT_FAULTS);
+    let mut lines = timeline_of(test.warm_up(secs(10)));
+
+    lines.retain(|line| line.at.as_nanos() > 0);
+    assert!(lines.iter().all(|line| line.at >= bruit::Time::from_secs(10)));
+    assert!(lines.iter().any(|line| line.text == "is killed after its grace period"));
+
+    let kinds: BTreeSet<&str> = lines.iter().map(|line| line.kind).collect();
+    assert!(kinds.is_superset(&["signal", "start", "restart", "disk", "clock", "limit"].into()), "{kinds:?}");
+}
+
+#[test]
+#[ignore = "long"]
+fn faults_and_explanations_use_the_node_of_the_service() {
+    // Without a leader, the fault would hit n1. The delay separates the starts of the process and the node.
+    let service = |host: Host, ()| async move {
+        sleep(secs(if host.index() == Index(0) { 9 } else { 3 })).await;
+        let bruit = start(&host).await;
+        let _lock = bruit.acquire("job", Duration::MAX).await;
+        pending::<()>().await;
+    };
+    let test = check(|| (), service).nodes(3..=3).faults([Kind::Elections]).warm_up(secs(22));
+    let test = test.always("n2 and n3 run", |run| {
+        [1, 2].map(|n| run.len() <= n || run.status(Index::new(n)) == Status::Running) == [true; 2]
+    });
+
+    let failure = test.shrink_for(Duration::ZERO).try_run().expect_err("a fault hits the leader");
+    let text = failure.to_string();
+    assert!(text.contains("leads, with token") && text.contains("holds the lock"), "{text}");
+
+    let report = std::fs::read_to_string(failure.report.unwrap()).unwrap();
+    for id in ["n1", "n2", "n3"].map(|name| NodeId::from_name(name).to_string()) {
+        assert!(!text.contains(&id) && !report.contains(&id), "{text}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn work_before_the_healing_is_no_progress() {
+    let service = |host: Host, ()| async move {
+        host.note("worked once");
+        pending::<()>().await;
+    };
+    let test = check(|| (), service).nodes(1..=1).faults([]).warm_up(secs(1)).within(secs(1));
+
+    let text = failure_of(test.progress("it works", |run| run.notes().len() as u64));
+    assert!(text.starts_with("seed 0 fails: it works"), "{text}");
+}

@@ -1,0 +1,83 @@
+//! Typical bugs of services. The test must find and shrink each, and must pass without it.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bruit_sim::faults::Kind;
+use bruit_sim::tokio::Test;
+
+use super::invoices::{self, Behaviour, Ledger};
+use super::scheduler::Db;
+use super::scheduler_test;
+
+const NO_REPEAT: &str = "a graceful shutdown repeats no job";
+const NO_DUPLICATE: &str = "no number is issued twice";
+
+fn aborted_workers(has_bug: bool) -> Test<Db> {
+    let test = scheduler_test(has_bug).faults([Kind::Leaves, Kind::LateJoins]);
+    test.always(NO_REPEAT, |run| run.state().0.lock().unwrap().repeated == 0)
+}
+
+fn ignored_token(has_bug: bool) -> Test<Arc<Mutex<Ledger>>> {
+    invoices::test(Behaviour { checks_token: !has_bug, drops_guard_early: false })
+}
+
+/// Without pauses, the lock alone protects a ledger that checks no token.
+fn early_drop(has_bug: bool) -> Test<Arc<Mutex<Ledger>>> {
+    let test = invoices::test(Behaviour { checks_token: false, drops_guard_early: has_bug });
+    test.faults([Kind::Leaves, Kind::Crashes, Kind::Split, Kind::Loss, Kind::FullStops])
+}
+
+/// Finds the bug without shrinking it, and runs the correct service with the same seed.
+fn find<S: 'static>(test: fn(bool) -> Test<S>, property: &str) {
+    let failure = test(true).shrink_for(Duration::ZERO).try_run().expect_err("the service has a bug");
+    assert_eq!(failure.violation.check, property, "{failure}");
+    test(false).seeds(failure.seed..failure.seed + 1).run();
+}
+
+fn find_and_shrink<S: 'static>(test: fn(bool) -> Test<S>, property: &str, cause: &str) {
+    let failure =
+        test(true).shrink_for(Duration::from_secs(300)).try_run().expect_err("the service has a bug");
+    println!("{failure}");
+    assert_eq!(failure.violation.check, property);
+    assert!(failure.shrunk.after.operations + failure.shrunk.after.settings <= 3);
+    assert!(failure.story.iter().any(|line| line.kind == cause));
+
+    test(false).seeds(0..300).run();
+}
+
+#[test]
+#[ignore = "long"]
+fn a_shutdown_that_aborts_its_workers_is_found() {
+    find(aborted_workers, NO_REPEAT);
+}
+
+#[test]
+#[ignore = "deep"]
+fn a_shutdown_that_aborts_its_workers_is_shrunk() {
+    find_and_shrink(aborted_workers, NO_REPEAT, "signal");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_write_that_ignores_its_token_is_found() {
+    find(ignored_token, NO_DUPLICATE);
+}
+
+#[test]
+#[ignore = "deep"]
+fn a_write_that_ignores_its_token_is_shrunk() {
+    find_and_shrink(ignored_token, NO_DUPLICATE, "pause");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_guard_that_is_dropped_too_early_is_found() {
+    find(early_drop, NO_DUPLICATE);
+}
+
+#[test]
+#[ignore = "deep"]
+fn a_guard_that_is_dropped_too_early_is_shrunk() {
+    find_and_shrink(early_drop, NO_DUPLICATE, "signal");
+}
