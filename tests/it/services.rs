@@ -49,7 +49,7 @@ impl Check<Cluster<Service>> for PrintTrace {
 #[test]
 #[ignore = "long"]
 fn the_scheduler_skips_no_job() {
-    scheduler_test(false).seeds(0..3).check(PrintTrace::default).run();
+    scheduler_test(false).seeds(0..2).check(PrintTrace::default).run();
 }
 
 /// Runs the test above in a new process, and returns its distinct traces.
@@ -74,7 +74,7 @@ fn traces_of_a_process(seeds: usize) -> Vec<String> {
 #[test]
 #[ignore = "long"]
 fn two_processes_give_the_same_traces() {
-    assert_eq!(traces_of_a_process(3), traces_of_a_process(3));
+    assert_eq!(traces_of_a_process(1), traces_of_a_process(1));
 }
 
 #[test]

@@ -68,14 +68,28 @@ pub(crate) fn adapt_to_locks(plan: &mut Plan) {
         }
     }
 
-    // The ordinary pauses are too short for a lock of the preset `lan` to expire.
-    let mut random = Random::of(plan.seed, Purpose::Requests, 1);
-    if plan.kinds.contains(&Kind::Pauses) && random.chance(500_000) {
-        let node = Index::new(random.position(plan.nodes as usize));
-        let at = plan.safety - Duration::from_millis(random.below(5_000));
-        plan.acts.push(Act { at, op: Op::Pause { node } });
+    // Most plans have so many partitions that no majority lasts long enough to move a lock. Half of them
+    // therefore keep only the first one.
+    if plan.seed % 2 == 1 {
+        let mut is_first = true;
+        plan.acts.retain(|act| !matches!(act.op, Op::Cut { .. }) || core::mem::take(&mut is_first));
+    }
+
+    // The ordinary pauses are too short for a lock of the preset `lan` to expire. The leader is a likely holder,
+    // because its own request arrives first.
+    if plan.kinds.contains(&Kind::Pauses) {
+        let mut random = Random::of(plan.seed, Purpose::Requests, 1);
+        let at = QUIET + Duration::from_millis(random.below(10_000));
+        let lasts = Duration::from_secs(random.between(25, 35));
+        let op = if random.chance(500_000) {
+            Op::PauseLeader { lasts, release: mixed::release(&mut random), isolated: None }
+        } else {
+            Op::Pause { node: Index::new(random.position(plan.nodes as usize)) }
+        };
+
+        plan.acts.push(Act { at, op });
         plan.acts.sort_by_key(|act| act.at);
-        plan.safety = at + Duration::from_secs(random.between(25, 35));
+        plan.safety = plan.safety.max(at + lasts);
     }
 }
 

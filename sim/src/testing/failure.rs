@@ -1,8 +1,10 @@
 //! The failure of a test: what its text tells.
 
 use core::fmt;
+use core::time::Duration;
 use std::io::Write as _;
 use std::path::PathBuf;
+use std::time::Instant;
 
 use super::ends::Ends;
 use super::run::{self, Runner};
@@ -77,8 +79,25 @@ impl<P: Process + 'static> Runner<'_, P> {
     }
 
     fn shrink(&self, plan: Plan) -> Option<Shrunk<Plan>> {
-        Search::run(plan, self.options.shrinks_for, &mut |_| {}, &mut |plan, until| {
-            if plan.nodes < self.target.members_min() {
+        let limit = self.options.shrinks_for;
+        if !self.target.has_slow_runs() {
+            return self.search(plan, limit, None);
+        }
+
+        let started = Instant::now();
+        let seed = plan.seed;
+        let first = self.search(plan, limit, Some(seed))?;
+        if !first.complete || first.after.operations + first.after.settings <= 1 {
+            return Some(first);
+        }
+
+        let second = self.search(first.smallest, limit.saturating_sub(started.elapsed()), None)?;
+        Some(Shrunk { before: first.before, runs: first.runs + second.runs, ..second })
+    }
+
+    fn search(&self, plan: Plan, limit: Duration, only_seed: Option<u64>) -> Option<Shrunk<Plan>> {
+        Search::run(plan, limit, &mut |_| {}, &mut |plan, until| {
+            if plan.nodes < self.target.members_min() || only_seed.is_some_and(|seed| seed != plan.seed) {
                 return None;
             }
 

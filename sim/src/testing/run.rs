@@ -67,6 +67,11 @@ pub(crate) trait Target<P>: Sync {
         1
     }
 
+    /// Returns whether runs are so slow that shrinking should first try only the failing seed.
+    fn has_slow_runs(&self) -> bool {
+        false
+    }
+
     /// Returns the checks that record the applications in `ends`.
     fn recorders(&self, _ends: &Ends) -> Observers<P> {
         Vec::new()

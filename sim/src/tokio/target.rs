@@ -98,6 +98,10 @@ impl Target<Service> for ServiceTest {
         )
     }
 
+    fn has_slow_runs(&self) -> bool {
+        true
+    }
+
     /// The service names its own voters, so a smaller cluster could fail only because it has no quorum.
     fn members_min(&self) -> u32 {
         *self.options.nodes.start()
