@@ -3,18 +3,30 @@
 
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bruit_tokio::{Bruit, Config, MemoryNetwork, Notice, Runtime, Socket, Time, Waiting, use_runtime};
+use bruit_tokio::{Bruit, Config, Lock, MemoryNetwork, Notice, Runtime, Socket, Time, Waiting, use_runtime};
 
 const HOSTS: [&str; 4] = ["one", "two", "three", "four"];
 const PORT: u16 = 7_000;
+
+thread_local! {
+    static IS_CRASHING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Crashes a host. turmoil drops the host's tasks, so their destructors must not send, or they would release
+/// the host's locks gracefully.
+fn crash(sim: &mut turmoil::Sim<'_>, host: &str) {
+    IS_CRASHING.set(true);
+    sim.crash(host);
+    IS_CRASHING.set(false);
+}
 
 /// The world of turmoil.
 #[derive(Debug)]
@@ -59,7 +71,7 @@ impl Socket for SimulatedSocket {
     }
 
     fn try_send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
-        self.0.try_send_to(bytes, to)
+        if IS_CRASHING.get() { Ok(bytes.len()) } else { self.0.try_send_to(bytes, to) }
     }
 
     fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
@@ -151,4 +163,61 @@ fn a_custom_socket_replaces_the_runtimes_socket_and_keeps_its_clock() -> turmoil
         Ok(())
     });
     sim.run()
+}
+
+/// Waits for a lock, records that it holds it, and keeps it. The second host has no vote, and asks first.
+async fn holder(name: &'static str, held_by: Rc<Cell<&'static str>>) -> turmoil::Result {
+    let builder = Bruit::builder(name, Config::local("simulated")).voters([HOSTS[0]]).new_cluster();
+    let (bruit, _) = builder.start_on_port(PORT).await?;
+    bruit.join([format!("{}:{PORT}", HOSTS[0])])?;
+    while name == HOSTS[0] && held_by.get().is_empty() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+
+    let lock = bruit.acquire("job", Duration::MAX).await?;
+    held_by.set(name);
+
+    // Tokio drops tasks in an arbitrary order. With several owners, one releases the lock before the node ends.
+    let lock = Arc::new(Mutex::new(Some(lock)));
+    for _ in 0..16 {
+        let release = Release(Arc::clone(&lock));
+        tokio::spawn(async move {
+            let _release = release;
+            std::future::pending::<()>().await;
+        });
+    }
+    std::future::pending().await
+}
+
+struct Release(Arc<Mutex<Option<Lock>>>);
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        drop(self.0.lock().expect("no task panics").take());
+    }
+}
+
+#[test]
+fn the_lock_of_a_crashed_host_must_expire() -> turmoil::Result {
+    let _runtime = use_runtime(Arc::new(Simulated { seed: AtomicU64::new(1) }));
+    let mut sim = turmoil::Builder::new().rng_seed(1).tick_duration(Duration::from_millis(5)).build();
+    let held_by = Rc::new(Cell::new(""));
+    for name in [HOSTS[0], HOSTS[1]] {
+        let held_by = Rc::clone(&held_by);
+        sim.host(name, move || holder(name, Rc::clone(&held_by)));
+    }
+
+    let await_holder = |sim: &mut turmoil::Sim<'_>, name| -> turmoil::Result<Duration> {
+        while held_by.get() != name {
+            assert!(sim.elapsed() < Duration::from_secs(60), "{name} does not get the lock");
+            sim.step()?;
+        }
+        Ok(sim.elapsed())
+    };
+
+    let crashed_at = await_holder(&mut sim, HOSTS[1])?;
+    crash(&mut sim, HOSTS[1]);
+    let failover = await_holder(&mut sim, HOSTS[0])? - crashed_at;
+    assert!(failover > Config::local("simulated").election.lease, "{failover:?}");
+    Ok(())
 }
