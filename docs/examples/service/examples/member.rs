@@ -1,31 +1,38 @@
 //! The program after the step "A member" of docs/tutorial.md.
 
-use std::{env, error::Error, thread, time::Duration};
+use std::{env, error::Error, time::Duration};
 
-use bruit::{Bruit, Config, Notice};
-use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
-use signal_hook::low_level::raise;
+use bruit::tokio::{Bruit, Config, Notice};
+use tokio::signal::unix::{SignalKind, signal};
 
-fn main() -> Result<(), Box<dyn Error>> {
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (Some(name), Some(addr)) = (args.next(), args.next()) else {
         return Err("usage: orders NAME ADDRESS [ADDRESS OF ANOTHER MEMBER]...".into());
     };
-    let mut signals = Signals::new([SIGINT, SIGTERM])?;
+    let mut sigterm = signal(SignalKind::terminate())?;
+
     let builder = Bruit::builder(name, Config::local("orders"));
-    let (bruit, notices) = builder.start(addr)?;
+    let (bruit, mut notices) = builder.dedicated_thread().start(addr).await?;
     bruit.join(args)?;
-    thread::spawn(move || {
-        for notice in notices {
+
+    let printer = tokio::spawn(async move {
+        while let Some(notice) = notices.recv().await {
             if let Some(Notice::Member { change, member }) = notice.node() {
                 println!("{} at {}: {change:?}", member.name, member.addr);
             }
         }
-        raise(SIGTERM) // the member has stopped, so shut down the process
     });
+    let shutdown = async {
+        tokio::select! {
+            _ = sigterm.recv() => {}
+            _ = tokio::signal::ctrl_c() => {}
+            _ = printer => {} // the member has stopped
+        }
+    };
 
-    signals.forever().next();
-    bruit.leave(Duration::from_secs(5))?;
+    shutdown.await;
+    bruit.leave(Duration::from_secs(5)).await?;
     Ok(())
 }

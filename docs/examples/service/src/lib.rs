@@ -1,27 +1,42 @@
-//! Decides which order to send next. This logic uses no clock, socket or thread, so it can be simulated.
+//! Sends the orders 1, 2, 3 and so on, each at least once.
 
-/// The next action for the lock holder.
-#[derive(Debug)]
-pub enum Step {
-    /// Send the order with this number.
-    Send(u64),
-    /// Record in the KV store that all orders up to this one have been sent.
-    Tell(u64),
+use std::{error::Error, time::Duration};
+
+use bruit::tokio::Bruit;
+use tokio::time::sleep;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Works until `shutdown` completes, and then leaves. `send` takes an order and a fencing token.
+pub async fn run(
+    bruit: &Bruit,
+    send: impl AsyncFn(u64, u64),
+    shutdown: impl Future,
+) -> Result<(), Box<dyn Error>> {
+    tokio::select! { biased;
+        _ = shutdown => {} // cancelling the work releases its lock
+        result = work(bruit, send) => result?,
+    }
+    bruit.leave(5 * SECOND).await?;
+    Ok(())
 }
 
-/// Sends the orders 1, 2, 3 and so on, each at least once.
-#[derive(Debug, Default)]
-pub struct Job {
-    sending: Option<u64>,
-}
+/// Waits for the lock, and sends orders while this member holds it.
+async fn work(bruit: &Bruit, send: impl AsyncFn(u64, u64)) -> Result<(), Box<dyn Error>> {
+    let kv = bruit.kv();
+    kv.complete(60 * SECOND).await; // wait for the initial sync, which includes the last order
+    loop {
+        let lock = bruit.acquire("orders", Duration::MAX).await?;
+        while let Some(token) = lock.token() {
+            if kv.get("paused").is_some() {
+                sleep(SECOND).await;
+                continue;
+            }
 
-impl Job {
-    /// Returns the next step. `sent` is the last order number recorded in the KV store.
-    pub fn next(&mut self, sent: Option<&[u8]>) -> Step {
-        let sent: u64 = sent.and_then(|text| str::from_utf8(text).ok()?.parse().ok()).unwrap_or(0);
-        match self.sending.take() {
-            None => Step::Send(*self.sending.insert(sent + 1)),
-            Some(order) => Step::Tell(order),
+            let sent = kv.get("orders/sent").and_then(|text| str::from_utf8(&text).ok()?.parse().ok());
+            let order = sent.unwrap_or(0) + 1;
+            send(order, token).await;
+            kv.put("orders/sent", order.to_string())?;
         }
     }
 }
@@ -29,60 +44,33 @@ impl Job {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::time::Duration;
+    use std::sync::{Arc, Mutex};
 
-    use bruit::{Config, Write};
-    use bruit_sim::{App, Context};
+    use super::*;
 
-    use super::{Job, Step};
+    /// The orders that have arrived at the warehouse.
+    type Received = Arc<Mutex<BTreeSet<u64>>>;
 
-    /// A simulated member, equivalent to `work` in `main.rs`.
-    #[derive(Debug, Default)]
-    struct Member {
-        job: Job,
-        sending: Option<u64>,
-    }
+    async fn member(host: bruit_sim::tokio::Host, received: Received) -> Result<(), Box<dyn Error>> {
+        let builder = Bruit::builder(host.name(), bruit::Config::local("orders")).state_dir("state");
+        let (bruit, _) = builder.voters(["n1", "n2", "n3"]).start(host.addr()).await?;
+        bruit.join(host.seeds())?;
 
-    impl App for Member {
-        fn start(&mut self, cx: &mut Context<'_>) {
-            self.wake(cx);
-        }
-
-        fn wake(&mut self, cx: &mut Context<'_>) {
-            cx.wake_in(Duration::from_secs(1));
-            if cx.node().locks().state("orders").is_none() {
-                let _ = cx.lock("orders"); // after an error, the next wake tries again
-            }
-            if cx.token("orders").is_none() {
-                *self = Self::default();
-                return;
-            }
-            if let Some(order) = self.sending.take() {
-                cx.note(order.to_string()); // sending took one second
-            }
-            while self.sending.is_none() {
-                match self.job.next(cx.node().kv().get("orders/sent")) {
-                    Step::Send(order) => self.sending = Some(order),
-                    Step::Tell(order) => {
-                        cx.kv([Write::put("orders/sent", order.to_string())]).expect("the value fits");
-                    }
-                }
-            }
-        }
+        let send = async |order, _token| {
+            sleep(SECOND).await;
+            received.lock().unwrap().insert(order);
+        };
+        run(&bruit, send, host.shutdown()).await
     }
 
     #[test]
-    fn no_order_is_left_out() {
-        bruit_sim::check(Member::default)
-            .config(Config::local("orders"))
-            .voters(3)
-            .stress()
-            .within(Duration::from_secs(20))
-            .finally("orders are sent, and none is left out", |cluster| {
-                let sent: BTreeSet<u64> =
-                    cluster.notes().iter().filter_map(|note| note.text.parse().ok()).collect();
-                sent.last() == Some(&(sent.len() as u64))
+    fn no_order_is_skipped() {
+        bruit_sim::tokio::check(Received::default, member)
+            .always("no order is skipped", |run| {
+                let orders = run.state().lock().unwrap();
+                orders.last().is_none_or(|last| *last == orders.len() as u64)
             })
+            .progress("orders are sent", |run| run.state().lock().unwrap().len() as u64)
             .run();
     }
 }

@@ -1,98 +1,72 @@
 //! Sends orders from one host at a time, with failover. docs/tutorial.md builds this service step by step.
 
-use std::{env, error::Error, io, thread, time::Duration};
+use std::{env, error::Error, time::Duration};
 
-use bruit::{AcquireError, Bruit, Builder, Config, Notice, Write};
-use orders::{Job, Step};
-use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
-use signal_hook::low_level::raise;
+use bruit::tokio::{Bruit, Config, Notice};
+use tokio::signal::unix::{SignalKind, signal};
 
-fn main() -> Result<(), Box<dyn Error>> {
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (Some(name), Some(addr)) = (args.next(), args.next()) else {
         return Err("usage: orders NAME ADDRESS [ADDRESS OF ANOTHER MEMBER]...".into());
     };
-    let mut signals = Signals::new([SIGINT, SIGTERM])?;
+    let mut sigterm = signal(SignalKind::terminate())?;
+
     let builder = member(name).voters(["a", "b", "c"]);
-    let (bruit, notices) = builder.start(addr)?;
+    let (bruit, mut notices) = builder.dedicated_thread().start(addr).await?;
     bruit.join(args)?;
-    thread::spawn(move || {
-        for notice in notices {
+
+    let printer = tokio::spawn(async move {
+        while let Some(notice) = notices.recv().await {
             if let Some(Notice::Member { change, member }) = notice.node() {
                 println!("{} at {}: {change:?}", member.name, member.addr);
             }
         }
-        raise(SIGTERM) // the member has stopped, so shut down the process
     });
-
-    let [follower, keyboard] = [bruit.clone(), bruit.clone()];
-    thread::spawn(move || follow_flag(&follower));
-    thread::spawn(move || switch_flag(&keyboard));
-
-    let worker = bruit.clone();
-    thread::spawn(move || {
-        if let Err(rejected) = work(&worker)
-            && !worker.is_stopped()
-        {
-            eprintln!("no more work: {rejected}");
+    let shutdown = async {
+        tokio::select! {
+            _ = sigterm.recv() => {}
+            _ = tokio::signal::ctrl_c() => {}
+            _ = printer => {} // the member has stopped
         }
-    });
+    };
 
-    signals.forever().next();
-    bruit.leave(Duration::from_secs(5))?;
-    Ok(())
-}
+    tokio::spawn(follow_flag(bruit.clone()));
+    let keyboard = bruit.clone();
+    std::thread::spawn(move || switch_flag(&keyboard));
 
-fn is_paused(bruit: &Bruit) -> bool {
-    bruit.kv().get("paused").is_some()
+    let send = async |order, token| {
+        println!("order {order}, token {token}");
+        tokio::time::sleep(Duration::from_secs(1)).await; // a real service would send the order here
+    };
+    orders::run(&bruit, send, shutdown).await
 }
 
 /// Prints the flag whenever any member changes it.
-fn follow_flag(bruit: &Bruit) {
-    for _ in bruit.kv().watch("paused") {
-        println!("paused: {}", is_paused(bruit));
+async fn follow_flag(bruit: Bruit) {
+    let mut changes = bruit.kv().watch("paused");
+    while changes.next().await.is_some() {
+        println!("paused: {}", bruit.kv().get("paused").is_some());
     }
 }
 
 /// Toggles the flag each time the user presses Enter.
 fn switch_flag(bruit: &Bruit) {
-    for _ in io::stdin().lines() {
-        let change = if is_paused(bruit) { Write::delete("paused") } else { Write::put("paused", "yes") };
-        if let Err(rejected) = bruit.kv().write([change]) {
+    let kv = bruit.kv();
+    for _ in std::io::stdin().lines() {
+        let result = match kv.get("paused") {
+            Some(_) => kv.delete("paused").map(drop),
+            None => kv.put("paused", "yes").map(drop),
+        };
+        if let Err(rejected) = result {
             eprintln!("not changed: {rejected}");
         }
     }
 }
 
-const SECOND: Duration = Duration::from_secs(1);
-
-/// Waits for the lock, and sends orders while this member holds it.
-fn work(bruit: &Bruit) -> Result<(), AcquireError> {
-    bruit.kv().complete(60 * SECOND); // wait for the initial sync, which includes `orders/sent`
-    loop {
-        let lock = bruit.acquire("orders", Duration::MAX)?;
-        let mut job = Job::default();
-        while let Some(token) = lock.token() {
-            if is_paused(bruit) {
-                thread::sleep(SECOND);
-                continue;
-            }
-            match job.next(bruit.kv().get("orders/sent").as_deref()) {
-                Step::Send(order) => {
-                    println!("order {order}, token {token}");
-                    thread::sleep(SECOND); // a real service would send the order here
-                }
-                Step::Tell(order) => {
-                    bruit.kv().put("orders/sent", order.to_string())?;
-                }
-            }
-        }
-    }
-}
-
 /// Configures this host's member. Under systemd it has a state directory and an encryption key.
-fn member(name: String) -> Builder {
+fn member(name: String) -> bruit::tokio::Builder {
     let Ok(folder) = env::var("STATE_DIRECTORY") else {
         return Bruit::builder(name, Config::local("orders"));
     };
