@@ -36,7 +36,7 @@ pub(crate) fn draw(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], has_
     let (stay_down, acts, busy) = (Vec::new(), Vec::new(), Vec::new());
     let mut drawing = PlanBuilder { random, nodes, safety, stay_down, acts, busy };
     let network = NetworkConfig::uniform(drawing.link(&kinds));
-    kinds.iter().for_each(|kind| drawing.acts_of(*kind));
+    kinds.iter().for_each(|kind| drawing.application_acts_of(*kind));
     if has_requests {
         requests(&mut drawing);
     }
@@ -55,6 +55,41 @@ pub(crate) fn draw(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], has_
         safety,
         stay_down: Vec::new(),
         acts,
+    }
+}
+
+/// Adapts a plan to a service that holds locks or shards.
+#[cfg(feature = "tokio")]
+pub(crate) fn adapt_to_locks(plan: &mut Plan) {
+    // Locks are exclusive only while no clock drifts by more than 1%.
+    for act in &mut plan.acts {
+        if let Op::ClockRate { ppm, .. } = &mut act.op {
+            *ppm /= 2;
+        }
+    }
+
+    // Most plans have so many partitions that no majority lasts long enough to move a lock. Half of them
+    // therefore keep only the first one.
+    if plan.seed % 2 == 1 {
+        let mut is_first = true;
+        plan.acts.retain(|act| !matches!(act.op, Op::Cut { .. }) || core::mem::take(&mut is_first));
+    }
+
+    // The ordinary pauses are too short for a lock of the preset `lan` to expire. The leader is a likely holder,
+    // because its own request arrives first.
+    if plan.kinds.contains(&Kind::Pauses) {
+        let mut random = Random::of(plan.seed, Purpose::Requests, 1);
+        let at = QUIET + Duration::from_millis(random.below(10_000));
+        let lasts = Duration::from_secs(random.between(25, 35));
+        let op = if random.chance(500_000) {
+            Op::PauseLeader { lasts, release: mixed::release(&mut random), isolated: None }
+        } else {
+            Op::Pause { node: Index::new(random.position(plan.nodes as usize)) }
+        };
+
+        plan.acts.push(Act { at, op });
+        plan.acts.sort_by_key(|act| act.at);
+        plan.safety = plan.safety.max(at + lasts);
     }
 }
 
