@@ -1,21 +1,23 @@
 //! The built-in invariant checks, which `bruit::guides::checks` lists.
 //!
 //! The prefix of a check's id names its area: the simulator itself (CS), membership (CM), broadcast (CB),
-//! member maps and the KV store (CK), quorum (CQ), leader election and locks (CE), and encryption (CF).
+//! member maps and the KV store (CK), quorum (CQ), leader election and locks (CE), shards (CH), and
+//! encryption (CF).
 //!
-//! [`Checks`] runs all checks or a selection. Each check implements [`Check`] for a `CheckContext`, which combines
-//! the current nodes with the ground truth collected from trace events. [`costs`] and [`timeline`] observe a
-//! run in the same way, but never fail.
+//! [`Checks`] runs all checks or a selection. Each check implements [`Check`] for a `CheckContext`, which
+//! combines the current nodes with the ground truth collected from trace events. [`costs`] and [`timeline`]
+//! observe a run in the same way, but never fail.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
-    reason = "a check looks at a few of many happenings, messages or changes"
+    reason = "each check handles only a few of the many trace events, messages or changes"
 )]
 
 mod audit;
 mod bounds;
 mod broadcast;
 mod changes;
+mod context;
 pub mod costs;
 mod election;
 #[cfg(test)]
@@ -25,7 +27,6 @@ mod membership;
 mod messages;
 mod nodes;
 mod quorum;
-mod scene;
 mod seal;
 mod shards;
 mod simulator;
@@ -66,14 +67,14 @@ pub use bounds::{Bounds, BroadcastBounds};
 pub(crate) use nodes::rests;
 pub use nodes::{Nodes, Traffic};
 
-pub(crate) use scene::CheckContext;
+pub(crate) use context::CheckContext;
 
-/// A check of the table: its id, its promise in a few words, and its constructor.
+/// A check's id, short description and constructor.
 type Row = (&'static str, &'static str, fn() -> BoxedCheck);
 type BoxedCheck = Box<dyn for<'a> Check<CheckContext<'a>>>;
 
-/// All checks in the order in which they run. Those of the simulator come first, because an error of the simulator
-/// explains every other violation.
+/// All checks in execution order. The simulator's own checks come first, because a bug in the simulator can
+/// cause any other violation.
 const TABLE: [Row; 67] = [
     ("CS2", "every datagram is accounted for", new::<Conservation>),
     ("CS3", "no datagram arrives too early", new::<Causality>),
@@ -150,7 +151,7 @@ fn new<C: for<'a> Check<CheckContext<'a>> + Default + 'static>() -> BoxedCheck {
 
 /// Returns the id and a short description of each check, in execution order.
 pub fn promises() -> impl ExactSizeIterator<Item = (&'static str, &'static str)> {
-    TABLE.iter().map(|(id, promise, _)| (*id, *promise))
+    TABLE.iter().map(|(id, description, _)| (*id, *description))
 }
 
 /// The built-in checks for a cluster whose members share one configuration.
@@ -161,7 +162,7 @@ pub struct Checks {
     bounds: Bounds,
     world: World,
     messages: Messages,
-    /// The checks that are kept, each with its position in the table.
+    /// The enabled checks, each with its position in `TABLE`.
     checks: Vec<(usize, BoxedCheck)>,
     audit: Audit,
 }
@@ -222,33 +223,39 @@ impl Checks {
         self.audit.clone()
     }
 
-    /// Calls `f` for each check, until one objects.
-    fn each<N: Nodes>(
+    /// Calls `f` for each enabled check, and stops at the first violation.
+    fn run_each<N: Nodes>(
         &mut self,
         nodes: &N,
         mut f: impl FnMut(&mut BoxedCheck, &CheckContext<'_>) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         let Self { config, bounds, world, messages, checks, audit, .. } = self;
-        let (check, judged, at) = (TABLE[0].0, audit.counter(0), nodes.now());
-        let mut scene = CheckContext { check, judged, at, world, messages, nodes, config, bounds };
-        checks.iter_mut().try_for_each(|(row, boxed)| {
-            (scene.check, scene.judged) = (TABLE[*row].0, audit.counter(*row));
-            f(boxed, &scene)
-        })
+        let check = TABLE[0].0;
+        let evaluations = audit.counter(0);
+        let at = nodes.now();
+        let mut cx = CheckContext { check, evaluations, at, world, messages, nodes, config, bounds };
+
+        for (row, boxed) in checks {
+            cx.check = TABLE[*row].0;
+            cx.evaluations = audit.counter(*row);
+            f(boxed, &cx)?;
+        }
+        Ok(())
     }
 }
 
 impl<N: Nodes> Check<N> for Checks {
-    fn observe(&mut self, happening: &Happening<'_>, nodes: &N) -> Result<(), Violation> {
+    fn observe(&mut self, event: &Happening<'_>, nodes: &N) -> Result<(), Violation> {
         let at = nodes.now();
-        self.world.observe(at, happening, nodes);
-        if matches!(happening, Happening::Started { .. } | Happening::Cloned { .. }) {
+        self.world.observe(at, event, nodes);
+        if matches!(event, Happening::Started { .. } | Happening::Cloned { .. }) {
             let members = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
             self.bounds = Bounds::new(&self.config, members, self.round_trip, self.declared_loss_ppm);
         }
-        self.messages.before(at, happening, nodes);
-        self.each(nodes, |check, scene| check.observe(happening, scene))?;
-        self.messages.after(at, happening, &self.config);
+
+        self.messages.before(at, event, nodes);
+        self.run_each(nodes, |check, cx| check.observe(event, cx))?;
+        self.messages.after(at, event, &self.config);
         Ok(())
     }
 
@@ -257,6 +264,6 @@ impl<N: Nodes> Check<N> for Checks {
     }
 
     fn conclude(&mut self, nodes: &N) -> Result<(), Violation> {
-        self.each(nodes, |check, scene| check.conclude(scene))
+        self.run_each(nodes, |check, cx| check.conclude(cx))
     }
 }

@@ -1,4 +1,4 @@
-//! How much each check has judged. A check that judged nothing in a run proves nothing about it.
+//! Evaluation counts of the checks. A check that evaluated no case in a run proves nothing about that run.
 
 use core::cell::Cell;
 use std::rc::Rc;
@@ -23,7 +23,7 @@ impl Audit {
     /// Returns the case count of the check with this id, or 0 if there is no such check.
     #[must_use]
     pub fn of(&self, id: &str) -> u64 {
-        self.counts().find(|(of, _)| *of == id).map_or(0, |(_, count)| count)
+        self.counts().find(|(check, _)| *check == id).map_or(0, |(_, count)| count)
     }
 
     pub(super) fn counter(&self, check: usize) -> &Cell<u64> {

@@ -1,9 +1,9 @@
-//! The bounds of the checks: how long each promise may take, computed from the configuration alone.
+//! The time and traffic bounds of the checks, computed from the configuration alone.
 //!
-//! Every liveness promise holds "without process faults and below the declared loss" (rule G7), so the bounds count from the
-//! time at which the last fault was healed. They are bounds and not estimates: they assume that every observer is at its
-//! worst health, that the observer that notices is the last one in the round-robin order, and that datagrams are lost as
-//! often as the declared loss allows with a probability of one in a million.
+//! Every liveness guarantee holds "without process faults and below the declared loss" (rule G7), so the
+//! bounds start when the last fault heals. They are worst-case bounds, not estimates. They assume that every
+//! observer has the worst local health, that the observer that detects a failure is last in the round-robin
+//! order, and that packet loss is as bad as the declared rate makes it once in a million cases.
 
 mod broadcast;
 
@@ -109,34 +109,42 @@ impl Bounds {
     pub fn new(config: &Config, members: u32, round_trip: Duration, loss_ppm: u32) -> Self {
         let settings = &config.membership;
         let estimate = Estimate::new(config, members);
-        let log = u32::BITS - members.leading_zeros();
+        let log2_members = u32::BITS - members.leading_zeros();
+
         let period = settings.probe_interval * u32::from(settings.health_max);
-        let spread = settings.gossip_interval * u32::from(settings.retransmit_mult) * log
-            + (period + round_trip) * log;
+        let spread = settings.gossip_interval * u32::from(settings.retransmit_mult) * log2_members
+            + (period + round_trip) * log2_members;
         let freeze = if settings.isolation_periods == 0 { Duration::ZERO } else { estimate.suspicion_max };
-        let waits = if settings.last_word { Duration::ZERO } else { estimate.suspicion_max + freeze };
+        let suspicion_wait =
+            if settings.last_word { Duration::ZERO } else { estimate.suspicion_max + freeze };
         let completeness =
             period * members.saturating_mul(2) + estimate.suspicion_max + freeze + spread + round_trip;
         let refutation = spread * 2 + round_trip;
-        let tries = tries(loss_ppm, 4);
-        let records = (members * 256).div_ceil(settings.reconcile_credit.max(1));
-        let fetch = (settings.reconcile_interval + round_trip * 4) * (records + 1) * tries;
-        let asked = match settings.admission {
+
+        let attempts = attempts(loss_ppm, 4);
+        let fetch_rounds = (members * 256).div_ceil(settings.reconcile_credit.max(1));
+        let fetch = (settings.reconcile_interval + round_trip * 4) * (fetch_rounds + 1) * attempts;
+        let admission_wait = match settings.admission {
             AdmissionPolicy::Ask(wait) => wait,
             AdmissionPolicy::Open => Duration::ZERO,
         };
-        let join = (settings.join_interval + round_trip * 2) * tries + spread + fetch + asked;
-        let merge = settings.heal_interval * 3 / 2 * tries + estimate.suspicion_max + spread * 2 + fetch;
+        let join = (settings.join_interval + round_trip * 2) * attempts + spread + fetch + admission_wait;
+
+        let merge = settings.heal_interval * 3 / 2 * attempts + estimate.suspicion_max + spread * 2 + fetch;
         let hearsay = match settings.hearsay {
             Hearsay::Believe => merge + refutation,
             _ => Duration::ZERO,
         };
-        let doubt = period + round_trip + waits + hearsay;
-        let reunion =
-            settings.heal_interval * 11 / 10 * members * tries + estimate.suspicion_max + spread * 2 + fetch;
-        let again = u64::from(settings.probe_retries) + 4 * u64::from(settings.indirect_probes);
+        let doubt = period + round_trip + suspicion_wait + hearsay;
+        let reunion = settings.heal_interval * 11 / 10 * members * attempts
+            + estimate.suspicion_max
+            + spread * 2
+            + fetch;
+
+        let extra_datagrams = u64::from(settings.probe_retries) + 4 * u64::from(settings.indirect_probes);
         let agreement = completeness.max(merge) + refutation;
         let broadcast = BroadcastBounds::new(config, members, round_trip, loss_ppm, agreement);
+
         Self {
             suspicion: (estimate.suspicion_min, estimate.suspicion_max),
             period,
@@ -157,9 +165,9 @@ impl Bounds {
             doubts: period * 20,
             transmissions: estimate.transmissions,
             settled_bytes_per_second: estimate.settled_bytes_per_second
-                * (2 * WHOLE + again * failing(loss_ppm, 2))
-                / WHOLE
-                + (4 * QUESTION_BYTES).div_ceil(settings.heal_interval.as_secs().max(5)),
+                * (2 * MILLION + extra_datagrams * failure_ppm(loss_ppm, 2))
+                / MILLION
+                + (4 * ID_REQUEST_BYTES).div_ceil(settings.heal_interval.as_secs().max(5)),
             lease_bytes_per_second: match config.election.mode {
                 ElectionMode::Lease => estimate.lease_bytes_per_second,
                 _ => 0,
@@ -169,28 +177,30 @@ impl Bounds {
     }
 }
 
-const WHOLE: u64 = 1_000_000;
+const MILLION: u64 = 1_000_000;
 
 /// The length of a datagram with an Ask or a Claim.
-const QUESTION_BYTES: u64 = 100;
+const ID_REQUEST_BYTES: u64 = 100;
 
-/// How many of a million exchanges of this many datagrams fail.
-fn failing(loss_ppm: u32, datagrams: u32) -> u64 {
-    let passes = (0..datagrams).fold(WHOLE, |all, _| all * (WHOLE - u64::from(loss_ppm).min(WHOLE)) / WHOLE);
-    WHOLE - passes.min(WHOLE)
+/// Returns the probability that an exchange of this many datagrams fails, in parts per million.
+fn failure_ppm(loss_ppm: u32, datagrams: u32) -> u64 {
+    let passes =
+        (0..datagrams).fold(MILLION, |all, _| all * (MILLION - u64::from(loss_ppm).min(MILLION)) / MILLION);
+    MILLION - passes.min(MILLION)
 }
 
-/// The number of tries after which an exchange of this many datagrams has failed every time with a probability of at most
-/// one in a million.
-fn tries(loss_ppm: u32, datagrams: u32) -> u32 {
-    let fails = failing(loss_ppm, datagrams);
-    let mut left = fails;
-    let mut tries = 1;
-    while left > 1 && tries < 200 {
-        left = left * fails / WHOLE;
-        tries += 1;
+/// Returns the number of attempts after which an exchange of this many datagrams has succeeded, except with a
+/// probability of at most one in a million.
+fn attempts(loss_ppm: u32, datagrams: u32) -> u32 {
+    let fails = failure_ppm(loss_ppm, datagrams);
+    let mut all_failed_ppm = fails;
+    let mut attempts = 1;
+
+    while all_failed_ppm > 1 && attempts < 200 {
+        all_failed_ppm = all_failed_ppm * fails / MILLION;
+        attempts += 1;
     }
-    tries
+    attempts
 }
 
 #[cfg(test)]
@@ -198,20 +208,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_loss_takes_more_tries() {
-        assert_eq!(tries(0, 4), 1);
-        assert!((2..=10).contains(&tries(10_000, 4)), "{}", tries(10_000, 4));
-        assert!(tries(250_000, 4) > tries(50_000, 4));
-        assert_eq!(tries(1_000_000, 4), 200);
+    fn attempt_count_grows_with_loss() {
+        assert_eq!(attempts(0, 4), 1);
+        assert!((2..=10).contains(&attempts(10_000, 4)), "{}", attempts(10_000, 4));
+        assert!(attempts(250_000, 4) > attempts(50_000, 4));
+        assert_eq!(attempts(1_000_000, 4), 200);
     }
 
     #[test]
-    fn bounds_grow_with_the_group_and_with_the_loss() {
+    fn bounds_grow_with_cluster_size_and_loss() {
         let config = Config::lan("bounds");
-        let at = |members, loss| Bounds::new(&config, members, Duration::from_millis(30), loss);
-        assert!(at(10, 0).completeness < at(100, 0).completeness);
-        assert!(at(10, 0).join < at(10, 100_000).join);
-        assert!(at(10, 0).merge < at(10, 100_000).merge);
+        let bounds = |members, loss| Bounds::new(&config, members, Duration::from_millis(30), loss);
+        assert!(bounds(10, 0).completeness < bounds(100, 0).completeness);
+        assert!(bounds(10, 0).join < bounds(10, 100_000).join);
+        assert!(bounds(10, 0).merge < bounds(10, 100_000).merge);
+
         let memberlist = Config::memberlist_lan("bounds");
         assert_eq!(Bounds::new(&memberlist, 10, Duration::ZERO, 0).freeze, Duration::ZERO);
     }

@@ -1,7 +1,7 @@
-//! The checks of the broadcast: CB1 to CB4, CB6, CB7, and CB10 to CB12.
+//! The broadcast checks: CB1 to CB4, CB6, CB7, and CB10 to CB12.
 //!
-//! CB5 is an experiment of the `bruit-sim` command, CB8 the report of [`costs`](super::costs), and CB9 a test that compares
-//! two runs.
+//! CB5 is an experiment of the `bruit-sim` command, CB8 the report of [`costs`](super::costs), and CB9 a test
+//! that compares two runs.
 
 mod delivery;
 mod gaps;
@@ -25,8 +25,8 @@ pub(super) use queries::Queries;
 pub(super) use quiet::Quiet;
 pub(super) use reports::Reports;
 
-/// Whether messages of this kind are sent for broadcasts alone. The fingerprint on every ping, and the messages that find
-/// where two tables differ, serve all tables.
-pub(super) const fn is_of_broadcast(kind: Kind) -> bool {
+/// Returns whether only broadcasts use this message kind. The root hashes in pings and the anti-entropy
+/// messages serve all tables, so they do not count.
+pub(super) const fn is_broadcast_traffic(kind: Kind) -> bool {
     matches!(kind, Kind::Publish | Kind::PublishAck | Kind::States | Kind::Request)
 }

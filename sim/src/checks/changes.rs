@@ -1,4 +1,5 @@
-//! The changes that interrupt a steady period: late ticks, failing disks, and changes of membership, voters or keys.
+//! The changes that interrupt a steady period: late ticks, failing disks, and changes of membership, voters
+//! or keys.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -10,7 +11,7 @@ use crate::base::Index;
 use crate::kernel::Happening;
 
 /// A tick that is later than this counts as a fault of its process.
-const LATE: Duration = Duration::from_millis(50);
+const LATENESS_MAX: Duration = Duration::from_millis(50);
 
 /// The changes that interrupt progress, in addition to those that `World` records.
 #[derive(Clone, Debug, Default)]
@@ -20,8 +21,8 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    pub(super) fn observe(&mut self, at: Time, happening: &Happening<'_>, nodes: &dyn Nodes) {
-        match *happening {
+    pub(super) fn observe(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
+        match *event {
             Happening::DiskChanged { node, fails: true } => _ = self.failing_disks.insert(node),
             Happening::DiskChanged { node, fails: false } => _ = self.failing_disks.remove(&node),
             Happening::Ticked { node } if is_late(node, nodes) => {}
@@ -50,11 +51,12 @@ impl Changes {
             } => {}
             _ => return,
         }
+
         self.latest = at;
     }
 }
 
 /// Returns whether a timer of a process is overdue.
 pub(super) fn is_late(index: Index, nodes: &dyn Nodes) -> bool {
-    nodes.next_wake(index).is_some_and(|wake| wake + LATE < nodes.local_now(index))
+    nodes.next_wake(index).is_some_and(|wake| wake + LATENESS_MAX < nodes.local_now(index))
 }

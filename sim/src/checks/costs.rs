@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bruit_core::wire::{self, Content, Gossip, Kind, Message};
 use bruit_core::{Answer, MessageId, Notice, Time};
 
-use super::broadcast::is_of_broadcast;
+use super::broadcast::is_broadcast_traffic;
 use crate::base::Index;
 use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::BRUIT_PORT;
@@ -30,15 +30,15 @@ struct Ledger {
     accepted: BTreeMap<MessageId, Time>,
     /// The deliveries at members other than the origin, and the bytes of their payloads.
     delivered: (u64, u64),
-    /// The payload bytes that arrived, all copies counted.
+    /// The payload bytes received, including redundant copies.
     received: u64,
     hops: u8,
     delays: Vec<Duration>,
     /// The messages sent by kind, and their bytes.
     kinds: BTreeMap<Kind, (u64, u64)>,
     /// The payload bytes that arrived from another zone.
-    across: u64,
-    /// The datagrams sent that contain a message for a broadcast, and all their bytes.
+    cross_zone_bytes: u64,
+    /// The number and total size of the sent datagrams that contain broadcast traffic.
     datagrams: (u64, u64),
 }
 
@@ -84,7 +84,8 @@ impl Costs {
     pub fn report(&self) -> CostReport {
         let ledger = self.ledger();
         let broadcasts = ledger.accepted.len() as u64;
-        let each = |count: u64| count as f64 / broadcasts.max(1) as f64;
+        let per_broadcast = |count: u64| count as f64 / broadcasts.max(1) as f64;
+
         let mut delays = ledger.delays.clone();
         delays.sort_unstable();
         let quantile = |percent: usize| {
@@ -93,14 +94,15 @@ impl Costs {
                 .copied()
                 .unwrap_or_default()
         };
+
         CostReport {
             broadcasts,
             deliveries: ledger.delivered.0,
             redundancy: ledger.received as f64 / ledger.delivered.1.max(1) as f64 - 1.0,
             last_hop: ledger.hops,
-            datagrams_per_broadcast: each(ledger.datagrams.0),
-            bytes_per_broadcast: each(ledger.datagrams.1),
-            bytes_across_zones: ledger.across,
+            datagrams_per_broadcast: per_broadcast(ledger.datagrams.0),
+            bytes_per_broadcast: per_broadcast(ledger.datagrams.1),
+            bytes_across_zones: ledger.cross_zone_bytes,
             delay: [50, 99, 100].map(quantile),
         }
     }
@@ -109,23 +111,25 @@ impl Costs {
 impl Ledger {
     fn sent(&mut self, bytes: &[u8]) {
         let Some(messages) = messages(bytes) else { return };
+
         let mut encoded = Vec::new();
-        let mut any = false;
+        let mut has_broadcast = false;
         for message in messages {
             encoded.clear();
             message.encode(&mut encoded);
             let (count, bytes) = self.kinds.entry(message.kind()).or_default();
             *count += 1;
             *bytes += encoded.len() as u64;
-            any |= is_of_broadcast(message.kind());
+            has_broadcast |= is_broadcast_traffic(message.kind());
         }
-        if any {
+
+        if has_broadcast {
             self.datagrams.0 += 1;
             self.datagrams.1 += bytes.len() as u64;
         }
     }
 
-    fn arrived(&mut self, bytes: &[u8], crosses: bool) {
+    fn arrived(&mut self, bytes: &[u8], crosses_zones: bool) {
         for message in messages(bytes).into_iter().flatten() {
             let Message::Gossip(Gossip::Publish(publish)) = message else { continue };
             let len = match publish.content {
@@ -134,7 +138,7 @@ impl Ledger {
                 Content::Piece(piece) => piece.bytes.len(),
             };
             self.received += len as u64;
-            self.across += if crosses { len as u64 } else { 0 };
+            self.cross_zone_bytes += if crosses_zones { len as u64 } else { 0 };
         }
     }
 
@@ -155,13 +159,15 @@ fn messages(bytes: &[u8]) -> Option<impl Iterator<Item = Message<'_>>> {
 }
 
 impl<P: Process> Check<Cluster<P>> for Costs {
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
-        let (at, mut ledger) = (cluster.now(), self.ledger());
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+        let at = cluster.now();
+        let mut ledger = self.ledger();
+
+        match *event {
             Happening::Sent { bytes, port: BRUIT_PORT, .. } => ledger.sent(bytes),
             Happening::Delivered { from, to, bytes, port: BRUIT_PORT, .. } => {
-                let crosses = |a: Index, b: Index| cluster.zone(a) != cluster.zone(b);
-                ledger.arrived(bytes, crosses(from, to));
+                let crosses_zones = |a: Index, b: Index| cluster.zone(a) != cluster.zone(b);
+                ledger.arrived(bytes, crosses_zones(from, to));
             }
             Happening::Answered { answer: Ok(Answer::Sent(id)), .. } => {
                 ledger.accepted.entry(*id).or_insert(at);

@@ -14,24 +14,26 @@ pub(super) use availability::Availability;
 pub(super) use exclusion::Exclusion;
 pub(super) use handover::Handover;
 pub(super) use leaders::Leaders;
-pub(super) use locks::{Holders, LockLiveness, LockTokens, are_judged, has_tiny_limits, is_copy};
+pub(super) use locks::{
+    Holders, LockLiveness, LockTokens, has_tiny_limits, is_snapshot_copy, lease_guarantees_apply,
+};
 pub(super) use progress::LockProgress;
 pub(super) use stop::TimeToStop;
 pub(super) use tokens::Tokens;
 
 use bruit_core::Life;
 
-use super::scene::CheckContext;
+use super::context::CheckContext;
 use crate::base::Index;
 
-/// The fencing token of a process that leads now, by its own clock.
-pub(super) fn token(index: Index, scene: &CheckContext<'_>) -> Option<u64> {
-    scene.node(index)?.election().token(scene.nodes.local_now(index))
+/// Returns the fencing token of a process, if it is the leader according to its own clock.
+pub(super) fn token(index: Index, cx: &CheckContext<'_>) -> Option<u64> {
+    cx.node(index)?.election().token(cx.nodes.local_now(index))
 }
 
-/// The life of the roster that a process follows. A member that knows nothing of lives names none.
-pub(super) fn life(index: Index, scene: &CheckContext<'_>) -> Life {
-    scene.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
+/// Returns the generation of a process's roster. Releases without generations report `Life::UNKNOWN`.
+pub(super) fn generation_of(index: Index, cx: &CheckContext<'_>) -> Life {
+    cx.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
 }
 
 #[cfg(test)]
@@ -43,32 +45,34 @@ pub(super) mod fixture {
 
     use crate::checks::fixture::{config, node};
 
-    pub(in crate::checks) fn leased() -> Config {
+    pub(in crate::checks) fn lease_config() -> Config {
         let mut config = config();
         config.election.mode = ElectionMode::Lease;
         config
     }
 
-    /// A node that runs alone, with a lease that it has granted to itself, and a time after this one at which it has it.
+    /// Runs a sole voter for at least `after`, until it holds the lease. Returns the node and the time.
     pub(in crate::checks) fn leader(id: u64, after: Duration) -> (Node, Duration) {
         leader_from(id, 1, Duration::ZERO, after)
     }
 
-    /// The same for a node with this epoch that joins at `start`.
+    /// Like [`leader`], for a node with this epoch that joins at `start`.
     pub(in crate::checks) fn leader_from(
         id: u64,
         epoch: u64,
         start: Duration,
         after: Duration,
     ) -> (Node, Duration) {
-        let mut node = node(id, epoch, leased());
+        let mut node = node(id, epoch, lease_config());
         let nodes = [(NodeId(id), Seat::voter(format!("n{id}")))].into();
         let roster = Roster { nodes, ..Roster::default() };
+
         let mut now = Time::ZERO + start;
         node.handle(Event::Command(Command::Join { seeds: Vec::new() }), now);
         node.handle(Event::Command(Command::ChangeRoster(RosterChange::Replace(roster))), now);
+
         while now < Time::ZERO + after || node.election().token(now).is_none() {
-            now = node.next_wake().expect("it has something to do");
+            now = node.next_wake().expect("a running node always has a timer");
             node.handle(Event::Tick, now);
         }
         (node, now.since(Time::ZERO))

@@ -1,4 +1,4 @@
-//! Made-up histories for the tests of checks: a cluster without a network, whose nodes show what a test says.
+//! Scripted histories for testing the checks. The cluster has no network, and the test sets each node's view.
 
 mod broadcast;
 
@@ -22,30 +22,30 @@ use crate::process::{NO_DISTANCE, Status};
 
 pub(super) use broadcast::{mark, message};
 
-/// The state that the checks look at.
+/// The cluster state that the checks inspect.
 #[derive(Default)]
-struct Stage {
+struct FakeCluster {
     now: Time,
     nodes: Vec<Option<Node>>,
-    cut: BTreeSet<(usize, usize)>,
+    blocked_links: BTreeSet<(usize, usize)>,
     views: BTreeMap<(usize, NodeId), MemberState>,
-    /// How often an observer has reported a restart of a member, and an update of it.
+    /// The number of restarts and updates that each observer has reported for each member.
     versions: BTreeMap<(usize, NodeId), (u64, u8)>,
     roots: BTreeMap<usize, u64>,
     cached: BTreeSet<(usize, MessageId)>,
     marks: BTreeMap<usize, Vec<Mark>>,
-    used: BTreeMap<usize, (Usage, Pending)>,
+    usage: BTreeMap<usize, (Usage, Pending)>,
     delay_min: Duration,
     traffic: Option<Traffic>,
     paused: BTreeSet<usize>,
     stopped: BTreeSet<usize>,
     /// The processes that are not at the address in their record.
-    slipped: BTreeSet<usize>,
+    silently_moved: BTreeSet<usize>,
     loss_ppm: u32,
     ignores_timers: bool,
 }
 
-impl Nodes for Stage {
+impl Nodes for FakeCluster {
     fn now(&self) -> Time {
         self.now
     }
@@ -67,9 +67,9 @@ impl Nodes for Stage {
     }
 
     fn owner(&self, addr: SocketAddr) -> Option<Index> {
-        let is_there =
-            |index: &usize| virtual_addr(*index as u64 + 1) == addr && !self.slipped.contains(index);
-        (0..self.nodes.len()).find(is_there).map(Index::new)
+        let has_addr =
+            |index: &usize| virtual_addr(*index as u64 + 1) == addr && !self.silently_moved.contains(index);
+        (0..self.nodes.len()).find(has_addr).map(Index::new)
     }
 
     fn passes(&self, from: Index, to: Index) -> bool {
@@ -77,7 +77,7 @@ impl Nodes for Stage {
     }
 
     fn connected(&self, from: Index, to: Index) -> bool {
-        !self.cut.contains(&(from.get(), to.get()))
+        !self.blocked_links.contains(&(from.get(), to.get()))
     }
 
     fn loss_ppm(&self) -> u32 {
@@ -89,7 +89,7 @@ impl Nodes for Stage {
     }
 
     fn next_wake(&self, index: Index) -> Option<Time> {
-        self.node(index)?.next_wake().filter(|_| !self.ignores_timers)
+        if self.ignores_timers { None } else { self.node(index)?.next_wake() }
     }
 
     fn traffic(&self) -> Option<Traffic> {
@@ -118,9 +118,11 @@ impl Nodes for Stage {
 
     fn live(&self, observer: Index) -> Vec<NodeId> {
         let mut ids: Vec<NodeId> = self.node(observer).map(Node::id).into_iter().collect();
-        let held =
-            self.views.iter().filter(|((by, _), state)| *by == observer.get() && **state < MemberState::Down);
-        ids.extend(held.map(|((_, id), _)| *id));
+        let live = self
+            .views
+            .iter()
+            .filter(|((viewer, _), state)| *viewer == observer.get() && **state < MemberState::Down);
+        ids.extend(live.map(|((_, id), _)| *id));
         ids.sort_unstable();
         ids.dedup();
         ids
@@ -143,27 +145,28 @@ impl Nodes for Stage {
     }
 
     fn usage(&self, index: Index) -> Usage {
-        self.used.get(&index.get()).map(|(usage, _)| *usage).unwrap_or_default()
+        self.usage.get(&index.get()).map(|(usage, _)| *usage).unwrap_or_default()
     }
 
     fn pending(&self, index: Index) -> Pending {
-        self.used.get(&index.get()).map(|(_, pending)| *pending).unwrap_or_default()
+        self.usage.get(&index.get()).map(|(_, pending)| *pending).unwrap_or_default()
     }
 }
 
-/// A history of the processes `0..n` with the ids `1..=n`, all started and joined at time zero, under one check.
+/// A scripted history that one check observes. The processes `0..n` have the ids `1..=n`, and all start and
+/// join at time zero.
 pub(super) struct Fixture {
     id: &'static str,
     checks: Checks,
-    stage: Stage,
-    failed: Option<Violation>,
+    cluster: FakeCluster,
+    violation: Option<Violation>,
 }
 
 pub(super) fn config() -> Config {
     Config::lan("fixture")
 }
 
-/// A node that begins exactly at `epoch`, so that a test can say which incarnation it means.
+/// Creates a node that starts exactly at `epoch`, so that tests can predict its incarnation.
 pub(super) fn node(id: u64, epoch: u64, config: Config) -> Node {
     let boot = Boot::new(NodeId(id), format!("n{id}"), virtual_addr(id), epoch, NO_DISTANCE);
     let node = Node::new(boot, config, Time::ZERO).expect("the fixture's boots are valid");
@@ -175,7 +178,7 @@ pub(super) const fn incarnation(epoch: u64, counter: u32) -> Incarnation {
     Incarnation { epoch, counter }
 }
 
-/// A member of that id at counter `counter` of epoch 1.
+/// Returns a member with this id, whose incarnation has epoch 1 and this counter.
 pub(super) fn member(id: u64, counter: u32, state: MemberState) -> Member<'static> {
     Member {
         id: NodeId(id),
@@ -199,7 +202,7 @@ impl Fixture {
 
     pub(super) fn configured(members: usize, check: &'static str, config: Config) -> Self {
         let checks = Checks::new(&config, Duration::from_millis(30), 50_000).only(&[check]);
-        let mut fixture = Self { id: check, checks, stage: Stage::default(), failed: None };
+        let mut fixture = Self { id: check, checks, cluster: FakeCluster::default(), violation: None };
         for id in 1..=members {
             fixture.starts(node(id as u64, 1, config.clone()));
         }
@@ -210,63 +213,64 @@ impl Fixture {
         *self.checks.bounds()
     }
 
-    pub(super) fn sees(&mut self, happening: &Happening<'_>) -> &mut Self {
-        let seen = self.checks.observe(happening, &self.stage);
-        self.failed = self.failed.take().or(seen.err());
+    pub(super) fn observes(&mut self, event: &Happening<'_>) -> &mut Self {
+        let result = self.checks.observe(event, &self.cluster);
+        self.violation = self.violation.take().or(result.err());
         self
     }
 
     pub(super) fn ends(&mut self) -> &mut Self {
-        let seen = self.checks.conclude(&self.stage);
-        self.failed = self.failed.take().or(seen.err());
+        let result = self.checks.conclude(&self.cluster);
+        self.violation = self.violation.take().or(result.err());
         self
     }
 
     pub(super) fn after(&mut self, duration: Duration) -> &mut Self {
-        self.stage.now = self.stage.now + duration;
+        self.cluster.now = self.cluster.now + duration;
         self
     }
 
     pub(super) fn starts(&mut self, node: Node) -> &mut Self {
-        let index = self.stage.nodes.len();
-        self.stage.nodes.push(Some(node));
-        self.sees(&Happening::Started { node: Index::new(index) }).joins(index)
+        let index = self.cluster.nodes.len();
+        self.cluster.nodes.push(Some(node));
+        self.observes(&Happening::Started { node: Index::new(index) }).joins(index)
     }
 
     pub(super) fn joins(&mut self, index: usize) -> &mut Self {
-        self.commanded(index, &Command::Join { seeds: vec![virtual_addr(1), virtual_addr(2)] })
+        self.receives_command(index, &Command::Join { seeds: vec![virtual_addr(1), virtual_addr(2)] })
     }
 
     /// Starts a second process with the id of process `index`.
     pub(super) fn cloned(&mut self, index: usize) -> &mut Self {
-        let twin = self.stage.nodes[index].clone().expect("it runs");
-        let (id, index) = (twin.id(), self.stage.nodes.len());
-        self.stage.nodes.push(Some(twin));
-        self.sees(&Happening::Cloned { node: Index::new(index), id }).joins(index)
+        let duplicate = self.cluster.nodes[index].clone().expect("only a running process is duplicated");
+        let id = duplicate.id();
+        let index = self.cluster.nodes.len();
+        self.cluster.nodes.push(Some(duplicate));
+        self.observes(&Happening::Cloned { node: Index::new(index), id }).joins(index)
     }
 
-    pub(super) fn commanded(&mut self, node: usize, command: &Command) -> &mut Self {
-        self.sees(&Happening::Command { node: Index::new(node), command })
+    pub(super) fn receives_command(&mut self, node: usize, command: &Command) -> &mut Self {
+        self.observes(&Happening::Command { node: Index::new(node), command })
     }
 
-    /// Process `node` is given a write to the store, and accepts it.
+    /// Process `node` receives a write to its member map, and accepts it.
     pub(super) fn writes(&mut self, node: usize, command: &Command) -> &mut Self {
         let answer = &Ok(Answer::Written(Version::default()));
-        self.commanded(node, command).sees(&Happening::Answered { node: Index::new(node), answer })
+        self.receives_command(node, command).observes(&Happening::Answered { node: Index::new(node), answer })
     }
 
     /// Process `node` receives a KV write, and accepts it with the timestamp 7.
     pub(super) fn writes_kv(&mut self, node: usize, command: &Command) -> &mut Self {
         let answer = &Ok(Answer::Kv { version: Version { epoch: 7, number: 0 }, replaced: 0 });
-        self.commanded(node, command).sees(&Happening::Answered { node: Index::new(node), answer })
+        self.receives_command(node, command).observes(&Happening::Answered { node: Index::new(node), answer })
     }
 
-    /// Each process reports each member that it does not show yet as Up.
-    pub(super) fn acquainted(&mut self) -> &mut Self {
-        for observer in 0..self.stage.nodes.len() {
-            for id in 1..=self.stage.nodes.len() as u64 {
-                if id != observer as u64 + 1 && !self.stage.views.contains_key(&(observer, NodeId(id))) {
-                    self.tells(observer, MemberChange::Up, id, 0);
+    /// Makes each process report all members that it does not know yet as Up.
+    pub(super) fn all_members_up(&mut self) -> &mut Self {
+        for observer in 0..self.cluster.nodes.len() {
+            for id in 1..=self.cluster.nodes.len() as u64 {
+                if id != observer as u64 + 1 && !self.cluster.views.contains_key(&(observer, NodeId(id))) {
+                    self.reports_member(observer, MemberChange::Up, id, 0);
                 }
             }
         }
@@ -274,14 +278,14 @@ impl Fixture {
     }
 
     /// Process `observer` reports a change of the member `id` at this counter, and shows the new state.
-    pub(super) fn tells(
+    pub(super) fn reports_member(
         &mut self,
         observer: usize,
         change: MemberChange,
         id: u64,
         counter: u32,
     ) -> &mut Self {
-        let shown = self.stage.views.get(&(observer, NodeId(id))).copied();
+        let shown = self.cluster.views.get(&(observer, NodeId(id))).copied();
         let state = match change {
             MemberChange::Suspected => MemberState::Suspect,
             MemberChange::Down => MemberState::Down,
@@ -292,47 +296,52 @@ impl Fixture {
             _ => MemberState::Alive,
         };
         self.shows(observer, id, state);
-        let (restarts, updates) = self.stage.versions.entry((observer, NodeId(id))).or_default();
+
+        let (restarts, updates) = self.cluster.versions.entry((observer, NodeId(id))).or_default();
         match change {
             MemberChange::Restarted => *restarts += 1,
             MemberChange::Updated => *updates += 1,
             _ => {}
         }
-        let mut member =
-            self.stage.member(Index::new(observer), NodeId(id)).expect("it is shown").into_owned();
+
+        let mut member = self
+            .cluster
+            .member(Index::new(observer), NodeId(id))
+            .expect("the member was just added to the view")
+            .into_owned();
         member.incarnation.counter = counter;
         if change == MemberChange::Forgotten {
-            self.stage.views.remove(&(observer, NodeId(id)));
+            self.cluster.views.remove(&(observer, NodeId(id)));
         }
         self.notices(observer, &Notice::Member { change, member })
     }
 
     /// Process `observer` shows the member in this state, without a notice.
     pub(super) fn shows(&mut self, observer: usize, id: u64, state: MemberState) -> &mut Self {
-        self.stage.views.insert((observer, NodeId(id)), state);
+        self.cluster.views.insert((observer, NodeId(id)), state);
         self
     }
 
-    pub(super) fn root(&mut self, node: usize, root: u64) -> &mut Self {
-        self.stage.roots.insert(node, root);
+    pub(super) fn has_root_hash(&mut self, node: usize, root: u64) -> &mut Self {
+        self.cluster.roots.insert(node, root);
         self
     }
 
     pub(super) fn notices(&mut self, node: usize, notice: &Notice<'_>) -> &mut Self {
-        self.sees(&Happening::Notice { node: Index::new(node), notice })
+        self.observes(&Happening::Notice { node: Index::new(node), notice })
     }
 
     /// Replaces the node of a process.
-    pub(super) fn becomes(&mut self, index: usize, node: Node) -> &mut Self {
-        self.stage.nodes[index] = Some(node);
-        self.sees(&Happening::Handled { node: Index::new(index) })
+    pub(super) fn sets_node(&mut self, index: usize, node: Node) -> &mut Self {
+        self.cluster.nodes[index] = Some(node);
+        self.observes(&Happening::Handled { node: Index::new(index) })
     }
 
     pub(super) fn crashes(&mut self, node: usize) -> &mut Self {
-        self.stage.nodes[node] = None;
-        self.stage.views.retain(|(observer, _), _| *observer != node);
-        self.stage.cached.retain(|(holder, _)| *holder != node);
-        self.sees(&Happening::Crashed { node: Index::new(node) })
+        self.cluster.nodes[node] = None;
+        self.cluster.views.retain(|(observer, _), _| *observer != node);
+        self.cluster.cached.retain(|(holder, _)| *holder != node);
+        self.observes(&Happening::Crashed { node: Index::new(node) })
     }
 
     pub(super) fn restarts(&mut self, index: usize, node: Node) -> &mut Self {
@@ -340,114 +349,122 @@ impl Fixture {
     }
 
     pub(super) fn restarts_with(&mut self, index: usize, node: Node, memory: Memory) -> &mut Self {
-        self.stage.nodes[index] = Some(node);
-        self.sees(&Happening::Restarted { node: Index::new(index), memory })
+        self.cluster.nodes[index] = Some(node);
+        self.observes(&Happening::Restarted { node: Index::new(index), memory })
     }
 
     pub(super) fn pauses(&mut self, node: usize) -> &mut Self {
-        self.stage.paused.insert(node);
-        self.sees(&Happening::Paused { node: Index::new(node) })
+        self.cluster.paused.insert(node);
+        self.observes(&Happening::Paused { node: Index::new(node) })
     }
 
     pub(super) fn resumes(&mut self, node: usize) -> &mut Self {
-        self.stage.paused.remove(&node);
-        self.sees(&Happening::Resumed { node: Index::new(node) })
+        self.cluster.paused.remove(&node);
+        self.observes(&Happening::Resumed { node: Index::new(node) })
     }
 
     pub(super) fn moves(&mut self, node: usize) -> &mut Self {
-        self.sees(&Happening::Moved { node: Index::new(node), addr: virtual_addr(node as u64 + 100) })
+        self.observes(&Happening::Moved { node: Index::new(node), addr: virtual_addr(node as u64 + 100) })
     }
 
-    /// A process gets another address, and neither it nor anybody else is told.
-    pub(super) fn slips(&mut self, node: usize) -> &mut Self {
-        self.stage.slipped.insert(node);
+    /// Changes the address of a process without informing that process or any other.
+    pub(super) fn moves_silently(&mut self, node: usize) -> &mut Self {
+        self.cluster.silently_moved.insert(node);
         self.moves(node)
     }
 
     pub(super) fn handles(&mut self, node: usize) -> &mut Self {
-        self.sees(&Happening::Handled { node: Index::new(node) })
+        self.observes(&Happening::Handled { node: Index::new(node) })
     }
 
-    /// The node of a process stops without a notice.
+    /// Stops the node of a process without a notice.
     pub(super) fn stops(&mut self, node: usize) -> &mut Self {
-        self.stage.stopped.insert(node);
-        self.sees(&Happening::Handled { node: Index::new(node) })
+        self.cluster.stopped.insert(node);
+        self.observes(&Happening::Handled { node: Index::new(node) })
     }
 
     /// From now on, no process counts as late, although its node is not ticked.
     pub(super) const fn without_timers(&mut self) -> &mut Self {
-        self.stage.ignores_timers = true;
+        self.cluster.ignores_timers = true;
         self
     }
 
     pub(super) fn ticks(&mut self, node: usize) -> &mut Self {
-        self.sees(&Happening::Ticked { node: Index::new(node) })
+        self.observes(&Happening::Ticked { node: Index::new(node) })
     }
 
-    pub(super) fn cut(&mut self, a: usize, b: usize) -> &mut Self {
-        self.stage.cut.extend([(a, b), (b, a)]);
+    pub(super) fn partitions(&mut self, a: usize, b: usize) -> &mut Self {
+        self.cluster.blocked_links.extend([(a, b), (b, a)]);
         let cut = Partition::Pair { a: Index::new(a), b: Index::new(b) };
-        self.sees(&Happening::CutMade { id: CutId(1), cut: &cut })
+        self.observes(&Happening::CutMade { id: CutId(1), cut: &cut })
     }
 
     pub(super) fn heals(&mut self) -> &mut Self {
-        for _ in 0..core::mem::take(&mut self.stage.cut).len() / 2 {
-            self.sees(&Happening::Healed { id: CutId(1) });
+        for _ in 0..core::mem::take(&mut self.cluster.blocked_links).len() / 2 {
+            self.observes(&Happening::Healed { id: CutId(1) });
         }
         self
     }
 
     pub(super) fn sends(&mut self, from: usize, bytes: &[u8]) -> &mut Self {
         let to: SocketAddr = virtual_addr(1);
-        let fate = Fate::Carried { arrives: self.stage.now, copies: 1, damaged: false };
-        self.sees(&Happening::Sent { from: Index::new(from), to, port: BRUIT_PORT, bytes, fate })
+        let fate = Fate::Carried { arrives: self.cluster.now, copies: 1, damaged: false };
+        self.observes(&Happening::Sent { from: Index::new(from), to, port: BRUIT_PORT, bytes, fate })
     }
 
-    /// Somebody speaks in the name of a process, from the address that `sends` sends to.
-    pub(super) fn is_spoken_for(&mut self, name: usize, bytes: &[u8]) -> &mut Self {
-        let (name, from, to) = (Index::new(name), virtual_addr(1), virtual_addr(2));
-        let fate = Fate::Carried { arrives: self.stage.now, copies: 1, damaged: false };
-        self.sees(&Happening::Forged { name, from, to, bytes, fate })
+    /// A spoofer impersonates a process. Its source address is the destination that `sends` uses.
+    pub(super) fn is_spoofed(&mut self, name: usize, bytes: &[u8]) -> &mut Self {
+        let name = Index::new(name);
+        let from = virtual_addr(1);
+        let to = virtual_addr(2);
+        let fate = Fate::Carried { arrives: self.cluster.now, copies: 1, damaged: false };
+        self.observes(&Happening::Forged { name, from, to, bytes, fate })
     }
 
     pub(super) fn delivers(&mut self, from: usize, to: usize, bytes: &[u8]) -> &mut Self {
-        let (from, to, sent) = (Index::new(from), Index::new(to), self.stage.now);
-        self.sees(&Happening::Delivered { from, to, port: BRUIT_PORT, bytes, sent, damaged: false })
+        let from = Index::new(from);
+        let to = Index::new(to);
+        let sent = self.cluster.now;
+        self.observes(&Happening::Delivered { from, to, port: BRUIT_PORT, bytes, sent, damaged: false })
     }
 
     /// Sets the shortest delay of all links.
-    pub(super) fn link_takes(&mut self, delay: Duration) -> &mut Self {
-        self.stage.delay_min = delay;
+    pub(super) fn has_link_delay(&mut self, delay: Duration) -> &mut Self {
+        self.cluster.delay_min = delay;
         self
     }
 
-    /// Sets the datagrams of the network.
-    pub(super) fn carries(&mut self, traffic: Traffic) -> &mut Self {
-        self.stage.traffic = Some(traffic);
+    /// Sets the traffic statistics of the network.
+    pub(super) fn has_traffic(&mut self, traffic: Traffic) -> &mut Self {
+        self.cluster.traffic = Some(traffic);
         self
     }
 
     /// Sets the loss of all links.
     pub(super) fn loses_datagrams(&mut self, loss_ppm: u32) -> &mut Self {
-        self.stage.loss_ppm = loss_ppm;
+        self.cluster.loss_ppm = loss_ppm;
         self.network_changes()
     }
 
     pub(super) fn network_changes(&mut self) -> &mut Self {
-        self.sees(&Happening::NetworkChanged)
+        self.observes(&Happening::NetworkChanged)
     }
 
-    /// Asserts that the check has objected, with this text in its violation.
+    /// Asserts that the check has reported a violation that contains this text.
     #[track_caller]
-    pub(super) fn fires(&self, because: &str) {
-        let failed = self.failed.as_ref().expect("the history is bad");
-        assert_eq!(failed.check, self.id, "{failed}");
-        assert!(failed.text.contains(because), "{failed}");
+    pub(super) fn assert_violation(&self, expected: &str) {
+        let violation = self.violation.as_ref().expect("the check should have reported a violation");
+        assert_eq!(violation.check, self.id, "{violation}");
+        assert!(violation.text.contains(expected), "{violation}");
     }
 
-    /// Asserts that the check has not objected.
+    /// Asserts that the check has reported no violation.
     #[track_caller]
-    pub(super) fn is_silent(&self) {
-        assert!(self.failed.is_none(), "{}", self.failed.as_ref().expect("checked"));
+    pub(super) fn assert_passes(&self) {
+        assert!(
+            self.violation.is_none(),
+            "{}",
+            self.violation.as_ref().expect("the assertion fails only with a violation")
+        );
     }
 }

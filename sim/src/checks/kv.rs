@@ -1,13 +1,13 @@
 //! The checks of the KV store: CK4 to CK8.
 
 mod durable;
-mod last;
+mod last_write;
 mod progress;
 mod shared;
-mod told;
+mod watched;
 
 pub(super) use durable::Durability;
-pub(super) use last::LastWrite;
+pub(super) use last_write::LastWrite;
 pub(super) use progress::WriteProgress;
 pub(super) use shared::Shared;
-pub(super) use told::KvWatched;
+pub(super) use watched::KvWatched;

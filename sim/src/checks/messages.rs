@@ -1,5 +1,5 @@
-//! The broadcasts of a run, and the deliveries and losses that each application was told of: the truth that the checks of the
-//! broadcast judge by.
+//! The ground truth for the broadcast checks: all broadcasts of a run, and each application's deliveries and
+//! losses.
 
 use core::ops::RangeInclusive;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,85 +16,85 @@ use crate::kernel::{Happening, Memory};
 /// A message that a node has accepted.
 #[derive(Clone, Debug)]
 pub(crate) struct Sent {
-    /// The time at which it was accepted.
+    /// When the message was accepted.
     pub(crate) at: Time,
-    /// The process that accepted it.
+    /// The process that accepted the message.
     pub(crate) by: Index,
-    /// The number of the boot that accepted it, the latest one if an id was used more than once.
+    /// The boot that accepted the message. If the id was reused, this is the latest such boot.
     pub(crate) boot: u32,
     /// The topics and payloads of the message. There are several if an id was used more than once.
     pub(crate) contents: Vec<(String, Vec<u8>)>,
-    /// The processes that held its origin alive in this epoch when it was sent, by index.
+    /// The processes that considered the origin alive in this epoch at send time, in index order.
     pub(crate) audience: Vec<Index>,
 }
 
-/// The deliveries and losses that an application was told of in the present boot, and the deliveries of earlier boots that it
+/// An application's deliveries and losses in the current boot, and the deliveries of earlier boots that it
 /// must remember.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Receiver {
-    /// The start of the present boot.
+    /// The start of the current boot.
     pub(crate) since: Time,
-    /// The number of the present boot, counted from 0. It tells two boots apart that begin at the same time.
+    /// The number of the current boot, counted from 0. It distinguishes boots that start at the same time.
     pub(crate) boot: u32,
     /// The time of the first delivery of each message, and how often it was delivered.
     delivered: BTreeMap<MessageId, (Time, u32)>,
     /// The deliveries since the disk was last empty, in order.
     log: Vec<MessageId>,
-    /// For each write of the seen set that is under way: its number, and how many entries of `log` it contains.
-    storing: VecDeque<(u64, usize)>,
+    /// For each pending write of the seen set, its serial number and how many entries of `log` it contains.
+    pending_writes: VecDeque<(u64, usize)>,
     /// How many entries of `log` are in the seen set on the disk.
     durable: usize,
-    /// The ranges that were reported as lost in the present boot.
+    /// The ranges that were reported as lost in the current boot.
     lost: BTreeMap<(NodeId, u64), Vec<RangeInclusive<u64>>>,
-    /// The latest delivery of each origin in the present boot.
+    /// The latest delivery from each origin in the current boot.
     latest: BTreeMap<NodeId, MessageId>,
     /// The latest message that this process has sent in any boot.
-    issued: Option<MessageId>,
-    /// The start of the present boot, if an earlier boot left a seen set to it.
-    remembers: Option<Time>,
-    /// Whether a boot since the latest message began without the latest content of its disk.
+    last_sent: Option<MessageId>,
+    /// The start of the current boot, if that boot restored a seen set.
+    restored_at: Option<Time>,
+    /// Whether the process has booted with a missing or stale disk since it last sent a message.
     lost_disk: bool,
 }
 
 impl Receiver {
-    /// How often the message was delivered.
-    pub(crate) fn times(&self, id: MessageId) -> u32 {
-        self.delivered.get(&id).map_or(0, |(_, times)| *times)
+    /// Returns how often the message was delivered.
+    pub(crate) fn delivery_count(&self, id: MessageId) -> u32 {
+        self.delivered.get(&id).map_or(0, |(_, delivery_count)| *delivery_count)
     }
 
-    /// The time at which the message was delivered first.
+    /// Returns when the message was first delivered.
     pub(crate) fn delivered_at(&self, id: MessageId) -> Option<Time> {
         self.delivered.get(&id).map(|(at, _)| *at)
     }
 
-    /// Whether the message was reported as lost.
+    /// Returns whether the message was reported as lost.
     pub(crate) fn is_lost(&self, id: MessageId) -> bool {
         self.lost(id.origin, id.epoch).iter().any(|range| range.contains(&id.seq))
     }
 
-    /// The ranges of an origin's epoch that were reported as lost.
+    /// Returns the ranges of an origin's epoch that were reported as lost.
     pub(crate) fn lost(&self, origin: NodeId, epoch: u64) -> &[RangeInclusive<u64>] {
         self.lost.get(&(origin, epoch)).map_or(&[], Vec::as_slice)
     }
 
-    /// The numbers of an origin's epoch from `first` on that were delivered, in ascending order.
-    pub(crate) fn of(&self, origin: NodeId, epoch: u64, first: u64) -> impl Iterator<Item = u64> {
+    /// Returns the delivered sequence numbers of an origin's epoch in ascending order, starting at `first`.
+    pub(crate) fn delivered_seqs(&self, origin: NodeId, epoch: u64, first: u64) -> impl Iterator<Item = u64> {
         let id = |seq| MessageId { origin, epoch, seq };
         self.delivered.range(id(first)..=id(u64::MAX)).map(|(id, _)| id.seq)
     }
 
-    /// The latest message or query of an origin that the application was given.
+    /// Returns the latest message or query that the application received from an origin.
     pub(crate) fn latest(&self, origin: NodeId) -> Option<MessageId> {
         self.latest.get(&origin).copied()
     }
 
-    /// The start of the present boot, if it remembers deliveries of earlier boots.
-    pub(crate) const fn remembers(&self) -> Option<Time> {
-        self.remembers
+    /// Returns the start of the current boot, if that boot remembers deliveries of earlier boots.
+    pub(crate) const fn restored_at(&self) -> Option<Time> {
+        self.restored_at
     }
 
-    /// Whether a boot since the latest message began without the latest content of its disk, so that the present one does not know
-    /// its earlier epochs.
+    /// Returns whether the process has booted with a missing or stale disk since it last sent a message. If
+    /// so, it does not know its earlier epochs.
     pub(crate) const fn has_lost_disk(&self) -> bool {
         self.lost_disk
     }
@@ -115,18 +115,21 @@ impl Receiver {
                 | Memory::ForeignDisk,
             ) => 0,
         };
+
         self.log.truncate(kept);
         self.delivered = self.log.iter().map(|id| (*id, (at, 1))).collect();
         self.durable = kept;
-        self.storing.clear();
+
+        self.pending_writes.clear();
         self.lost.clear();
         self.latest.clear();
         self.since = at;
         self.boot += 1;
-        // An old disk also contains a seen set, but it is not known which one.
-        let remembers = persist != PersistSeen::Never
+
+        // A stale disk also contains a seen set, although its content is unknown.
+        let restored_at = persist != PersistSeen::Never
             && matches!(memory, Memory::Disk | Memory::StaleDisk | Memory::SavedDisk);
-        self.remembers = remembers.then_some(at);
+        self.restored_at = restored_at.then_some(at);
         self.lost_disk |= memory != Memory::Disk;
     }
 }
@@ -136,36 +139,37 @@ impl Receiver {
 pub(crate) struct Messages {
     sent: BTreeMap<MessageId, Sent>,
     receivers: Vec<Receiver>,
-    /// The queries, each with the boot that has asked it. They take numbers of the messages, and are not delivered.
+    /// The queries, each with the boot that sent it. Queries share the sequence numbers of messages, but are
+    /// not delivered.
     queries: BTreeMap<MessageId, u32>,
     /// The receiver in the latest snapshot of each id.
     saved: BTreeMap<NodeId, Receiver>,
-    /// The broadcast commands that are not answered yet, each with the id of the message once the process has delivered it
-    /// to its own application.
-    asked: BTreeMap<Index, (Broadcast, Option<MessageId>)>,
-    last: Option<Time>,
+    /// The broadcast command that each process is handling, with the message id once the message is delivered
+    /// locally.
+    pending_broadcast: BTreeMap<Index, (Broadcast, Option<MessageId>)>,
+    last_activity: Option<Time>,
     bytes: u64,
     /// The version of each process's member map.
     maps: BTreeMap<Index, Version>,
 }
 
 impl Messages {
-    /// The message with this id.
+    /// Returns the message with this id.
     pub(crate) fn get(&self, id: MessageId) -> Option<&Sent> {
         self.sent.get(&id)
     }
 
-    /// All messages, by id.
+    /// Returns all messages, by id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (MessageId, &Sent)> {
         self.sent.iter().map(|(id, sent)| (*id, sent))
     }
 
-    /// The highest number that an origin has used in an epoch, or 0.
+    /// Returns the highest number that an origin has used in an epoch, or 0.
     pub(crate) fn highest(&self, origin: NodeId, epoch: u64) -> u64 {
         let id = |seq| MessageId { origin, epoch, seq };
         let sent = self.sent.range(id(0)..=id(u64::MAX)).next_back().map(|(id, _)| id.seq);
-        let asked = self.queries.range(id(0)..=id(u64::MAX)).next_back().map(|(id, _)| id.seq);
-        sent.max(asked).unwrap_or(0)
+        let queried = self.queries.range(id(0)..=id(u64::MAX)).next_back().map(|(id, _)| id.seq);
+        sent.max(queried).unwrap_or(0)
     }
 
     /// The deliveries and losses of a process.
@@ -176,33 +180,33 @@ impl Messages {
         &self.receivers[node.get()]
     }
 
-    /// The time at which the latest message was accepted, or a map of the store was last written.
-    pub(crate) const fn last(&self) -> Option<Time> {
-        self.last
+    /// Returns when a message was last accepted, or a member map was last written.
+    pub(crate) const fn last_activity(&self) -> Option<Time> {
+        self.last_activity
     }
 
-    /// The bytes of all payloads that were accepted.
+    /// Returns the bytes of all payloads that were accepted.
     pub(crate) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The broadcast command that a process has not answered yet, with the id of the message once it is known.
-    pub(crate) fn asked(&self, node: Index) -> Option<&(Broadcast, Option<MessageId>)> {
-        self.asked.get(&node)
+    /// Returns the broadcast command that a process is handling, with the message id once it is known.
+    pub(crate) fn pending_broadcast(&self, node: Index) -> Option<&(Broadcast, Option<MessageId>)> {
+        self.pending_broadcast.get(&node)
     }
 
-    /// The latest message that a process has sent in any boot.
-    pub(crate) fn issued(&self, node: Index) -> Option<MessageId> {
-        self.receivers[node.get()].issued
+    /// Returns the latest message that a process has sent in any boot.
+    pub(crate) fn last_sent(&self, node: Index) -> Option<MessageId> {
+        self.receivers[node.get()].last_sent
     }
 
-    /// Whether the present boot of a process has sent this message.
-    pub(crate) fn is_of_this_boot(&self, node: Index, id: MessageId) -> bool {
+    /// Returns whether the current boot of a process sent this message.
+    pub(crate) fn is_from_current_boot(&self, node: Index, id: MessageId) -> bool {
         let boot = self.get(id).map(|sent| sent.boot).or_else(|| self.queries.get(&id).copied());
         boot == Some(self.receivers[node.get()].boot)
     }
 
-    /// Whether this is the id of a query.
+    /// Returns whether this is the id of a query.
     pub(crate) fn is_query(&self, id: MessageId) -> bool {
         self.queries.contains_key(&id)
     }
@@ -212,7 +216,7 @@ impl Messages {
         self.receivers[node.get()].since = at;
     }
 
-    /// Records that a process goes on from its snapshot: with the deliveries until then, and no later ones.
+    /// Resets the deliveries of a process to those in its snapshot.
     fn resume(&mut self, node: Index, nodes: &dyn Nodes) {
         let saved = nodes.node(node).and_then(|node| self.saved.get(&node.id()));
         if let Some(saved) = saved {
@@ -220,70 +224,77 @@ impl Messages {
         }
     }
 
-    /// Records a happening before the checks observe it.
-    pub(crate) fn before(&mut self, at: Time, happening: &Happening<'_>, nodes: &dyn Nodes) {
-        match *happening {
+    /// Records the part of a trace event that the checks must see.
+    pub(crate) fn before(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
+        match *event {
             Happening::Started { node } => self.begin(node, at),
             Happening::Cloned { node, id } => {
                 self.begin(node, at);
-                let copied = nodes.has_begun(node);
-                if let Some(saved) = self.saved.get(&id).filter(|_| copied) {
+                if nodes.has_begun(node)
+                    && let Some(saved) = self.saved.get(&id)
+                {
                     self.receivers[node.get()] = saved.clone();
                 }
             }
             Happening::Restarted { node, memory: Memory::Snapshot } => {
-                self.asked.remove(&node);
+                self.pending_broadcast.remove(&node);
                 self.resume(node, nodes);
             }
-            Happening::Handled { node } => self.on_own_map(at, node, nodes),
+            Happening::Handled { node } => self.track_local_map(at, node, nodes),
             Happening::Saved { node } => {
-                if let Some(inside) = nodes.node(node) {
-                    self.saved.insert(inside.id(), self.receivers[node.get()].clone());
+                if let Some(node_state) = nodes.node(node) {
+                    self.saved.insert(node_state.id(), self.receivers[node.get()].clone());
                 }
             }
             Happening::Command { node, command: Command::Broadcast(broadcast) } => {
-                self.asked.insert(node, (broadcast.clone(), None));
+                self.pending_broadcast.insert(node, (broadcast.clone(), None));
             }
             Happening::Answered { node, answer: Ok(Answer::Sent(id)) } => self.accept(at, node, *id, nodes),
             Happening::Answered { node, answer: Ok(Answer::Querying(id)) } if !id.is_direct() => {
-                self.last = Some(at);
+                self.last_activity = Some(at);
                 self.queries.insert(*id, self.receivers[node.get()].boot);
             }
             Happening::Notice { node, notice: Notice::Delivered { id, payload, .. } } => {
-                // A broadcast is delivered to its own application in the call that accepts it.
-                let asked =
-                    self.asked.get(&node).filter(|(asked, id)| id.is_none() && asked.payload == **payload);
-                if asked.is_some() && nodes.node(node).is_some_and(|node| node.id() == id.origin) {
+                // The origin delivers a broadcast locally in the call that accepts it.
+                let pending_broadcast = self
+                    .pending_broadcast
+                    .get(&node)
+                    .filter(|(pending_broadcast, id)| id.is_none() && pending_broadcast.payload == **payload);
+                if pending_broadcast.is_some() && nodes.node(node).is_some_and(|node| node.id() == id.origin)
+                {
                     self.accept(at, node, *id, nodes);
                 }
-                let (_, times) = self.receivers[node.get()].delivered.entry(*id).or_insert((at, 0));
-                *times += 1;
+
+                let (_, delivery_count) = self.receivers[node.get()].delivered.entry(*id).or_insert((at, 0));
+                *delivery_count += 1;
             }
             _ => {}
         }
     }
 
-    /// Notes that a node has changed its own map of the store. The segments of maps travel as broadcasts do.
-    fn on_own_map(&mut self, at: Time, node: Index, nodes: &dyn Nodes) {
-        let version = nodes.node(node).and_then(|inside| inside.store().version(inside.id()));
+    /// Records a change of a node's own member map. Map segments are sent like broadcasts, so they count as
+    /// broadcast activity.
+    fn track_local_map(&mut self, at: Time, node: Index, nodes: &dyn Nodes) {
+        let version = nodes.node(node).and_then(|node_state| node_state.store().version(node_state.id()));
         if self.maps.get(&node).copied() != version
             && let Some(version) = version
         {
             self.maps.insert(node, version);
-            self.last = Some(at);
+            self.last_activity = Some(at);
         }
     }
 
-    /// Records a happening after the checks have observed it.
-    pub(crate) fn after(&mut self, at: Time, happening: &Happening<'_>, config: &Config) {
-        match *happening {
+    /// Records the rest of a trace event, after the checks have compared the event with the previous state.
+    pub(crate) fn after(&mut self, at: Time, event: &Happening<'_>, config: &Config) {
+        match *event {
             Happening::Answered { node, answer } => {
-                self.asked.remove(&node);
+                self.pending_broadcast.remove(&node);
                 if let Ok(Answer::Sent(id) | Answer::Querying(id)) = answer
                     && !id.is_direct()
                 {
                     let sender = &mut self.receivers[node.get()];
-                    (sender.issued, sender.lost_disk) = (Some(*id), false);
+                    sender.last_sent = Some(*id);
+                    sender.lost_disk = false;
                 }
             }
             Happening::Notice { node, notice: Notice::Delivered { id, .. } } => {
@@ -291,7 +302,7 @@ impl Messages {
                 receiver.log.push(*id);
                 receiver.latest.insert(id.origin, *id);
             }
-            // A query takes its place in the order of its origin as a message does.
+            // Per-origin order applies to queries as well as messages.
             Happening::Notice { node, notice: Notice::Query { id, .. } } if !id.is_direct() => {
                 self.receivers[node.get()].latest.insert(id.origin, *id);
             }
@@ -301,11 +312,11 @@ impl Messages {
             }
             Happening::Storing { node, slot: Slot::SeenSet, serial } => {
                 let receiver = &mut self.receivers[node.get()];
-                receiver.storing.push_back((serial, receiver.log.len()));
+                receiver.pending_writes.push_back((serial, receiver.log.len()));
             }
             Happening::Durable { node, slot: Slot::SeenSet, serial } => {
                 let receiver = &mut self.receivers[node.get()];
-                while let Some((stored, contains)) = receiver.storing.pop_front() {
+                while let Some((stored, contains)) = receiver.pending_writes.pop_front() {
                     receiver.durable = contains;
                     if stored == serial {
                         break;
@@ -314,7 +325,7 @@ impl Messages {
             }
             Happening::Restarted { memory: Memory::Snapshot, .. } => {}
             Happening::Restarted { node, memory } => {
-                self.asked.remove(&node);
+                self.pending_broadcast.remove(&node);
                 self.receivers[node.get()].restart(at, memory, config.broadcast.persist_seen);
             }
             _ => {}
@@ -322,13 +333,15 @@ impl Messages {
     }
 
     fn accept(&mut self, at: Time, node: Index, id: MessageId, nodes: &dyn Nodes) {
-        let Some((asked, known_as)) = self.asked.get_mut(&node) else { return };
-        if known_as.replace(id) == Some(id) {
+        let Some((pending_broadcast, known_id)) = self.pending_broadcast.get_mut(&node) else { return };
+        if known_id.replace(id) == Some(id) {
             return;
         }
-        let content = (asked.topic.clone(), asked.payload.clone());
-        self.last = Some(at);
+
+        let content = (pending_broadcast.topic.clone(), pending_broadcast.payload.clone());
+        self.last_activity = Some(at);
         self.bytes += content.1.len() as u64;
+
         let boot = self.receivers[node.get()].boot;
         let sent = self.sent.entry(id).or_insert_with(|| Sent {
             at,
@@ -343,10 +356,10 @@ impl Messages {
 }
 
 fn audience(id: MessageId, by: Index, nodes: &dyn Nodes) -> Vec<Index> {
-    let holds_it = |index: &Index| {
+    let knows_origin = |index: &Index| {
         let state = nodes.view(*index, id.origin);
         let alive = matches!(state, Some(MemberState::Alive | MemberState::Suspect));
         *index == by || alive && nodes.epoch(*index, id.origin).is_some_and(|epoch| epoch >= id.epoch)
     };
-    (0..nodes.len()).map(Index::new).filter(|index| nodes.is_member(*index)).filter(holds_it).collect()
+    (0..nodes.len()).map(Index::new).filter(|index| nodes.is_member(*index)).filter(knows_origin).collect()
 }

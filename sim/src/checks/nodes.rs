@@ -1,4 +1,4 @@
-//! The nodes and the network as checks look at them.
+//! The interface through which checks inspect the nodes and the network.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -105,8 +105,8 @@ pub trait Nodes {
     /// Returns the internal state that `observer` has for a visible member. During flap damping, a member is
     /// shown as Down but is alive internally.
     fn view(&self, observer: Index, id: NodeId) -> Option<MemberState> {
-        let on_probation = self.node(observer)?.probation(id).is_some();
-        self.shown(observer, id).map(|shown| if on_probation { MemberState::Alive } else { shown })
+        let is_damped = self.node(observer)?.probation(id).is_some();
+        self.shown(observer, id).map(|shown| if is_damped { MemberState::Alive } else { shown })
     }
     /// Returns the ids of the visible members that `observer` considers alive or suspected, including itself,
     /// in ascending order.
@@ -141,12 +141,14 @@ pub trait Nodes {
     }
 }
 
-/// Whether all members have equal tables, and none of them waits for a message. A message that a member lacks now never comes.
+/// Returns whether the cluster is quiescent: all members have equal tables, and no member waits for a
+/// message. A message that is missing in this state never arrives.
 pub(crate) fn rests(nodes: &dyn Nodes) -> bool {
     let members = || (0..nodes.len()).map(Index::new).filter(|index| nodes.is_member(*index));
     if !have_equal_keys(members().filter_map(|index| nodes.node(index))) {
         return false;
     }
+
     let mut members = members();
     let Some(first) = members.next().map(|index| nodes.roots(index)) else { return true };
     let idle = |index| {
@@ -191,11 +193,12 @@ impl<P: Process> Nodes for Cluster<P> {
         let network = self.network();
         let zones = network.zones.iter().map(|zone| &zone.link);
         let links = network.links.iter().map(|pair| &pair.link);
-        // A burst is an outage of one link: it can take all the pings that clear a suspicion.
+
         let mtu = self.config().map_or(0, |config| config.mtu.into());
         let loss = |link: &Link| match link.loss {
-            // The longest datagrams of a node never get through.
+            // A node's largest datagrams never arrive.
             _ if link.mtu < mtu => MILLION,
+            // A burst is a link outage, which can drop all the pings that would clear a suspicion.
             Loss::Bursts { .. } => MILLION,
             Loss::None | Loss::Independent { .. } => link.loss.ppm() + link.corrupt_ppm,
         };
@@ -229,7 +232,7 @@ impl<P: Process> Nodes for Cluster<P> {
     }
 
     fn is_parted(&self) -> bool {
-        self.network.roads().is_some_and(|roads| !roads.link_all())
+        self.network.roads().is_some_and(|topology| !topology.link_all())
     }
 
     fn is_translated(&self) -> bool {

@@ -1,11 +1,11 @@
 //! The checks of the quorum: CQ1 to CQ4.
 
-mod lives;
+mod generations;
 mod majority_only;
 mod roster_notices;
 mod votes;
 
-pub(super) use lives::Lives;
+pub(super) use generations::Lives;
 pub(super) use majority_only::MajorityOnly;
 pub(super) use roster_notices::RosterNotices;
 pub(super) use votes::Votes;
@@ -13,11 +13,12 @@ pub(super) use votes::Votes;
 use bruit_core::Life;
 use bruit_core::quorum::RosterVersion;
 
-/// Whether two rosters belong to one cluster: both have begun with the same first one, or one of the lives was only made from the roster that
-/// both are. Its highest bit is 0 then (rule E17).
-pub(super) const fn is_one_cluster(one: (Life, RosterVersion), other: (Life, RosterVersion)) -> bool {
-    let is_made = (one.0.0 & other.0.0) >> 63 == 0;
-    one.0.origin() == other.0.origin() || is_made && one.1.bits() == other.1.bits()
+/// Returns whether two rosters belong to the same cluster. Either they descend from the same first roster, or
+/// they have the same version and one generation was merely derived from that roster. The highest bit of a
+/// derived generation is 0 (rule E17).
+pub(super) const fn is_same_cluster(one: (Life, RosterVersion), other: (Life, RosterVersion)) -> bool {
+    let is_derived = (one.0.0 & other.0.0) >> 63 == 0;
+    one.0.origin() == other.0.origin() || is_derived && one.1.bits() == other.1.bits()
 }
 
 #[cfg(test)]
@@ -26,7 +27,8 @@ use bruit_core::{
     quorum::{NodeStatus, Roster, RosterChange, Seat},
 };
 
-/// A node that runs alone, with a roster of voters. It holds `up` of them for up, whatever its view shows.
+/// Returns an isolated node with a roster of `voters` voters. It counts `up` of them as up, regardless of its
+/// view.
 #[cfg(test)]
 fn voter(id: u64, voters: u64, up: u64) -> Node {
     let mut node = super::fixture::node(id, 1, super::fixture::config());

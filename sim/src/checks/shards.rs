@@ -13,7 +13,7 @@ mod fixture {
     use bruit_core::shards::{ShardChange, ShardSet};
     use bruit_core::{Command, Event, Node, Notice, Time};
 
-    pub(super) use crate::checks::election::fixture::leased;
+    pub(super) use crate::checks::election::fixture::lease_config;
 
     pub(super) fn open() -> Command {
         Command::OpenShards(ShardSet::new("s", 2))
@@ -23,7 +23,7 @@ mod fixture {
         Notice::Shard { set: "s".into(), shard: 0, change }
     }
 
-    /// A node that runs alone, opens a set of two shards after 30 s, and runs until this time.
+    /// Returns a node that runs alone, opens a set of two shards after 30 s, and runs until this time.
     pub(super) fn participant(id: u64, until: Duration) -> Node {
         let (mut node, at) = crate::checks::election::fixture::leader(id, Duration::from_secs(30));
         node.handle(Event::Command(open()), Time::ZERO + at);

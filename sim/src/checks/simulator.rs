@@ -1,4 +1,4 @@
-//! The checks of the simulator itself: CS2, CS3, CS5, CS8 and CS10.
+//! The checks of the simulator itself: CS2, CS3, CS5, CS8, CS10 and CS11.
 
 mod bookkeeping;
 mod causality;

@@ -4,7 +4,7 @@
 use bruit_core::{MemberState, Time};
 
 use super::changes::is_late;
-use super::scene::CheckContext;
+use super::context::CheckContext;
 use crate::base::Index;
 
 /// The precondition compares all pairs, so it is not evaluated for more processes than this.
@@ -22,7 +22,7 @@ impl CheckContext<'_> {
     /// Returns the current steady period, if it began no later than `before`.
     pub(super) fn steady_since(&self, before: Time) -> Option<Steady> {
         let Self { world, nodes, .. } = self;
-        let since = world.calm()?.max(world.changes.latest);
+        let since = world.stable_since()?.max(world.changes.latest);
         if since > before
             || !world.changes.failing_disks.is_empty()
             || !world.delays.worst_since(before).write.is_zero()
@@ -31,23 +31,27 @@ impl CheckContext<'_> {
         {
             return None;
         }
+
         let members: Vec<Index> = world.indices().filter(|index| nodes.is_member(*index)).collect();
-        let is_linked = |a, b| a == b || world.is_connected(a, b) && self.finds(a, b) && self.finds(b, a);
-        let is_fine = |a: Index, b: Index| {
+        let is_linked =
+            |a, b| a == b || world.is_connected(a, b) && self.knows_address(a, b) && self.knows_address(b, a);
+        let is_alive_and_reachable = |a: Index, b: Index| {
             let is_alive = a == b || nodes.shown(a, world.id(b)) == Some(MemberState::Alive);
             is_alive && members.iter().any(|via| is_linked(a, *via) && is_linked(*via, b))
         };
         let pairs = || members.iter().flat_map(|a| members.iter().map(move |b| (*a, *b)));
+
         // A crashed member that is still considered alive delays requests until it is detected.
         let is_healthy = |index: &Index| {
             !is_late(*index, *nodes)
-                && !world.has_twin(world.id(*index))
+                && !world.has_duplicate(world.id(*index))
                 && world.is_up(*index)
                 && nodes.live(*index).len() == members.len()
         };
-        if !members.iter().all(is_healthy) || !pairs().all(|(a, b)| is_fine(a, b)) {
+        if !members.iter().all(is_healthy) || !pairs().all(|(a, b)| is_alive_and_reachable(a, b)) {
             return None;
         }
+
         let has_broken_link = pairs().any(|(a, b)| !is_linked(a, b));
         Some(Steady { since, members, has_broken_link })
     }

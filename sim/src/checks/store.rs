@@ -1,4 +1,4 @@
-//! The checks of the store: CK1 to CK3, and CK9. That the frontiers of all maps agree in the end is part of CM7.
+//! The checks of member maps: CK1 to CK3, and CK9. CM7 checks that all map versions eventually agree.
 
 mod copies;
 mod current;

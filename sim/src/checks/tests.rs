@@ -1,4 +1,4 @@
-//! Tests of the table of checks: each has a bad history, and `docs/internals/checks.md` lists each.
+//! Tests that every check has a test with a bad history, and a row in `docs/internals/checks.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,33 +7,36 @@ use super::TABLE;
 use crate::faults::trial::Verdict;
 use crate::scenario::{self, Scenario};
 
-/// The sources below `sim/src/checks` and `sim/src/kernel`, each with its text.
+/// Returns the path and text of the source files under `sim/src/checks` and `sim/src/kernel`.
 fn sources() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut folders = vec![root.join("checks"), root.join("kernel")];
+    let mut directories = vec![root.join("checks"), root.join("kernel")];
     let mut found = Vec::new();
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("the sources can be read") {
-            let path = entry.expect("an entry").path();
+
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(&directory).expect("the sources can be read") {
+            let path = entry.expect("the directory entry can be read").path();
             if path.is_dir() {
-                folders.push(path);
-            } else if path.file_name().is_some_and(|name| name != "tests.rs" || folder.ends_with("kernel")) {
-                found.push((path.clone(), fs::read_to_string(&path).expect("it is text")));
+                directories.push(path);
+            } else if path.file_name().is_some_and(|name| name != "tests.rs" || directory.ends_with("kernel"))
+            {
+                found.push((path.clone(), fs::read_to_string(&path).expect("a source file is UTF-8")));
             }
         }
     }
     found
 }
 
-/// Whether a source contains a test with `_is_found` or `_are_found` in its name, and names the check in its tests.
+/// Returns whether a file's tests name this check, and the name of one of them states that a violation is
+/// detected.
 fn has_bad_history(source: &str, id: &str) -> bool {
     let tests = source.find("#[cfg(test)]\nmod tests").map_or(source, |start| &source[start..]);
-    let found = tests.contains("_is_found") || tests.contains("_are_found");
+    let found = ["_is_detected", "_are_detected", "_is_found"].iter().any(|marker| tests.contains(marker));
     found && tests.contains(&format!("\"{id}\""))
 }
 
 #[test]
-fn each_check_has_a_bad_history() {
+fn every_check_is_tested_with_a_bad_history() {
     let sources = sources();
     let with_history = |id: &str| sources.iter().any(|(_, source)| has_bad_history(source, id));
     let ids = TABLE.iter().map(|(id, ..)| *id).chain(["CS6"]);
@@ -42,7 +45,7 @@ fn each_check_has_a_bad_history() {
 }
 
 #[test]
-fn each_check_is_described() {
+fn every_check_is_documented() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/checks.md");
     let page = fs::read_to_string(page).expect("the list of checks can be read");
     let missing: Vec<&str> =
@@ -50,16 +53,16 @@ fn each_check_is_described() {
     assert!(missing.is_empty(), "not in docs/internals/checks.md: {missing:?}");
 }
 
-/// Runs a scenario that is given as text, and returns how much the check with this id has judged.
-fn judged(scenario: &str, id: &str) -> u64 {
-    let scenario = Scenario::parse(scenario).expect("it is a scenario");
+/// Runs a scenario, and returns the evaluation count of the check with this id.
+fn evaluations(scenario: &str, id: &str) -> u64 {
+    let scenario = Scenario::parse(scenario).expect("the scenario is valid");
     let outcome = scenario::run(&scenario, 1, Vec::new());
     assert_eq!(outcome.verdict, Verdict::Passed);
-    outcome.judged.iter().find(|(of, _)| *of == id).map_or(0, |(_, count)| *count)
+    outcome.judged.iter().find(|(check, _)| *check == id).map_or(0, |(_, count)| *count)
 }
 
 #[test]
-fn a_leave_is_judged_once_the_bound_has_passed() {
+fn leave_is_evaluated_after_the_bound() {
     let leave = r#"
         name = "leave"
         about = "One of four leaves."
@@ -71,11 +74,11 @@ fn a_leave_is_judged_once_the_bound_has_passed() {
         node = "n3"
         within = "5s"
     "#;
-    assert_eq!(judged(leave, "CM8"), 3, "each of the others is asked whether it shows the leaver");
+    assert_eq!(evaluations(leave, "CM8"), 3, "the view of each remaining member is evaluated");
 }
 
 #[test]
-fn a_crash_is_judged_at_every_other_member() {
+fn crash_is_evaluated_at_every_other_member() {
     let crash = r#"
         name = "crash"
         about = "One of four crashes."
@@ -86,5 +89,5 @@ fn a_crash_is_judged_at_every_other_member() {
         op = "crash"
         node = "n3"
     "#;
-    assert_eq!(judged(crash, "CM1"), 3);
+    assert_eq!(evaluations(crash, "CM1"), 3);
 }

@@ -32,7 +32,8 @@ fn nanos<S: serde::Serializer>(at: &Time, serializer: S) -> Result<S::Ok, S::Err
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (at, node) = (self.at.to_string(), self.node.map(|node| node.to_string()).unwrap_or_default());
+        let at = self.at.to_string();
+        let node = self.node.map(|node| node.to_string()).unwrap_or_default();
         write!(f, "{at:>10}  {node:<5} {}", self.text)
     }
 }
@@ -68,8 +69,8 @@ impl<S: FnMut(Line)> Timeline<S> {
 }
 
 impl<P: Process, S: FnMut(Line)> Check<Cluster<P>> for Timeline<S> {
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
-        if let Some((node, kind, text)) = line(happening, self.detail) {
+    fn observe(&mut self, event: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+        if let Some((node, kind, text)) = line(event, self.detail) {
             (self.sink)(Line { at: cluster.now(), node, kind, text });
         }
         Ok(())
@@ -83,9 +84,10 @@ impl<P: Process, S: FnMut(Line)> Check<Cluster<P>> for Timeline<S> {
 /// A line without its time: process, kind and text.
 pub(crate) type Entry = (Option<Index>, &'static str, String);
 
-pub(crate) fn line(happening: &Happening<'_>, detail: Detail) -> Option<Entry> {
+pub(crate) fn line(event: &Happening<'_>, detail: Detail) -> Option<Entry> {
     let entry = |node: Index, kind, text: String| Some((Some(node), kind, text));
-    match happening {
+
+    match event {
         Happening::Started { node } => entry(*node, "start", "starts".into()),
         Happening::Crashed { node } => entry(*node, "crash", "crashes".into()),
         Happening::Restarted { node, memory } => entry(*node, "restart", format!("restarts, {memory}")),
@@ -219,7 +221,7 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         Notice::KvChanged => (detail >= Detail::Notices).then(|| "sees the KV store change".into()),
         Notice::Leadership(Leadership::Leading { token }) => Some(format!("leads, with token {token}")),
         Notice::Leadership(Leadership::Following { leader, .. }) => Some(format!("follows {leader}")),
-        Notice::Leadership(nobody) => Some(format!("reports that {nobody}")),
+        Notice::Leadership(leadership) => Some(format!("reports that {leadership}")),
         Notice::Standing { standing, reason } => Some(format!("has quorum state {standing}: {reason}")),
         Notice::NodeStatus { id, status } => {
             (detail >= Detail::Notices).then(|| format!("counts roster member {id} as {status}"))
@@ -229,7 +231,7 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
     }
 }
 
-/// Prints a short text as it is, and the length of any other payload.
+/// Formats a payload. Short text is quoted, and any other payload is shown by its length.
 pub(crate) fn describe_payload(topic: &str, payload: &[u8]) -> String {
     let topic = if topic.is_empty() { String::new() } else { format!(" on topic {topic}") };
     match core::str::from_utf8(payload) {
@@ -242,17 +244,20 @@ fn describe_command(command: &Command) -> String {
     if let Command::Broadcast(broadcast) = command {
         return format!("broadcast{}", describe_payload(&broadcast.topic, &broadcast.payload));
     }
+
     if let Command::Write(writes) | Command::Kv(writes) = command {
         let describe = |write: &Write| match &write.value {
             Some(value) => format!(" {}{}", write.key, describe_payload("", value)),
             None => format!(" {} deleted", write.key),
         };
-        let what = if matches!(command, Command::Kv(_)) { "KV write" } else { "write" };
-        return format!("{what}{}", writes.iter().map(describe).collect::<String>());
+        let label = if matches!(command, Command::Kv(_)) { "KV write" } else { "write" };
+        return format!("{label}{}", writes.iter().map(describe).collect::<String>());
     }
+
     if let Command::Leave { within } = command {
         return format!("leave within {}", crate::span::print(*within));
     }
+
     if let Command::Query(query) = command {
         return format!("query {:?}{}", query.name, describe_payload("", &query.payload));
     }
@@ -268,6 +273,7 @@ fn describe_command(command: &Command) -> String {
     if let Command::Respond { query, .. } = command {
         return format!("respond to {query}");
     }
+
     if let Command::LockFor { name, ttl } = command {
         return format!("lock {name:?} with a TTL of {ttl:?}");
     }
@@ -277,6 +283,7 @@ fn describe_command(command: &Command) -> String {
     if let Command::ReleaseShard { set, shard, .. } = command {
         return format!("release shard {shard} of {set:?}");
     }
+
     if let Command::NameVoters(_) = command {
         return "name the voters".to_owned();
     }
@@ -284,6 +291,7 @@ fn describe_command(command: &Command) -> String {
         let verb = if matches!(command, Command::Lock(_)) { "lock" } else { "unlock" };
         return format!("{verb} {name:?}");
     }
+
     format!("{command:?}")
 }
 

@@ -1,5 +1,5 @@
-//! The truth about a run as far as the checks need it: which processes run, which faults they had, and since when nothing
-//! has gone wrong.
+//! The ground truth about a run: which processes are running, which faults they had, and since when they have
+//! been undisturbed.
 
 mod admissions;
 mod delays;
@@ -28,36 +28,36 @@ struct History {
     paused: bool,
     /// When the process last crashed, restarted, was paused, was resumed or moved.
     disturbed: Option<Time>,
-    /// When the process was told to join, in the present boot and since it last left.
-    asked: Option<Time>,
-    /// When it took its id after that: until then it waits, and is no member (rule A2a).
+    /// When the process received a join command, in the current boot and since it last left.
+    join_requested: Option<Time>,
+    /// When the process then claimed its id. Until that time it is not a member (rule A2a).
     joined: Option<Time>,
-    /// The time at which it last reported its first contact with a member.
+    /// When the process last reported its first contact with a member.
     contacted: Option<Time>,
     left: Option<Time>,
     crashed: Option<Time>,
     /// When the node last stopped permanently in the current boot, because it yielded to a duplicate or was
     /// removed.
     ended: Option<Time>,
-    /// When the process last did not run any more as a member: it crashed, or its node stopped.
+    /// When the process last ceased to be a member, because it crashed or its node stopped.
     last_ran: Option<Time>,
 }
 
 impl History {
-    /// Whether the process is running and its node has not stopped permanently.
+    /// Returns whether the process is running and its node has not stopped permanently.
     const fn is_active(&self) -> bool {
         self.runs && self.ended.is_none()
     }
 }
 
-/// The time until which the loss was above a limit, or `MAX` while it is.
+/// Tracks until when the loss rate exceeded a limit. `until` is `Time::MAX` while the limit is exceeded.
 #[derive(Clone, Copy, Debug)]
-struct Noise {
+struct LossHistory {
     limit_ppm: u32,
     until: Option<Time>,
 }
 
-impl Noise {
+impl LossHistory {
     fn measure(&mut self, at: Time, loss_ppm: u32) {
         if loss_ppm > self.limit_ppm {
             self.until = Some(Time::MAX);
@@ -71,41 +71,41 @@ impl Noise {
     }
 }
 
-/// The loss up to which a member that runs must not be called Down (checks CM2, CM6 and CM12), in parts per million: a
-/// tenth of the datagrams, or the declared loss if that is higher. All other checks judge up to the declared loss.
-const BEARABLE_LOSS_PPM: u32 = 100_000;
+/// The loss rate up to which a running member must not be marked Down (checks CM2, CM6 and CM12). A higher
+/// declared loss rate takes precedence. All other checks apply only up to the declared rate.
+const TOLERATED_LOSS_PPM: u32 = 100_000;
 
-/// The histories of all processes, kept up to date by every happening.
+/// The histories of all processes, updated at every trace event.
 #[derive(Clone, Debug)]
 pub(crate) struct World {
     histories: Vec<History>,
     by_id: BTreeMap<NodeId, Vec<Index>>,
-    /// The ids of which a process went on from a snapshot.
-    copied: BTreeSet<NodeId>,
+    /// The ids for which a process has resumed from a snapshot.
+    resumed_ids: BTreeSet<NodeId>,
     admissions: Admissions,
-    /// The time until which a cut lay between the two processes of each pair, or `MAX` while one does. The position is the
-    /// greater index, then the smaller one. A row ends behind its last pair that a cut has parted.
-    apart: Vec<Vec<Time>>,
-    cuts: usize,
-    /// Whether a cut lay between any two processes when this was last looked at.
-    was_cut: bool,
-    /// Whether some processes have no addresses at which they reach each other.
-    parted: bool,
+    /// For each pair of processes, the time until which they were partitioned, or `Time::MAX` while they are.
+    /// The greater index selects the row. A row ends after its last pair that was ever partitioned.
+    partitioned_until: Vec<Vec<Time>>,
+    partition_count: usize,
+    /// Whether any pair was partitioned at the latest network change.
+    was_partitioned: bool,
+    /// Whether some processes cannot reach each other at any of their addresses.
+    has_disjoint_networks: bool,
     /// The time of the latest disturbance or change.
     changed: Time,
-    /// The noise above the declared loss.
-    noisy: Noise,
-    /// The noise above the loss that members must bear.
-    unbearable: Noise,
-    /// When a removal of each id was last commanded.
+    /// Loss above the declared rate.
+    above_declared_loss: LossHistory,
+    /// Loss above the rate that failure detection must tolerate.
+    above_tolerated_loss: LossHistory,
+    /// When `RemovePeer` was last issued for each id.
     removals: BTreeMap<NodeId, Time>,
-    /// For each process that has moved, those whose datagrams have reached it since either has moved.
+    /// For each process that has moved, the senders that have reached it since either of them last moved.
     reached: BTreeMap<Index, BTreeSet<Index>>,
     pub(super) changes: Changes,
     pub(super) delays: DelayHistory,
     pub(super) voters: VoterHistory,
-    /// Any loss at all, whatever the delays.
-    lossy: Noise,
+    /// Any loss, regardless of the delays.
+    any_loss: LossHistory,
     /// The processes with a link rate or an event cost.
     limited: BTreeSet<Index>,
     /// The round trip that the bounds assume.
@@ -114,44 +114,46 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(round_trip: Duration, declared_loss_ppm: u32) -> Self {
-        let noise = |limit_ppm| Noise { limit_ppm, until: None };
+        let loss = |limit_ppm| LossHistory { limit_ppm, until: None };
         Self {
             histories: Vec::new(),
             by_id: BTreeMap::new(),
-            copied: BTreeSet::new(),
+            resumed_ids: BTreeSet::new(),
             admissions: Admissions::default(),
-            apart: Vec::new(),
-            cuts: 0,
-            was_cut: false,
-            parted: false,
+            partitioned_until: Vec::new(),
+            partition_count: 0,
+            was_partitioned: false,
+            has_disjoint_networks: false,
             changed: Time::ZERO,
-            noisy: noise(declared_loss_ppm),
-            unbearable: noise(declared_loss_ppm.max(BEARABLE_LOSS_PPM)),
+            above_declared_loss: loss(declared_loss_ppm),
+            above_tolerated_loss: loss(declared_loss_ppm.max(TOLERATED_LOSS_PPM)),
             removals: BTreeMap::new(),
             reached: BTreeMap::new(),
             changes: Changes::default(),
             delays: DelayHistory::default(),
             voters: VoterHistory::default(),
-            lossy: noise(0),
+            any_loss: loss(0),
             limited: BTreeSet::new(),
             round_trip,
         }
     }
 
-    /// Records a happening.
-    pub(crate) fn observe(&mut self, at: Time, happening: &Happening<'_>, nodes: &dyn Nodes) {
-        self.changes.observe(at, happening, nodes);
-        self.delays.observe(at, happening, nodes);
-        self.voters.observe(happening, nodes);
-        match *happening {
+    /// Records a trace event.
+    pub(crate) fn observe(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
+        self.changes.observe(at, event, nodes);
+        self.delays.observe(at, event, nodes);
+        self.voters.observe(event, nodes);
+
+        match *event {
             Happening::Started { node } => {
-                self.learn(at, node, nodes);
-                self.measure(at, nodes);
+                self.add_process(at, node, nodes);
+                self.on_network_change(at, nodes);
             }
             Happening::Cloned { node, id } => {
-                self.learn(at, node, nodes);
-                self.measure(at, nodes);
-                // A copy goes on from a snapshot, and any other process with the id has just been started.
+                self.add_process(at, node, nodes);
+                self.on_network_change(at, nodes);
+                // A duplicate that has already joined resumes from a snapshot. Any other duplicate is a new
+                // process.
                 if nodes.has_begun(node) {
                     self.admissions.resume(node, id);
                 }
@@ -160,25 +162,32 @@ impl World {
             Happening::Crashed { node } => {
                 self.admissions.crash(node);
                 self.disturb(node, at);
+
                 let history = &mut self.histories[node.get()];
                 if history.is_active() {
                     history.last_ran = Some(at);
                 }
-                (history.runs, history.paused, history.crashed, history.ended) =
-                    (false, false, Some(at), None);
-                (history.asked, history.joined) = (None, None);
+                history.runs = false;
+                history.paused = false;
+                history.crashed = Some(at);
+                history.ended = None;
+                history.join_requested = None;
+                history.joined = None;
             }
             Happening::Restarted { node, memory } => {
                 self.disturb(node, at);
                 let history = &mut self.histories[node.get()];
-                (history.runs, history.paused, history.left, history.crashed) = (true, false, None, None);
+                history.runs = true;
+                history.paused = false;
+                history.left = None;
+                history.crashed = None;
                 if memory == Memory::Snapshot {
-                    self.resumed(node, at, nodes);
+                    self.resume_snapshot(node, at, nodes);
                 }
             }
             Happening::Paused { node } | Happening::Resumed { node } => {
                 self.disturb(node, at);
-                self.histories[node.get()].paused = matches!(happening, Happening::Paused { .. });
+                self.histories[node.get()].paused = matches!(event, Happening::Paused { .. });
             }
             Happening::Limited { node, is_limited } => {
                 if is_limited {
@@ -187,20 +196,23 @@ impl World {
                     self.limited.remove(&node);
                 }
                 self.disturb(node, at);
-                self.measure(at, nodes);
+                self.on_network_change(at, nodes);
             }
             Happening::Moved { node, .. } => {
                 self.disturb(node, at);
-                // What it has sent may have been an answer to a source, which it does not keep.
-                self.reached.values_mut().for_each(|by| _ = by.remove(&node));
+                // The moved process may have reached others only by responding to a source address, which it
+                // does not store.
+                for senders in self.reached.values_mut() {
+                    senders.remove(&node);
+                }
                 self.reached.insert(node, BTreeSet::new());
             }
             Happening::Delivered { from, to, .. } => {
-                if let Some(by) = self.reached.get_mut(&to) {
-                    by.insert(from);
+                if let Some(senders) = self.reached.get_mut(&to) {
+                    senders.insert(from);
                 }
             }
-            Happening::Command { node, command } => self.command(at, node, command, nodes),
+            Happening::Command { node, command } => self.on_command(at, node, command, nodes),
             Happening::Notice { node, notice: Notice::AdmissionAsked { id } } => {
                 self.admissions.ask(node, *id);
             }
@@ -222,38 +234,41 @@ impl World {
                 self.changed = at;
             }
             Happening::CutMade { .. } => {
-                self.cuts += 1;
-                self.measure(at, nodes);
+                self.partition_count += 1;
+                self.on_network_change(at, nodes);
             }
             Happening::Healed { .. } => {
-                self.cuts = self.cuts.saturating_sub(1);
-                self.measure(at, nodes);
+                self.partition_count = self.partition_count.saturating_sub(1);
+                self.on_network_change(at, nodes);
             }
-            Happening::NetworkChanged => self.measure(at, nodes),
-            Happening::Handled { node } => self.take(at, node, nodes),
+            Happening::NetworkChanged => self.on_network_change(at, nodes),
+            Happening::Handled { node } => self.record_id_claim(at, node, nodes),
             _ => {}
         }
     }
 
-    /// Notes that a process that was told to join has its id.
-    fn take(&mut self, at: Time, node: Index, nodes: &dyn Nodes) {
+    /// Records that a joining process has claimed its id.
+    fn record_id_claim(&mut self, at: Time, node: Index, nodes: &dyn Nodes) {
         let Some(history) = self.histories.get_mut(node.get()) else { return };
-        if history.asked.is_some() && history.joined.is_none() && nodes.is_member(node) {
+        if history.join_requested.is_some() && history.joined.is_none() && nodes.is_member(node) {
             history.joined = Some(at);
-            if history.asked != Some(at) {
-                (history.disturbed, self.changed) = (Some(at), at);
+            if history.join_requested != Some(at) {
+                history.disturbed = Some(at);
+                self.changed = at;
             }
         }
     }
 
-    fn command(&mut self, at: Time, node: Index, command: &Command, nodes: &dyn Nodes) {
+    fn on_command(&mut self, at: Time, node: Index, command: &Command, nodes: &dyn Nodes) {
         match command {
             Command::Join { .. } => {
                 let history = &mut self.histories[node.get()];
                 if history.left.take().is_some() {
-                    (history.disturbed, history.asked, history.joined) = (Some(at), None, None);
+                    history.disturbed = Some(at);
+                    history.join_requested = None;
+                    history.joined = None;
                 }
-                history.asked.get_or_insert(at);
+                history.join_requested.get_or_insert(at);
                 if nodes.is_member(node) {
                     history.joined.get_or_insert(at);
                 }
@@ -263,7 +278,8 @@ impl World {
             }
             Command::RemovePeer(id) => {
                 self.removals.insert(*id, at);
-                // A process stops when it hears of its removal, unless it is above the incarnation that was removed.
+                // A process stops when it learns of its removal, unless its incarnation is above the removed
+                // incarnation.
                 for node in self.processes(*id).to_vec() {
                     self.disturb(node, at);
                 }
@@ -275,18 +291,20 @@ impl World {
             Command::Admit { id, admission: Admission::Accept } => self.admissions.accept(node, *id),
             _ => return,
         }
+
         self.changed = at;
     }
 
-    fn learn(&mut self, at: Time, node: Index, nodes: &dyn Nodes) {
+    fn add_process(&mut self, at: Time, node: Index, nodes: &dyn Nodes) {
         let id = nodes.node(node).map_or(NodeId::NOBODY, Node::id);
-        // A copy goes on with what it was told before it was copied.
+        // A process that resumes from a snapshot keeps the phase that it had.
         let phase = nodes.node(node).map(Node::phase);
         let waits = (phase == Some(Phase::Waiting)).then_some(at);
         let runs = (phase == Some(Phase::Running)).then_some(at);
         if runs.or(waits).is_some() {
-            self.copied.insert(id);
+            self.resumed_ids.insert(id);
         }
+
         debug_assert_eq!(
             self.histories.len(),
             node.get(),
@@ -296,9 +314,9 @@ impl World {
             id,
             runs: true,
             paused: false,
-            // The copy of a member is one from the start, and has missed what happened since.
+            // A resumed member is a member immediately, but has missed all events since the snapshot.
             disturbed: runs,
-            asked: runs.or(waits),
+            join_requested: runs.or(waits),
             joined: runs,
             contacted: None,
             left: None,
@@ -307,16 +325,17 @@ impl World {
             last_ran: None,
         });
         self.by_id.entry(id).or_default().push(node);
-        self.apart.push(Vec::new());
+        self.partitioned_until.push(Vec::new());
     }
 
-    /// Records that a process goes on from a snapshot. It is not told to join, and two lives of the id may have used one epoch.
-    fn resumed(&mut self, node: Index, at: Time, nodes: &dyn Nodes) {
+    /// Records that a process resumes from a snapshot. It receives no join command, and may share an epoch
+    /// with its original.
+    fn resume_snapshot(&mut self, node: Index, at: Time, nodes: &dyn Nodes) {
         let history = &mut self.histories[node.get()];
         let waits = nodes.node(node).is_some_and(|node| node.phase() == Phase::Waiting);
         history.joined = nodes.is_member(node).then_some(at);
-        history.asked = history.joined.or(waits.then_some(at));
-        self.copied.insert(history.id);
+        history.join_requested = history.joined.or(waits.then_some(at));
+        self.resumed_ids.insert(history.id);
         self.admissions.resume(node, history.id);
     }
 
@@ -327,33 +346,37 @@ impl World {
 
     fn end(&mut self, node: Index, at: Time) {
         let history = &mut self.histories[node.get()];
-        (history.ended, history.last_ran) = (Some(at), Some(at));
+        history.ended = Some(at);
+        history.last_ran = Some(at);
         self.changed = at;
     }
 
-    /// Evaluates the cuts and the loss after a change of the network.
-    fn measure(&mut self, at: Time, nodes: &dyn Nodes) {
+    /// Updates the partition and loss history after a network change.
+    fn on_network_change(&mut self, at: Time, nodes: &dyn Nodes) {
         self.changed = at;
         // A network with a finite queue is not lossless.
-        self.lossy.measure(at, if self.has_limits() { MILLION } else { nodes.loss_ppm() });
+        self.any_loss.measure(at, if self.has_limits() { MILLION } else { nodes.loss_ppm() });
 
-        // If every response takes longer than the bounds assume, they hold as little as with total loss.
+        // If every response takes longer than the bounds assume, the network counts as losing all datagrams.
         let is_slow = nodes.round_trips().0 > self.round_trip;
         let loss_ppm = if is_slow { MILLION } else { nodes.loss_ppm() };
-        self.noisy.measure(at, loss_ppm);
-        self.unbearable.measure(at, loss_ppm);
-        self.parted = nodes.is_parted();
-        if self.is_whole() && !self.was_cut {
+        self.above_declared_loss.measure(at, loss_ppm);
+        self.above_tolerated_loss.measure(at, loss_ppm);
+
+        self.has_disjoint_networks = nodes.is_parted();
+        if self.is_fully_connected() && !self.was_partitioned {
             return;
         }
-        self.was_cut = false;
-        for (a, row) in self.apart.iter_mut().enumerate() {
+
+        self.was_partitioned = false;
+        for (a, row) in self.partitioned_until.iter_mut().enumerate() {
             for b in 0..a {
-                let (one, other) = (Index::new(a), Index::new(b));
+                let one = Index::new(a);
+                let other = Index::new(b);
                 if !nodes.connected(one, other) || !nodes.connected(other, one) {
                     row.resize(row.len().max(b + 1), Time::ZERO);
                     row[b] = Time::MAX;
-                    self.was_cut = true;
+                    self.was_partitioned = true;
                 } else if row.get(b) == Some(&Time::MAX) {
                     row[b] = at;
                 }
@@ -361,47 +384,50 @@ impl World {
         }
     }
 
-    /// The time until which a cut lay between two processes, or `MAX` while one does.
-    fn apart(&self, a: Index, b: Index) -> Time {
-        let (low, high) = (a.get().min(b.get()), a.get().max(b.get()));
-        self.apart[high].get(low).copied().unwrap_or(Time::ZERO)
+    /// Returns the time until which two processes were partitioned, or `Time::MAX` while they are.
+    fn partitioned_until(&self, a: Index, b: Index) -> Time {
+        let low = a.get().min(b.get());
+        let high = a.get().max(b.get());
+        self.partitioned_until[high].get(low).copied().unwrap_or(Time::ZERO)
     }
 
-    /// The indices of all processes so far.
+    /// Returns the indices of all processes so far.
     pub(crate) fn indices(&self) -> impl Iterator<Item = Index> + use<> {
         (0..self.histories.len()).map(Index::new)
     }
 
-    /// The processes that ever had this id.
+    /// Returns the processes that ever had this id.
     pub(crate) fn processes(&self, id: NodeId) -> &[Index] {
         self.by_id.get(&id).map_or(&[], Vec::as_slice)
     }
 
-    /// The process with this id that is running and has not stopped permanently, if there is only one.
-    pub(crate) fn only(&self, id: NodeId) -> Option<Index> {
+    /// Returns the process with this id that is running and has not stopped permanently, if there is only
+    /// one.
+    pub(crate) fn sole_process(&self, id: NodeId) -> Option<Index> {
         let mut active = self.active(id);
-        active.next().filter(|_| active.next().is_none())
+        let first = active.next()?;
+        active.next().is_none().then_some(first)
     }
 
-    /// The processes with this id that are running and have not stopped permanently.
+    /// Returns the processes with this id that are running and have not stopped permanently.
     pub(crate) fn active(&self, id: NodeId) -> impl Iterator<Item = Index> {
         self.processes(id).iter().copied().filter(|node| self.histories[node.get()].is_active())
     }
 
-    /// Whether another process with the id of this one runs, or ran at this time or later.
-    pub(crate) fn has_rival_since(&self, node: Index, since: Time) -> bool {
+    /// Returns whether another process with the id of `node` has been running at or after `since`.
+    pub(crate) fn has_duplicate_since(&self, node: Index, since: Time) -> bool {
         self.processes(self.id(node)).iter().filter(|other| **other != node).any(|other| {
             let history = &self.histories[other.get()];
             history.is_active() || history.last_ran.is_some_and(|last| last >= since)
         })
     }
 
-    /// Whether another process with the id of this one runs.
+    /// Returns whether another process with the id of `node` is running.
     pub(crate) fn is_replaced(&self, node: Index) -> bool {
         self.active(self.id(node)).any(|other| other != node)
     }
 
-    /// Whether an operator has removed the member with this id.
+    /// Returns whether an operator has removed the member with this id.
     pub(crate) fn is_removed(&self, id: NodeId) -> bool {
         self.removals.contains_key(&id)
     }
@@ -410,67 +436,80 @@ impl World {
         self.histories[node.get()].id
     }
 
-    /// Whether a process is running, has not received a leave command, and has not stopped permanently.
+    /// Returns whether a process is running, has not received a leave command, and has not stopped
+    /// permanently.
     pub(crate) fn is_up(&self, node: Index) -> bool {
         let history = &self.histories[node.get()];
         history.is_active() && history.left.is_none()
     }
 
-    /// The time at which a process that is up became a member: it was told to join, and took its id.
+    /// Returns when a process claimed its id and became a member, or `None` if it is not up.
     pub(crate) fn joined(&self, node: Index) -> Option<Time> {
         let history = &self.histories[node.get()];
         if self.is_up(node) { history.joined } else { None }
     }
 
-    /// The time from which broadcasts are owed to a process: its first contact with a member since it joined, or
-    /// the join itself if it has reported none (rule C4).
+    /// Returns the time from which a process must receive broadcasts: its first contact with a member since
+    /// it joined, or the join itself if it has reported no contact (rule C4).
     pub(crate) fn in_cluster_since(&self, node: Index) -> Option<Time> {
         let joined = self.joined(node)?;
         Some(self.histories[node.get()].contacted.map_or(joined, |contacted| contacted.max(joined)))
     }
 
-    /// Whether a process is running, has received a join command, and has neither left nor been removed. Its
-    /// node may have stopped permanently.
-    pub(crate) fn is_told_to_run(&self, node: Index) -> bool {
+    /// Returns whether a process is running, has received a join command, and has neither left nor been
+    /// removed. Its node may have stopped permanently.
+    pub(crate) fn should_be_running(&self, node: Index) -> bool {
         let history = &self.histories[node.get()];
-        history.runs && history.asked.is_some() && history.left.is_none()
+        history.runs && history.join_requested.is_some() && history.left.is_none()
     }
 
-    /// The time at which a member was told to leave. A process that waits for its id has nothing to leave.
+    /// Returns when a member received a leave command. A process that was still waiting for its id does not
+    /// count.
     pub(crate) fn left(&self, node: Index) -> Option<Time> {
         let history = &self.histories[node.get()];
-        history.left.filter(|_| history.joined.is_some())
+        history.joined.and(history.left)
     }
 
-    /// The time at which a process crashed, if it has not been restarted.
+    /// Returns the time at which a process crashed, if it has not been restarted.
     pub(crate) fn crashed(&self, node: Index) -> Option<Time> {
         self.histories[node.get()].crashed
     }
 
-    /// The time since which two processes run without a cut between them, a crash, a pause, a move, another process with
-    /// the id of one of them, or a loss above the declared one. `None` while one of these lasts.
+    /// Returns the time since which two processes have run without a partition between them, a crash, a
+    /// pause, a move, a duplicate, or loss above the declared rate. Returns `None` while such a disturbance
+    /// lasts.
     pub(crate) fn undisturbed(&self, a: Index, b: Index) -> Option<Time> {
-        Some(self.free(a, b, self.noisy)?.max(self.alone(a)?).max(self.alone(b)?))
+        Some(
+            self.fault_free_since(a, b, self.above_declared_loss)?
+                .max(self.unique_since(a)?)
+                .max(self.unique_since(b)?),
+        )
     }
 
-    /// As [`undisturbed`](Self::undisturbed), for two processes that may have the same id.
+    /// Like [`undisturbed`](Self::undisturbed), for two processes that may have the same id.
     pub(crate) fn in_contact(&self, a: Index, b: Index) -> Option<Time> {
-        self.free(a, b, self.noisy)
+        self.fault_free_since(a, b, self.above_declared_loss)
     }
 
-    /// As [`undisturbed`](Self::undisturbed), but with a loss of up to a tenth, which must not make a member doubt another
-    /// one for long.
+    /// Like [`undisturbed`](Self::undisturbed), but allows up to 10 % loss, which must not cause a lasting
+    /// suspicion.
     pub(crate) fn in_reach(&self, a: Index, b: Index) -> Option<Time> {
-        Some(self.free(a, b, self.unbearable)?.max(self.alone(a)?).max(self.alone(b)?))
+        Some(
+            self.fault_free_since(a, b, self.above_tolerated_loss)?
+                .max(self.unique_since(a)?)
+                .max(self.unique_since(b)?),
+        )
     }
 
-    /// As [`undisturbed`](Self::undisturbed), but without any loss, and however long the round trip is.
+    /// Like [`undisturbed`](Self::undisturbed), but allows no loss and any round-trip time.
     pub(crate) fn lossless(&self, a: Index, b: Index) -> Option<Time> {
-        Some(self.free(a, b, self.lossy)?.max(self.alone(a)?).max(self.alone(b)?))
+        Some(
+            self.fault_free_since(a, b, self.any_loss)?.max(self.unique_since(a)?).max(self.unique_since(b)?),
+        )
     }
 
-    fn free(&self, a: Index, b: Index, noise: Noise) -> Option<Time> {
-        let mut since = self.apart(a, b).max(noise.until());
+    fn fault_free_since(&self, a: Index, b: Index, loss: LossHistory) -> Option<Time> {
+        let mut since = self.partitioned_until(a, b).max(loss.until());
         for node in [a, b] {
             let history = &self.histories[node.get()];
             if !history.is_active() || history.paused || self.limited.contains(&node) {
@@ -481,8 +520,9 @@ impl World {
         (since != Time::MAX).then_some(since)
     }
 
-    /// The time since which no other process with the id of this one runs. `None` while one does.
-    fn alone(&self, node: Index) -> Option<Time> {
+    /// Returns the time since which `node` has been the only running process with its id, or `None` while it
+    /// has a duplicate.
+    fn unique_since(&self, node: Index) -> Option<Time> {
         if self.by_id.len() == self.histories.len() {
             return Some(Time::ZERO);
         }
@@ -492,21 +532,23 @@ impl World {
         })
     }
 
-    /// Whether a process has never moved, or a datagram of `from` has reached it since either has.
+    /// Returns whether `to` has never moved, or has received a datagram from `from` since either of them
+    /// moved.
     pub(crate) fn has_reached(&self, from: Index, to: Index) -> bool {
-        self.reached.get(&to).is_none_or(|by| by.contains(&from))
+        self.reached.get(&to).is_none_or(|senders| senders.contains(&from))
     }
 
-    /// Whether no cut lies between two processes now.
+    /// Returns whether no partition currently separates two processes.
     pub(crate) fn is_connected(&self, a: Index, b: Index) -> bool {
-        self.apart(a, b) != Time::MAX
+        self.partitioned_until(a, b) != Time::MAX
     }
 
-    /// The time of the latest start, crash, cut, heal, join or leave. `None` while a process is paused or
-    /// limited, or the loss is above the declared one. A cut that stays is not a disturbance.
-    pub(crate) fn calm(&self) -> Option<Time> {
-        let disturbed =
-            self.noisy.until == Some(Time::MAX) || self.histories.iter().any(|history| history.paused);
+    /// Returns the time of the latest start, crash, partition, heal, join or leave. Returns `None` while a
+    /// process is paused or limited, or the loss exceeds the declared rate. A lasting partition is not a
+    /// disturbance.
+    pub(crate) fn stable_since(&self) -> Option<Time> {
+        let disturbed = self.above_declared_loss.until == Some(Time::MAX)
+            || self.histories.iter().any(|history| history.paused);
         (!disturbed && !self.has_limits()).then_some(self.changed)
     }
 
@@ -515,40 +557,42 @@ impl World {
         !self.limited.is_empty()
     }
 
-    /// Whether there is no cut, and all processes have addresses at which they reach each other.
-    pub(crate) const fn is_whole(&self) -> bool {
-        self.cuts == 0 && !self.parted
+    /// Returns whether there is no partition, and all processes can reach each other at some address.
+    pub(crate) const fn is_fully_connected(&self) -> bool {
+        self.partition_count == 0 && !self.has_disjoint_networks
     }
 
-    /// Whether two processes ever had this id, or one went on from a snapshot. Their broadcasts may share one epoch.
-    pub(crate) fn has_twin(&self, id: NodeId) -> bool {
-        self.processes(id).len() > 1 || self.copied.contains(&id)
+    /// Returns whether two processes ever had this id, or a process with this id resumed from a snapshot.
+    /// Their broadcasts may share an epoch.
+    pub(crate) fn has_duplicate(&self, id: NodeId) -> bool {
+        self.processes(id).len() > 1 || self.resumed_ids.contains(&id)
     }
 
-    /// Whether two processes ever had the id of a voter, or a voter went on from a snapshot.
+    /// Returns whether two processes ever had the id of a voter, or a voter resumed from a snapshot.
     pub(crate) fn has_duplicate_voter(&self) -> bool {
-        let has_duplicates = self.by_id.len() < self.histories.len() || !self.copied.is_empty();
-        has_duplicates && self.voters.ids.iter().any(|id| self.has_twin(*id))
+        let has_duplicates = self.by_id.len() < self.histories.len() || !self.resumed_ids.is_empty();
+        has_duplicates && self.voters.ids.iter().any(|id| self.has_duplicate(*id))
     }
 
-    /// Whether a process went on from a snapshot under this id. It may know of things that the id did after the snapshot.
-    pub(crate) fn is_copied(&self, id: NodeId) -> bool {
-        self.copied.contains(&id)
+    /// Returns whether a process with this id has resumed from a snapshot. That process may learn of actions
+    /// that its original took after the snapshot.
+    pub(crate) fn has_resumed_snapshot(&self, id: NodeId) -> bool {
+        self.resumed_ids.contains(&id)
     }
 
-    /// Whether the application of `observer` refuses this member.
+    /// Returns whether the application of `observer` has vetoed this member.
     pub(crate) fn has_vetoed(&self, observer: Index, id: NodeId) -> bool {
         self.admissions.has_vetoed(observer, id)
     }
 
-    /// Whether the application of `observer` has refused this member, or was asked about it. Its broadcasts may then be
-    /// neither delivered nor reported as lost.
+    /// Returns whether the application of `observer` has vetoed this member or was asked to admit it. The
+    /// member's broadcasts may then be neither delivered nor reported as lost.
     pub(crate) fn has_hidden(&self, observer: Index, id: NodeId) -> bool {
         self.admissions.has_hidden(observer, id)
     }
 
-    /// The processes that have joined, in groups without a cut inside. `None` if the cuts do not divide them into groups,
-    /// so that there are no sides.
+    /// Groups the joined processes into sides, which are fully connected internally and partitioned from each
+    /// other. Returns `None` if the partitions allow no such grouping.
     pub(crate) fn sides(&self) -> Option<Vec<Vec<Index>>> {
         let mut sides: Vec<Vec<Index>> = Vec::new();
         for node in self.indices().filter(|node| self.joined(*node).is_some()) {
@@ -557,16 +601,18 @@ impl World {
                 None => sides.push(vec![node]),
             }
         }
-        let inside =
+
+        let reaches_side =
             |side: &Vec<Index>, node: Index| side.iter().all(|other| self.is_connected(*other, node));
-        let clean = self.is_whole()
-            || sides.iter().all(|side| side.iter().all(|node| inside(side, *node)))
+        let is_consistent = self.is_fully_connected()
+            || sides.iter().all(|side| side.iter().all(|node| reaches_side(side, *node)))
                 && sides.iter().enumerate().all(|(i, side)| {
                     sides[i + 1..]
                         .iter()
                         .flatten()
                         .all(|other| side.iter().all(|node| !self.is_connected(*node, *other)))
                 });
-        clean.then_some(sides)
+
+        is_consistent.then_some(sides)
     }
 }

@@ -1,4 +1,4 @@
-//! The bounds of the broadcast.
+//! The time bounds of the broadcast checks.
 
 use core::time::Duration;
 
@@ -7,7 +7,7 @@ use bruit_core::{
     broadcast::{FirstPhase, Order, Repair},
 };
 
-use super::tries;
+use super::attempts;
 
 /// The broadcast bounds for one configuration and cluster size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,48 +51,63 @@ impl BroadcastBounds {
         loss_ppm: u32,
         agreement: Duration,
     ) -> Self {
-        let (settings, membership) = (&config.broadcast, &config.membership);
-        let log = u32::BITS - members.leading_zeros();
-        let tries = tries(loss_ppm, 2);
-        let ask = settings.request_delay + settings.batch + (settings.request_timeout + round_trip) * tries;
-        let compare = (membership.reconcile_interval + round_trip * 4) * tries;
+        let settings = &config.broadcast;
+        let membership = &config.membership;
+        let log2_members = u32::BITS - members.leading_zeros();
+        let attempts = attempts(loss_ppm, 2);
+
+        let ask =
+            settings.request_delay + settings.batch + (settings.request_timeout + round_trip) * attempts;
+        let compare = (membership.reconcile_interval + round_trip * 4) * attempts;
         let spread = Estimate::new(config, members).spread + membership.gossip_interval * 2;
-        // The first root that differs starts the clock; the first one after the spread starts the exchange.
-        let meet = |period: Duration| (period + round_trip) * tries * 2 + spread;
-        let hop_at = |period: Duration| settings.quiet_after + meet(period) + compare + ask;
-        let (well, worst) =
-            (membership.probe_interval, membership.probe_interval * u32::from(membership.health_max));
-        let repair = agreement + hop_at(worst) * log;
+        // The first root hash mismatch starts a timer. The first mismatch after `spread` starts the exchange.
+        let detect_mismatch = |period: Duration| (period + round_trip) * attempts * 2 + spread;
+        let hop_at = |period: Duration| settings.quiet_after + detect_mismatch(period) + compare + ask;
+        let healthy_period = membership.probe_interval;
+        let worst_period = membership.probe_interval * u32::from(membership.health_max);
+        let repair = agreement + hop_at(worst_period) * log2_members;
+
         // A member waits for a silent delegate for three attempts, each at most four round trips long.
-        let step = settings.batch + round_trip * 12 * tries;
+        let step = settings.batch + round_trip * 12 * attempts;
         let everywhere = match settings.first {
-            FirstPhase::Relay { .. } => step * log,
+            FirstPhase::Relay { .. } => step * log2_members,
             FirstPhase::Multicast { .. } => step,
-            FirstPhase::Collect { every } => every * 2 + settings.ack_timeout + step * (log + 1),
-            FirstPhase::Push { .. } | FirstPhase::None => hop_at(well) * log,
+            FirstPhase::Collect { every } => every * 2 + settings.ack_timeout + step * (log2_members + 1),
+            FirstPhase::Push { .. } | FirstPhase::None => hop_at(healthy_period) * log2_members,
         };
-        // In the order of the origin, the first messages of an epoch wait for the last ones of the former.
+
+        // With per-origin order, the first messages of an epoch wait for the last messages of the previous
+        // epoch.
         let everywhere = match settings.order {
             Order::Arrival => everywhere,
             Order::Origin => everywhere + settings.request_timeout * 3,
         };
+
         let rounds = match settings.repair {
             Repair::None => Duration::ZERO,
             Repair::Tell(rounds) | Repair::Ask(rounds) => rounds.period * (u32::from(rounds.rounds) + 1),
         };
-        // A message is given up once all members have been asked for it; then its last mark is compared.
-        let poll = (settings.request_timeout + round_trip) * members.min(settings.lost_peers.into()) * tries;
-        let quiet = repair + settings.lost_after + poll + settings.ack_timeout + rounds * log + hop_at(worst);
+        // A message is reported as lost after all members have been polled. Its high-water mark is then
+        // compared once more.
+        let poll =
+            (settings.request_timeout + round_trip) * members.min(settings.lost_peers.into()) * attempts;
+        let quiet = repair
+            + settings.lost_after
+            + poll
+            + settings.ack_timeout
+            + rounds * log2_members
+            + hop_at(worst_period);
+
         let bytes_per_second = settings.served_rate().into();
-        Self { ask, hop: hop_at(worst), everywhere, repair, quiet, poll, bytes_per_second }
+        Self { ask, hop: hop_at(worst_period), everywhere, repair, quiet, poll, bytes_per_second }
     }
 
     /// Returns the time to transfer this many bytes over ⌈log₂(n + 1)⌉ hops at the minimum rate.
     #[must_use]
     pub fn transfer(&self, bytes: u64, members: u32) -> Duration {
-        let log = u64::from(u32::BITS - members.leading_zeros());
-        let nanos =
-            u128::from(bytes) * u128::from(log) * 1_000_000_000 / u128::from(self.bytes_per_second.max(1));
+        let log2_members = u64::from(u32::BITS - members.leading_zeros());
+        let nanos = u128::from(bytes) * u128::from(log2_members) * 1_000_000_000
+            / u128::from(self.bytes_per_second.max(1));
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 }
@@ -107,17 +122,19 @@ mod tests {
 
     #[test]
     fn bounds_follow_the_configuration() {
-        let at = |broadcast: BroadcastConfig, members, loss| {
+        let bounds = |broadcast: BroadcastConfig, members, loss| {
             let config = Config { broadcast, ..Config::lan("bounds") };
             Bounds::new(&config, members, Duration::from_millis(20), loss).broadcast
         };
-        let relay = at(BroadcastConfig::relay(), 10, 0);
+
+        let relay = bounds(BroadcastConfig::relay(), 10, 0);
         assert!(relay.everywhere < relay.repair && relay.repair < relay.quiet);
-        assert!(relay.everywhere < at(BroadcastConfig::relay(), 100, 0).everywhere);
-        assert!(relay.ask < at(BroadcastConfig::relay(), 10, 100_000).ask);
-        let patient = BroadcastConfig { quiet_after: Duration::from_secs(9), ..BroadcastConfig::relay() };
-        assert!(relay.repair < at(patient, 10, 0).repair);
+        assert!(relay.everywhere < bounds(BroadcastConfig::relay(), 100, 0).everywhere);
+        assert!(relay.ask < bounds(BroadcastConfig::relay(), 10, 100_000).ask);
+
+        let late_repair = BroadcastConfig { quiet_after: Duration::from_secs(9), ..BroadcastConfig::relay() };
+        assert!(relay.repair < bounds(late_repair, 10, 0).repair);
         let slow = BroadcastConfig { rate_bytes_max: 1 << 16, ..BroadcastConfig::relay() };
-        assert_eq!(at(slow, 3, 0).transfer(1 << 15, 3), Duration::from_secs(4));
+        assert_eq!(bounds(slow, 3, 0).transfer(1 << 15, 3), Duration::from_secs(4));
     }
 }

@@ -1,6 +1,6 @@
-//! CB4: a message that one member was given and still holds is given to all connected members, or reported to them as lost,
-//! within `repair` and the transfer time after the last disturbance, or by the time when no member waits
-//! for anything (rules C1, C3, C4).
+//! CB4: if one member has delivered a message and still caches it, all connected members deliver it or report
+//! it as lost. They must do so within `repair` plus the transfer time after the last disturbance, or by the
+//! time the cluster is quiescent (rules C1, C3, C4).
 
 use bruit_core::{
     MemberState, MessageId, NodeId, Time,
@@ -9,19 +9,20 @@ use bruit_core::{
 use std::collections::BTreeSet;
 
 use crate::base::Index;
+use crate::checks::context::CheckContext;
 use crate::checks::messages::Sent;
 use crate::checks::nodes::rests;
-use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Violation};
 
-/// CB4: judged at the end, if the run was calm for long enough. Messages that were sent within that time are left out.
+/// CB4: checked at the end, if the bound has passed since the last disturbance. Messages that are younger
+/// than the bound are skipped.
 ///
-/// A member that held the origin alive when the message was sent must have it or know that it is lost. With history, a member
-/// that came later must have the message as well if all others still hold it.
+/// A member that considered the origin alive at send time must deliver the message or report it as lost. With
+/// history, the same applies to a member that joined later, if all other members still cache the message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Delivery;
 
-/// A message on one side of the cuts, and the members of that side that hold it.
+/// A message, one side of a partition, and the members of that side that cache the message.
 struct Case<'a> {
     id: MessageId,
     sent: &'a Sent,
@@ -30,17 +31,19 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    fn judge(&self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let receiver = scene.messages.receiver(node);
-        if !self.is_owed(node, scene) {
+    fn check(&self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let receiver = cx.messages.receiver(node);
+        if !self.must_deliver(node, cx) {
             return Ok(());
         }
-        scene.judges();
-        if receiver.times(self.id) > 0 || receiver.is_lost(self.id) {
+
+        cx.count_evaluation();
+        if receiver.delivery_count(self.id) > 0 || receiver.is_lost(self.id) {
             return Ok(());
         }
-        let holder = self.holders.first().expect("a case with holders is judged");
-        let known = scene
+
+        let holder = self.holders.first().expect("only cases with a holder are checked");
+        let known = cx
             .nodes
             .marks(node)
             .into_iter()
@@ -53,74 +56,86 @@ impl Case<'_> {
              reported it lost: it {known}",
             self.id, self.sent.at
         );
-        Err(scene.violation(node, text))
+        Err(cx.violation(node, text))
     }
 
-    fn is_owed(&self, node: Index, scene: &CheckContext<'_>) -> bool {
-        let receiver = scene.messages.receiver(node);
-        let cached = scene.config.broadcast.history == History::Cached;
-        // A member that has joined again is a newcomer. Without history, it is owed nothing before its first contact.
-        let joined = if cached { scene.world.joined(node) } else { scene.world.in_cluster_since(node) };
+    fn must_deliver(&self, node: Index, cx: &CheckContext<'_>) -> bool {
+        let receiver = cx.messages.receiver(node);
+        let cached = cx.config.broadcast.history == History::Cached;
+
+        // A member that rejoined counts as new. Without history, it need not deliver messages that were sent
+        // before its first contact.
+        let joined = if cached { cx.world.joined(node) } else { cx.world.in_cluster_since(node) };
         let joined = joined.is_some_and(|joined| joined <= self.sent.at);
         let present = self.sent.audience.contains(&node) && receiver.since <= self.sent.at && joined;
-        // An earlier boot may have been given it, and may have stored that on the disk.
-        let earlier = receiver.remembers().is_some_and(|since| self.sent.at <= since);
-        let everybody_else = || self.side.iter().all(|other| *other == node || self.holders.contains(other));
-        let newcomer = cached && everybody_else() && self.could_ask(node, scene);
-        let hidden = scene.world.has_hidden(node, self.id.origin);
-        !earlier && !hidden && (present || newcomer) && self.is_open(node, scene)
+
+        // An earlier boot may have delivered the message and recorded the delivery on disk.
+        let predates_boot = receiver.restored_at().is_some_and(|since| self.sent.at <= since);
+        let all_others_cache =
+            || self.side.iter().all(|other| *other == node || self.holders.contains(other));
+        let newcomer = cached && all_others_cache() && self.could_request(node, cx);
+        let hidden = cx.world.has_hidden(node, self.id.origin);
+        !predates_boot && !hidden && (present || newcomer) && self.is_epoch_open(node, cx)
     }
 
-    /// Whether a holder could be asked for the message from the time the member joined until it gave up. Nobody is told of the
-    /// loss of a message that was sent before.
-    fn could_ask(&self, node: Index, scene: &CheckContext<'_>) -> bool {
-        let Some(joined) = scene.world.joined(node) else { return false };
-        let patience = joined + scene.config.broadcast.lost_after;
+    /// Returns whether the member could request the message from a holder between its join and `lost_after`.
+    /// The loss of a message that predates the join is never reported.
+    fn could_request(&self, node: Index, cx: &CheckContext<'_>) -> bool {
+        let Some(joined) = cx.world.joined(node) else { return false };
+        let deadline = joined + cx.config.broadcast.lost_after;
         self.holders.iter().any(|holder| {
-            let had = scene.messages.receiver(*holder).delivered_at(self.id);
-            had.is_some_and(|had| had <= patience)
-                && scene.world.undisturbed(node, *holder).is_some_and(|since| since <= joined)
+            let delivered_at = cx.messages.receiver(*holder).delivered_at(self.id);
+            delivered_at.is_some_and(|delivered_at| delivered_at <= deadline)
+                && cx.world.undisturbed(node, *holder).is_some_and(|since| since <= joined)
         })
     }
 
-    /// Whether the member still accepts messages of that epoch: the last two epochs of an origin are open, and in the order of
-    /// the origin no message of the former follows one of the latter.
-    fn is_open(&self, node: Index, scene: &CheckContext<'_>) -> bool {
-        let known = scene.nodes.epoch(node, self.id.origin);
+    /// Returns whether the member still accepts messages of this epoch. The last two epochs of an origin are
+    /// open. With per-origin order, a delivery from the later epoch closes the earlier epoch.
+    fn is_epoch_open(&self, node: Index, cx: &CheckContext<'_>) -> bool {
+        let known = cx.nodes.epoch(node, self.id.origin);
         let behind = known.map_or(u64::MAX, |epoch| epoch.saturating_sub(self.id.epoch));
-        let receiver = scene.messages.receiver(node);
-        let passed = receiver.latest(self.id.origin).is_some_and(|latest| latest.epoch > self.id.epoch);
-        behind < 2 && !(scene.config.broadcast.order == Order::Origin && passed)
+        let receiver = cx.messages.receiver(node);
+        let has_later_epoch =
+            receiver.latest(self.id.origin).is_some_and(|latest| latest.epoch > self.id.epoch);
+        behind < 2 && !(cx.config.broadcast.order == Order::Origin && has_later_epoch)
     }
 }
 
 impl Check<CheckContext<'_>> for Delivery {
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let (Some(calm), Some(sides)) = (scene.world.calm(), scene.world.sides()) else { return Ok(()) };
-        let bound = scene.bounds.broadcast.repair + scene.transfer();
-        // Where nobody waits for anything, no message comes any more.
-        let rests = rests(scene.nodes);
-        let is_due = |since: Time| rests || since + bound <= scene.at;
-        if !is_due(calm) {
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let (Some(stable_since), Some(sides)) = (cx.world.stable_since(), cx.world.sides()) else {
+            return Ok(());
+        };
+        let bound = cx.bounds.broadcast.repair + cx.transfer();
+
+        // In a quiescent cluster no further message can arrive, so the bound need not pass.
+        let is_quiescent = rests(cx.nodes);
+        let is_due = |since: Time| is_quiescent || since + bound <= cx.at;
+        if !is_due(stable_since) {
             return Ok(());
         }
+
         for side in sides {
-            let side: Vec<Index> = side.into_iter().filter(|node| scene.nodes.is_member(*node)).collect();
-            for (id, sent) in scene.messages.iter().filter(|(_, sent)| is_due(sent.at)) {
-                let shows = |node: &Index| {
-                    let alive = |other: &Index| shows_alive(*node, scene.world.id(*other), scene);
+            let side: Vec<Index> = side.into_iter().filter(|node| cx.nodes.is_member(*node)).collect();
+            for (id, sent) in cx.messages.iter().filter(|(_, sent)| is_due(sent.at)) {
+                let sees_whole_side = |node: &Index| {
+                    let alive = |other: &Index| shows_alive(*node, cx.world.id(*other), cx);
                     side.iter().all(alive)
                 };
-                if scene.world.has_twin(id.origin) || !side.iter().all(shows) {
+                if cx.world.has_duplicate(id.origin) || !side.iter().all(sees_whole_side) {
                     continue;
                 }
-                let holds = |node: &Index| {
-                    scene.messages.receiver(*node).times(id) > 0 && scene.nodes.caches(*node, id)
+
+                let is_holder = |node: &Index| {
+                    cx.messages.receiver(*node).delivery_count(id) > 0 && cx.nodes.caches(*node, id)
                 };
-                let holders: BTreeSet<Index> = side.iter().copied().filter(holds).collect();
+                let holders: BTreeSet<Index> = side.iter().copied().filter(is_holder).collect();
                 let case = Case { id, sent, side: &side, holders };
                 if !case.holders.is_empty() {
-                    side.iter().try_for_each(|node| case.judge(*node, scene))?;
+                    for node in &side {
+                        case.check(*node, cx)?;
+                    }
                 }
             }
         }
@@ -128,10 +143,10 @@ impl Check<CheckContext<'_>> for Delivery {
     }
 }
 
-/// Whether `node` shows that member alive. That it should is judged by CM7.
-fn shows_alive(node: Index, id: NodeId, scene: &CheckContext<'_>) -> bool {
-    scene.world.id(node) == id
-        || matches!(scene.nodes.view(node, id), Some(MemberState::Alive | MemberState::Suspect))
+/// Returns whether `node` considers this member alive. CM7 checks whether that view is correct.
+fn shows_alive(node: Index, id: NodeId, cx: &CheckContext<'_>) -> bool {
+    cx.world.id(node) == id
+        || matches!(cx.nodes.view(node, id), Some(MemberState::Alive | MemberState::Suspect))
 }
 
 #[cfg(test)]
@@ -142,71 +157,80 @@ mod tests {
 
     use crate::checks::fixture::{Fixture, config, message, node};
 
-    /// A time above the bound of groups of up to four members.
+    /// Returns a time that exceeds the bound for clusters of up to four members.
     fn bound() -> Duration {
         Fixture::new(4, "CB4").bounds().broadcast.repair + Duration::from_secs(1)
     }
 
-    /// A history in which two of three members were given a message and hold it. The tables of the third still differ.
-    fn given_to_two() -> Fixture {
+    /// Returns a history in which two of three members have delivered and cached a message. The root hash of
+    /// the third member still differs.
+    fn delivered_by_two() -> Fixture {
         let mut history = Fixture::new(3, "CB4");
-        history.acquainted().after(Duration::from_secs(1)).broadcasts(0, 1, b"a").holds(0, message(1, 1, 1));
-        history.gets(1, message(1, 1, 1), b"a").holds(1, message(1, 1, 1)).root(2, 7);
+        history
+            .all_members_up()
+            .after(Duration::from_secs(1))
+            .broadcasts(0, 1, b"a")
+            .caches(0, message(1, 1, 1));
+        history.delivers_message(1, message(1, 1, 1), b"a").caches(1, message(1, 1, 1)).has_root_hash(2, 7);
         history
     }
 
     #[test]
-    fn a_missing_message_is_found_after_the_bound() {
-        let mut history = given_to_two();
-        history.ends().is_silent();
-        history.after(bound()).ends().fires("n1:1:1 was sent at 1.000s and n1 has it cached");
+    fn missing_message_is_detected_after_the_bound() {
+        let mut history = delivered_by_two();
+        history.ends().assert_passes();
+        history.after(bound()).ends().assert_violation("n1:1:1 was sent at 1.000s and n1 has it cached");
     }
 
     #[test]
-    fn a_missing_message_is_found_at_once_where_nobody_waits_for_anything() {
-        given_to_two().root(2, 0).ends().fires("n1:1:1 was sent at 1.000s and n1 has it cached");
+    fn missing_message_is_detected_immediately_in_a_quiescent_cluster() {
+        delivered_by_two()
+            .has_root_hash(2, 0)
+            .ends()
+            .assert_violation("n1:1:1 was sent at 1.000s and n1 has it cached");
     }
 
     #[test]
-    fn a_message_that_was_delivered_or_reported_as_lost_is_not_missing() {
-        let mut history = given_to_two();
-        history.gets(2, message(1, 1, 1), b"a").after(bound()).ends().is_silent();
-        let mut history = given_to_two();
-        history.loses(2, 1, (1, 1)).after(bound()).ends().is_silent();
+    fn delivered_or_lost_message_is_not_missing() {
+        let mut history = delivered_by_two();
+        history.delivers_message(2, message(1, 1, 1), b"a").after(bound()).ends().assert_passes();
+        let mut history = delivered_by_two();
+        history.reports_lost(2, 1, (1, 1)).after(bound()).ends().assert_passes();
     }
 
     #[test]
-    fn a_message_that_no_member_holds_is_not_missing() {
-        let mut history = given_to_two();
-        history.drops(0, message(1, 1, 1)).drops(1, message(1, 1, 1)).after(bound()).ends().is_silent();
+    fn message_evicted_from_all_caches_is_not_required() {
+        let mut history = delivered_by_two();
+        history.evicts(0, message(1, 1, 1)).evicts(1, message(1, 1, 1)).after(bound()).ends().assert_passes();
     }
 
     #[test]
-    fn a_member_behind_a_cut_must_have_it_after_the_cut_heals() {
-        let mut history = given_to_two();
-        history.cut(0, 2).cut(1, 2).after(bound()).ends().is_silent();
-        history.heals().ends().is_silent();
-        history.after(bound()).ends().fires("n1:1:1");
+    fn partitioned_member_must_deliver_after_the_partition_heals() {
+        let mut history = delivered_by_two();
+        history.partitions(0, 2).partitions(1, 2).after(bound()).ends().assert_passes();
+        history.heals().ends().assert_passes();
+        history.after(bound()).ends().assert_violation("n1:1:1");
     }
 
     #[test]
-    fn a_new_member_must_have_what_all_others_hold_if_there_is_history() {
+    fn joiner_must_deliver_cached_messages_only_with_history() {
         let mut config = config();
         config.broadcast.history = History::Cached;
         let mut history = Fixture::configured(3, "CB4", config.clone());
-        history.acquainted().broadcasts(0, 1, b"a").holds(0, message(1, 1, 1));
+        history.all_members_up().broadcasts(0, 1, b"a").caches(0, message(1, 1, 1));
         for node in [1, 2] {
-            history.gets(node, message(1, 1, 1), b"a").holds(node, message(1, 1, 1));
+            history.delivers_message(node, message(1, 1, 1), b"a").caches(node, message(1, 1, 1));
         }
-        history.after(Duration::from_secs(1)).starts(node(4, 1, config.clone())).acquainted();
-        history.after(bound()).ends().fires("n1:1:1");
+        history.after(Duration::from_secs(1)).starts(node(4, 1, config.clone())).all_members_up();
+        history.after(bound()).ends().assert_violation("n1:1:1");
+
         config.broadcast.history = History::SinceJoin;
         let mut history = Fixture::configured(3, "CB4", config.clone());
-        history.acquainted().broadcasts(0, 1, b"a").holds(0, message(1, 1, 1));
+        history.all_members_up().broadcasts(0, 1, b"a").caches(0, message(1, 1, 1));
         for node in [1, 2] {
-            history.gets(node, message(1, 1, 1), b"a").holds(node, message(1, 1, 1));
+            history.delivers_message(node, message(1, 1, 1), b"a").caches(node, message(1, 1, 1));
         }
-        history.after(Duration::from_secs(1)).starts(node(4, 1, config)).acquainted();
-        history.after(bound()).ends().is_silent();
+        history.after(Duration::from_secs(1)).starts(node(4, 1, config)).all_members_up();
+        history.after(bound()).ends().assert_passes();
     }
 }

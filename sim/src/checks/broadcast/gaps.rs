@@ -14,7 +14,7 @@ use bruit_core::{
 
 use super::limits::EPOCHS_OPEN;
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// A joiner cannot tell a message sent this soon after its join from one sent before it (rule C4).
@@ -25,161 +25,175 @@ const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 pub(crate) struct Gaps;
 
 impl Gaps {
-    fn delivered(node: Index, id: MessageId, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        scene.judges();
-        let receiver = scene.messages.receiver(node);
-        let object = |text: String| Err(scene.violation(node, text));
+    fn check_delivery(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        cx.count_evaluation();
+        let receiver = cx.messages.receiver(node);
+        let fail = |text: String| Err(cx.violation(node, text));
         if receiver.is_lost(id) {
-            return object(format!("delivered {id}, which was reported as lost"));
+            return fail(format!("delivered {id}, which was reported as lost"));
         }
-        let unjudged = scene.world.has_twin(id.origin) || scene.world.has_hidden(node, id.origin);
-        if scene.config.broadcast.order == Order::Arrival || unjudged {
+
+        let is_exempt = cx.world.has_duplicate(id.origin) || cx.world.has_hidden(node, id.origin);
+        if cx.config.broadcast.order == Order::Arrival || is_exempt {
             return Ok(());
         }
+
         let Some(latest) = receiver.latest(id.origin) else { return Ok(()) };
         if (latest.epoch, latest.seq) >= (id.epoch, id.seq) {
-            return object(format!("delivered {id} after {latest}"));
+            return fail(format!("delivered {id} after {latest}"));
         }
-        let passed = (latest.seq + 1..id.seq).take_while(|_| latest.epoch == id.epoch);
-        let settled =
-            |id: &MessageId| receiver.is_lost(*id) || receiver.times(*id) > 0 || earlier(node, *id, scene);
-        match passed.map(|seq| MessageId { seq, ..id }).find(|passed| !settled(passed)) {
-            Some(hole) => {
-                object(format!("delivered {id} after {latest}, but {hole} was not reported as lost"))
-            }
+
+        let skipped = (latest.seq + 1..id.seq).take_while(|_| latest.epoch == id.epoch);
+        let is_accounted_for = |id: &MessageId| {
+            receiver.is_lost(*id) || receiver.delivery_count(*id) > 0 || may_skip(node, *id, cx)
+        };
+        match skipped.map(|seq| MessageId { seq, ..id }).find(|skipped| !is_accounted_for(skipped)) {
+            Some(gap) => fail(format!("delivered {id} after {latest}, but {gap} was not reported as lost")),
             None => Ok(()),
         }
     }
 
-    fn lost(
+    fn check_loss_report(
         node: Index,
         (origin, epoch, first, last): (NodeId, u64, u64, u64),
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        let receiver = scene.messages.receiver(node);
-        let object = |text: &str| {
-            Err(scene.violation(node, format!("reported {origin}:{epoch}:{first}..={last} as lost, {text}")))
+        let receiver = cx.messages.receiver(node);
+        let fail = |text: &str| {
+            Err(cx.violation(node, format!("reported {origin}:{epoch}:{first}..={last} as lost, {text}")))
         };
+
         if first == 0 || first > last {
-            return object("which is not a range");
+            return fail("which is not a range");
         }
-        if let Some(seq) = receiver.of(origin, epoch, first).find(|seq| *seq <= last) {
-            return object(&format!("but delivered number {seq}"));
+        if let Some(seq) = receiver.delivered_seqs(origin, epoch, first).find(|seq| *seq <= last) {
+            return fail(&format!("but delivered number {seq}"));
         }
         if receiver.lost(origin, epoch).iter().any(|range| *range.start() <= last && first <= *range.end()) {
-            return object("part of it for the second time");
+            return fail("part of it for the second time");
         }
-        if last > scene.messages.highest(origin, epoch) && !scene.world.has_twin(origin) {
-            return object("but the end of the range was never sent");
+        if last > cx.messages.highest(origin, epoch) && !cx.world.has_duplicate(origin) {
+            return fail("but the end of the range was never sent");
         }
+
         let held = (first..=last).find_map(|seq| {
             let id = MessageId { origin, epoch, seq };
-            scene.world.indices().find(|other| Self::could_serve(node, *other, id, scene)).map(|by| (seq, by))
+            cx.world
+                .indices()
+                .find(|other| Self::could_serve(node, *other, id, cx))
+                .map(|holder| (seq, holder))
         });
         match held {
-            Some((seq, by)) => object(&format!("but {by} is reachable and has number {seq}")),
+            Some((seq, holder)) => fail(&format!("but {holder} is reachable and has number {seq}")),
             None => Ok(()),
         }
     }
 
-    /// Whether `node` could have had a message of `other` before it reported it as lost. If only some members are asked, or
-    /// nothing of the epoch may be delivered any more, nothing is judged.
-    fn could_serve(node: Index, other: Index, id: MessageId, scene: &CheckContext<'_>) -> bool {
-        let asks_all = usize::from(scene.config.broadcast.lost_peers) >= scene.nodes.len();
-        let latest = scene.messages.receiver(node).latest(id.origin);
-        let passed = latest.is_some_and(|latest| latest.epoch > id.epoch);
-        let view = scene.nodes.view(node, scene.world.id(other));
-        // That it should see the other one is judged by CM7.
+    /// Returns whether `other` could have served a message to `node` before `node` reported it as lost. The
+    /// result is false if `node` polls only some members, or if the message's epoch is closed.
+    fn could_serve(node: Index, other: Index, id: MessageId, cx: &CheckContext<'_>) -> bool {
+        let polls_all = usize::from(cx.config.broadcast.lost_peers) >= cx.nodes.len();
+        let latest = cx.messages.receiver(node).latest(id.origin);
+        let has_later_epoch = latest.is_some_and(|latest| latest.epoch > id.epoch);
+        let view = cx.nodes.view(node, cx.world.id(other));
+        // CM7 checks whether this view is correct.
         let seen = matches!(view, Some(MemberState::Alive | MemberState::Suspect));
-        let unjudged =
-            !seen || scene.world.has_twin(id.origin) || scene.world.has_hidden(node, scene.world.id(other));
-        if node == other || !asks_all || passed || unjudged || !scene.nodes.caches(other, id) {
+        let is_exempt =
+            !seen || cx.world.has_duplicate(id.origin) || cx.world.has_hidden(node, cx.world.id(other));
+        if node == other || !polls_all || has_later_epoch || is_exempt || !cx.nodes.caches(other, id) {
             return false;
         }
+
         let is_later = |mark: &&Mark| mark.origin == id.origin && mark.epoch > id.epoch;
-        let marks = scene.nodes.marks(node);
+        let marks = cx.nodes.marks(node);
         // With a stored seen set, per-origin order also applies to the deliveries of earlier boots.
-        let passed_earlier = scene.config.broadcast.order == Order::Origin
-            && scene.messages.receiver(node).remembers().is_some()
+        let had_later_epoch = cx.config.broadcast.order == Order::Origin
+            && cx.messages.receiver(node).restored_at().is_some()
             && marks.iter().filter(is_later).any(|mark| mark.contiguous > 0);
-        if passed_earlier || marks.iter().filter(is_later).count() >= EPOCHS_OPEN {
+        if had_later_epoch || marks.iter().filter(is_later).count() >= EPOCHS_OPEN {
             return false;
         }
-        scene.judges();
-        let long = |since: Time| since + scene.bounds.broadcast.poll <= scene.at;
-        let had = scene.messages.receiver(other).delivered_at(id);
-        had.is_some_and(long) && scene.world.undisturbed(node, other).is_some_and(long)
+
+        cx.count_evaluation();
+        let is_old_enough = |since: Time| since + cx.bounds.broadcast.poll <= cx.at;
+        let delivered_at = cx.messages.receiver(other).delivered_at(id);
+        delivered_at.is_some_and(is_old_enough)
+            && cx.world.undisturbed(node, other).is_some_and(is_old_enough)
     }
 
-    /// Compares a mark, which says what is settled and what is asked for, with what the application was told.
-    fn mark(node: Index, mark: &Mark, scene: &CheckContext<'_>) -> Result<(), Violation> {
+    /// Compares a high-water mark and its gaps with the deliveries and losses that the application has seen.
+    fn check_mark(node: Index, mark: &Mark, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Mark { origin, epoch, contiguous, highest, gaps } = mark;
-        let receiver = scene.messages.receiver(node);
+        let receiver = cx.messages.receiver(node);
         let lost = receiver.lost(*origin, *epoch);
-        let settled = |seq: u64| {
-            receiver.times(MessageId { origin: *origin, epoch: *epoch, seq }) > 0
+        let is_accounted_for = |seq: u64| {
+            receiver.delivery_count(MessageId { origin: *origin, epoch: *epoch, seq }) > 0
                 || lost.iter().any(|range| range.contains(&seq))
         };
-        // Numbers below the base are not judged. The base is at most the first number that was delivered or lost.
-        let base = receiver.of(*origin, *epoch, 1).chain(lost.iter().map(|range| *range.start())).min();
-        let earlier = |seq: u64| earlier(node, MessageId { origin: *origin, epoch: *epoch, seq }, scene);
-        let hole =
-            (base.unwrap_or(contiguous + 1)..=*contiguous).find(|seq| !settled(*seq) && !earlier(*seq));
-        if let Some(hole) = hole {
+
+        // Sequence numbers below the node's starting point are not checked. That point is at most the first
+        // number that was delivered or lost.
+        let base =
+            receiver.delivered_seqs(*origin, *epoch, 1).chain(lost.iter().map(|range| *range.start())).min();
+        let may_skip = |seq: u64| may_skip(node, MessageId { origin: *origin, epoch: *epoch, seq }, cx);
+        let gap = (base.unwrap_or(contiguous + 1)..=*contiguous)
+            .find(|seq| !is_accounted_for(*seq) && !may_skip(*seq));
+        if let Some(gap) = gap {
             let text = format!(
-                "{origin}:{epoch}:{hole} counts as settled, but was neither delivered nor reported as \
+                "{origin}:{epoch}:{gap} counts as settled, but was neither delivered nor reported as \
                  lost"
             );
-            return Err(scene.violation(node, text));
+            return Err(cx.violation(node, text));
         }
+
         let in_gap = |seq: u64| gaps.iter().any(|(first, last)| (*first..=*last).contains(&seq));
         let waiting: Vec<u64> = (contiguous + 1..=*highest)
-            .filter(|seq| !settled(*seq) && !in_gap(*seq) && !earlier(*seq))
+            .filter(|seq| !is_accounted_for(*seq) && !in_gap(*seq) && !may_skip(*seq))
             .collect();
-        // A message behind a gap may be held back.
-        let may_wait = match scene.config.broadcast.order {
+        // With per-origin order, a message that follows a gap may be held back.
+        let may_wait = match cx.config.broadcast.order {
             Order::Arrival => 0,
-            Order::Origin => scene.nodes.usage(node).held_back,
+            Order::Origin => cx.nodes.usage(node).held_back,
         };
         if waiting.len() > may_wait {
             let text = format!(
                 "{origin}:{epoch}:{} is known, but not delivered, lost or requested ({} held back)",
                 waiting[0], may_wait
             );
-            return Err(scene.violation(node, text));
+            return Err(cx.violation(node, text));
         }
         Ok(())
     }
 }
 
-/// Whether an earlier boot may have been given the message, and may have stored that on the disk; or whether it was sent before
-/// the member's first contact, so that nobody is told if it is missing.
-fn earlier(node: Index, id: MessageId, scene: &CheckContext<'_>) -> bool {
-    // Nobody is given a query as a message.
-    let Some(sent) = scene.messages.get(id).map(|sent| sent.at) else { return scene.messages.is_query(id) };
-    let predates = scene.world.in_cluster_since(node).is_some_and(|since| sent <= since + JOIN_TOLERANCE);
-    predates || scene.messages.receiver(node).remembers().is_some_and(|since| sent <= since)
+/// Returns whether a message may be skipped without a loss report. That is the case if it predates the
+/// member's first contact, or if an earlier boot may have delivered it and recorded the delivery on disk.
+fn may_skip(node: Index, id: MessageId, cx: &CheckContext<'_>) -> bool {
+    // A query takes a sequence number, but is never delivered as a message.
+    let Some(sent) = cx.messages.get(id).map(|sent| sent.at) else { return cx.messages.is_query(id) };
+    let predates = cx.world.in_cluster_since(node).is_some_and(|since| sent <= since + JOIN_TOLERANCE);
+    predates || cx.messages.receiver(node).restored_at().is_some_and(|since| sent <= since)
 }
 
 impl Check<CheckContext<'_>> for Gaps {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Notice { node, notice: Notice::Delivered { id, .. } } => {
-                Self::delivered(node, *id, scene)
+                Self::check_delivery(node, *id, cx)
             }
             Happening::Notice { node, notice: Notice::Lost { origin, epoch, first, last } } => {
-                Self::lost(node, (*origin, *epoch, *first, *last), scene)
+                Self::check_loss_report(node, (*origin, *epoch, *first, *last), cx)
             }
             _ => Ok(()),
         }
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let members = scene.world.indices().filter(|node| scene.nodes.is_member(*node));
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let members = cx.world.indices().filter(|node| cx.nodes.is_member(*node));
         for node in members {
-            let unjudged = |origin| scene.world.has_twin(origin) || scene.world.has_hidden(node, origin);
-            for mark in scene.nodes.marks(node).iter().filter(|mark| !unjudged(mark.origin)) {
-                Self::mark(node, mark, scene)?;
+            let is_exempt = |origin| cx.world.has_duplicate(origin) || cx.world.has_hidden(node, origin);
+            for mark in cx.nodes.marks(node).iter().filter(|mark| !is_exempt(mark.origin)) {
+                Self::check_mark(node, mark, cx)?;
             }
         }
         Ok(())
@@ -207,144 +221,158 @@ mod tests {
         history
     }
 
-    fn gets(history: &mut Fixture, seqs: &[u64]) {
+    fn deliver_all(history: &mut Fixture, seqs: &[u64]) {
         for seq in seqs {
-            history.gets(1, message(1, 1, *seq), b"a");
+            history.delivers_message(1, message(1, 1, *seq), b"a");
         }
     }
 
     #[test]
-    fn a_delivery_out_of_order_is_found_if_the_order_of_the_origin_is_set() {
+    fn out_of_order_delivery_is_detected_only_with_per_origin_order() {
         let mut history = sent(3, Order::Origin);
-        gets(&mut history, &[2, 1]);
-        history.fires("n1:1:1 after n1:1:2");
+        deliver_all(&mut history, &[2, 1]);
+
+        history.assert_violation("n1:1:1 after n1:1:2");
         let mut history = sent(3, Order::Arrival);
-        gets(&mut history, &[2, 1, 3]);
-        history.is_silent();
+        deliver_all(&mut history, &[2, 1, 3]);
+        history.assert_passes();
     }
 
     #[test]
-    fn a_gap_that_was_not_reported_is_found() {
+    fn unreported_gap_is_detected() {
         let mut history = sent(4, Order::Origin);
-        gets(&mut history, &[1, 4]);
-        history.fires("n1:1:2 was not reported as lost");
+        deliver_all(&mut history, &[1, 4]);
+        history.assert_violation("n1:1:2 was not reported as lost");
+
         let mut history = sent(4, Order::Origin);
-        gets(&mut history, &[1]);
-        history.loses(1, 1, (2, 3));
-        gets(&mut history, &[4]);
-        history.is_silent();
+        deliver_all(&mut history, &[1]);
+        history.reports_lost(1, 1, (2, 3));
+        deliver_all(&mut history, &[4]);
+        history.assert_passes();
     }
 
     #[test]
-    fn a_message_that_an_earlier_boot_stored_on_the_disk_is_no_gap() {
+    fn delivery_persisted_by_an_earlier_boot_is_not_a_gap() {
         use crate::checks::fixture::node;
         use crate::kernel::Memory;
         use bruit_core::broadcast::PersistSeen;
+
         let mut config = config();
-        (config.broadcast.order, config.broadcast.persist_seen) =
-            (Order::Origin, PersistSeen::BeforeDelivery);
+        config.broadcast.order = Order::Origin;
+        config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
         let mut history = Fixture::configured(2, "CB3", config.clone());
-        (1..=4).for_each(|seq| _ = history.broadcasts(0, seq, b"a"));
-        gets(&mut history, &[2, 3]);
+        for seq in 1..=4 {
+            history.broadcasts(0, seq, b"a");
+        }
+
+        deliver_all(&mut history, &[2, 3]);
         history.crashes(1).restarts_with(1, node(2, 2, config), Memory::Disk);
-        gets(&mut history, &[1, 4]);
-        history.is_silent();
+        deliver_all(&mut history, &[1, 4]);
+        history.assert_passes();
     }
 
     #[test]
-    fn a_lost_message_that_is_delivered_is_found() {
+    fn delivery_after_a_loss_report_is_detected() {
         for order in [Order::Origin, Order::Arrival] {
             let mut history = sent(4, order);
-            history.loses(1, 1, (1, 3)).is_silent();
-            gets(&mut history, &[2]);
-            history.fires("reported as lost");
+            history.reports_lost(1, 1, (1, 3)).assert_passes();
+            deliver_all(&mut history, &[2]);
+            history.assert_violation("reported as lost");
         }
     }
 
     #[test]
-    fn the_loss_of_a_message_that_another_member_holds_is_found() {
+    fn loss_report_for_a_message_cached_by_a_peer_is_detected() {
         let lost = |held_for: Duration| {
             let mut history = Fixture::new(3, "CB3");
             history
-                .acquainted()
+                .all_members_up()
                 .broadcasts(0, 1, b"a")
-                .gets(2, message(1, 1, 1), b"a")
-                .holds(2, message(1, 1, 1));
-            history.after(held_for).loses(1, 1, (1, 1));
+                .delivers_message(2, message(1, 1, 1), b"a")
+                .caches(2, message(1, 1, 1));
+            history.after(held_for).reports_lost(1, 1, (1, 1));
             history
         };
+
         let poll = Fixture::new(3, "CB3").bounds().broadcast.poll;
-        lost(poll).fires("but n3 is reachable and has number 1");
-        lost(poll / 2).is_silent();
+        lost(poll).assert_violation("but n3 is reachable and has number 1");
+        lost(poll / 2).assert_passes();
     }
 
     #[test]
-    fn a_query_of_a_later_epoch_ends_the_earlier_one() {
+    fn query_from_a_later_epoch_closes_the_earlier_epoch() {
         let poll = Fixture::new(3, "CB3").bounds().broadcast.poll;
         let mut history = Fixture::new(3, "CB3");
         history
-            .acquainted()
+            .all_members_up()
             .broadcasts(0, 1, b"a")
-            .gets(2, message(1, 1, 1), b"a")
-            .holds(2, message(1, 1, 1));
+            .delivers_message(2, message(1, 1, 1), b"a")
+            .caches(2, message(1, 1, 1));
+
         let query = Notice::Query {
             id: message(1, 2, 1),
             name: "load".into(),
             payload: Cow::Borrowed(&[]),
             within: Duration::from_secs(1),
         };
-        history.after(poll).notices(1, &query).loses(1, 1, (1, 1)).is_silent();
+        history.after(poll).notices(1, &query).reports_lost(1, 1, (1, 1)).assert_passes();
     }
 
     #[test]
-    fn two_later_epochs_that_are_known_end_the_earlier_one() {
+    fn two_later_epochs_close_the_earlier_epoch() {
         let lost = |epochs: &[u64]| {
             let mut history = Fixture::new(3, "CB3");
-            let (first, poll) = (message(1, 1, 1), history.bounds().broadcast.poll);
-            history.acquainted().broadcasts(0, 1, b"a").gets(2, first, b"a").holds(2, first);
+            let first = message(1, 1, 1);
+            let poll = history.bounds().broadcast.poll;
+            history.all_members_up().broadcasts(0, 1, b"a").delivers_message(2, first, b"a").caches(2, first);
             for &epoch in epochs {
-                history.knows(1, Mark { epoch, ..mark(1, (0, 1), &[(1, 1)]) });
+                history.has_mark(1, Mark { epoch, ..mark(1, (0, 1), &[(1, 1)]) });
             }
-            history.after(poll).loses(1, 1, (1, 1));
+            history.after(poll).reports_lost(1, 1, (1, 1));
             history
         };
-        lost(&[2]).fires("has number 1");
-        lost(&[2, 3]).is_silent();
+
+        lost(&[2]).assert_violation("has number 1");
+        lost(&[2, 3]).assert_passes();
     }
 
     #[test]
-    fn an_impossible_loss_is_found() {
+    fn invalid_loss_reports_are_detected() {
         let mut history = sent(4, Order::Arrival);
-        gets(&mut history, &[2]);
-        history.loses(1, 1, (1, 3)).fires("delivered number 2");
-        sent(4, Order::Arrival).loses(1, 1, (4, 5)).fires("never sent");
-        sent(4, Order::Arrival).loses(1, 1, (3, 2)).fires("not a range");
-        sent(4, Order::Arrival).loses(1, 1, (1, 2)).loses(1, 1, (2, 3)).fires("second time");
+        deliver_all(&mut history, &[2]);
+        history.reports_lost(1, 1, (1, 3)).assert_violation("delivered number 2");
+        sent(4, Order::Arrival).reports_lost(1, 1, (4, 5)).assert_violation("never sent");
+        sent(4, Order::Arrival).reports_lost(1, 1, (3, 2)).assert_violation("not a range");
+        sent(4, Order::Arrival)
+            .reports_lost(1, 1, (1, 2))
+            .reports_lost(1, 1, (2, 3))
+            .assert_violation("second time");
     }
 
     #[test]
-    fn a_known_message_that_is_not_settled_is_found() {
+    fn message_neither_delivered_lost_nor_requested_is_detected() {
         let mut history = sent(5, Order::Arrival);
-        gets(&mut history, &[1, 3]);
-        history.knows(1, mark(1, (3, 3), &[])).ends().fires("n1:1:2 counts as settled");
+        deliver_all(&mut history, &[1, 3]);
+        history.has_mark(1, mark(1, (3, 3), &[])).ends().assert_violation("n1:1:2 counts as settled");
+
         let mut history = sent(5, Order::Arrival);
-        gets(&mut history, &[1, 3]);
-        history.knows(1, mark(1, (1, 5), &[(2, 2)])).ends().fires("n1:1:4 is known");
+        deliver_all(&mut history, &[1, 3]);
+        history.has_mark(1, mark(1, (1, 5), &[(2, 2)])).ends().assert_violation("n1:1:4 is known");
     }
 
     #[test]
-    fn gaps_and_numbers_below_the_base_are_fine() {
+    fn requested_gaps_and_numbers_before_the_first_delivery_are_accepted() {
         let mut history = sent(5, Order::Arrival);
-        gets(&mut history, &[2, 3, 5]);
-        history.knows(1, mark(1, (3, 5), &[(4, 4)])).ends().is_silent();
+        deliver_all(&mut history, &[2, 3, 5]);
+        history.has_mark(1, mark(1, (3, 5), &[(4, 4)])).ends().assert_passes();
     }
 
     #[test]
-    fn messages_behind_a_gap_must_be_held_back() {
+    fn messages_after_a_gap_must_be_held_back() {
         let mut history = sent(4, Order::Origin);
-        gets(&mut history, &[1]);
-        history.knows(1, mark(1, (1, 4), &[(2, 2)]));
-        history.holds_back(1, 2).ends().is_silent();
-        history.holds_back(1, 1).ends().fires("1 held back");
+        deliver_all(&mut history, &[1]);
+        history.has_mark(1, mark(1, (1, 4), &[(2, 2)]));
+        history.holds_back(1, 2).ends().assert_passes();
+        history.holds_back(1, 1).ends().assert_violation("1 held back");
     }
 }

@@ -3,56 +3,62 @@
 use bruit_core::{MessageId, Notice, Time};
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CB6: judges each delivery after the bound, and at the end each message that was not delivered, unless some member was
-/// disturbed since the message was sent, or is behind a translator that may have forgotten it.
+/// CB6: checks the latency of each delivery, and at the end each undelivered message. The check does not
+/// apply if any member was disturbed since the message was sent, or is behind a NAT, whose mappings may
+/// expire.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Latency;
 
 impl Latency {
-    fn judge(node: Index, id: MessageId, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Some(sent) = scene.messages.get(id) else { return Ok(()) };
-        let bound = scene.bounds.broadcast.everywhere + scene.transfer();
-        let took = scene.at.since(sent.at);
-        let joined = scene.world.joined(node).is_some_and(|joined| joined <= sent.at);
-        let there = sent.audience.contains(&node) && scene.messages.receiver(node).since <= sent.at && joined;
-        let quiet = |calm: Time| calm + scene.bounds.agreement <= sent.at;
-        if !there
-            || scene.nodes.is_translated()
-            || !scene.world.is_whole()
-            || !scene.world.calm().is_some_and(quiet)
+    fn check(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Some(sent) = cx.messages.get(id) else { return Ok(()) };
+        let bound = cx.bounds.broadcast.everywhere + cx.transfer();
+        let latency = cx.at.since(sent.at);
+
+        let joined = cx.world.joined(node).is_some_and(|joined| joined <= sent.at);
+        let was_present =
+            sent.audience.contains(&node) && cx.messages.receiver(node).since <= sent.at && joined;
+        let had_converged = |stable_since: Time| stable_since + cx.bounds.agreement <= sent.at;
+        if !was_present
+            || cx.nodes.is_translated()
+            || !cx.world.is_fully_connected()
+            || !cx.world.stable_since().is_some_and(had_converged)
         {
             return Ok(());
         }
-        scene.judges();
-        if took <= bound {
+
+        cx.count_evaluation();
+        if latency <= bound {
             return Ok(());
         }
-        let how = if scene.messages.receiver(node).times(id) > 0 { "delivered" } else { "is still missing" };
+        let how =
+            if cx.messages.receiver(node).delivery_count(id) > 0 { "delivered" } else { "is still missing" };
         let text =
-            format!("{how} {id} {took:.1?} after it was sent, without a fault; the bound is {bound:.1?}");
-        Err(scene.violation(node, text))
+            format!("{how} {id} {latency:.1?} after it was sent, without a fault; the bound is {bound:.1?}");
+        Err(cx.violation(node, text))
     }
 }
 
 impl Check<CheckContext<'_>> for Latency {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
-            Happening::Notice { node, notice: Notice::Delivered { id, .. } } => Self::judge(node, *id, scene),
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
+            Happening::Notice { node, notice: Notice::Delivered { id, .. } } => Self::check(node, *id, cx),
             _ => Ok(()),
         }
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        for (id, sent) in scene.messages.iter() {
-            let unjudged = |node: &Index| {
-                scene.messages.receiver(*node).times(id) > 0 || scene.world.has_hidden(*node, id.origin)
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        for (id, sent) in cx.messages.iter() {
+            let is_exempt = |node: &Index| {
+                cx.messages.receiver(*node).delivery_count(id) > 0 || cx.world.has_hidden(*node, id.origin)
             };
-            let lacking =
-                sent.audience.iter().filter(|node| scene.nodes.is_member(**node) && !unjudged(node));
-            lacking.copied().try_for_each(|node| Self::judge(node, id, scene))?;
+            let missing = sent.audience.iter().filter(|node| cx.nodes.is_member(**node) && !is_exempt(node));
+            for node in missing {
+                Self::check(*node, id, cx)?;
+            }
         }
         Ok(())
     }
@@ -64,31 +70,33 @@ mod tests {
 
     use crate::checks::fixture::{Fixture, message};
 
-    fn late(by: Duration) -> Fixture {
+    fn after_broadcast(elapsed: Duration) -> Fixture {
         let mut history = Fixture::new(3, "CB6");
         let agreement = history.bounds().agreement;
-        history.acquainted().after(agreement).broadcasts(0, 1, b"a").after(by);
+        history.all_members_up().after(agreement).broadcasts(0, 1, b"a").after(elapsed);
         history
     }
 
     #[test]
-    fn a_late_delivery_is_found() {
+    fn late_delivery_is_detected() {
         let bound = Fixture::new(3, "CB6").bounds().broadcast.everywhere;
-        late(bound + Duration::from_secs(1)).gets(1, message(1, 1, 1), b"a").fires("n1:1:1");
-        late(bound).gets(1, message(1, 1, 1), b"a").is_silent();
+        after_broadcast(bound + Duration::from_secs(1))
+            .delivers_message(1, message(1, 1, 1), b"a")
+            .assert_violation("n1:1:1");
+        after_broadcast(bound).delivers_message(1, message(1, 1, 1), b"a").assert_passes();
     }
 
     #[test]
-    fn a_message_that_does_not_arrive_is_found() {
+    fn undelivered_message_is_detected() {
         let bound = Fixture::new(3, "CB6").bounds().broadcast.everywhere;
-        late(bound + Duration::from_secs(1)).ends().fires("is still missing n1:1:1");
-        late(bound / 2).ends().is_silent();
+        after_broadcast(bound + Duration::from_secs(1)).ends().assert_violation("is still missing n1:1:1");
+        after_broadcast(bound / 2).ends().assert_passes();
     }
 
     #[test]
-    fn a_delivery_after_a_disturbance_may_be_late() {
+    fn delivery_may_be_late_after_a_disturbance() {
         let bound = Fixture::new(3, "CB6").bounds().broadcast.everywhere;
-        let mut history = late(bound * 2);
-        history.cut(0, 1).heals().gets(1, message(1, 1, 1), b"a").is_silent();
+        let mut history = after_broadcast(bound * 2);
+        history.partitions(0, 1).heals().delivers_message(1, message(1, 1, 1), b"a").assert_passes();
     }
 }

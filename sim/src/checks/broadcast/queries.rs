@@ -1,5 +1,5 @@
-//! CB12: the responses to a query come to the asker alone, once from each member and in time (rule C14).
-//! A direct query runs only on the members that it names, at most once on each (rule C15).
+//! CB12: only the requester receives the responses to a query, at most one per member and before the deadline
+//! (rule C14). A direct query runs only on the members that it names, at most once on each (rule C15).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,158 +7,177 @@ use bruit_core::{Answer, Command, MessageId, NodeId, Notice, Reply, Time};
 use core::time::Duration;
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::queries::{reply, responds_after};
 use crate::kernel::{Check, Happening, Violation};
 
 /// The time in which a response arrives, including retries through other members.
 const RESPONSE_TIME: Duration = Duration::from_secs(5);
 
-/// CB12: judges each response, each query that a member is shown, and the silent members at the end of a query.
+/// CB12: checks each response, each received query, and the members that a completed query reports as silent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queries {
-    /// The time of the query that a process has not answered yet.
-    asking: BTreeMap<Index, Duration>,
+    /// The timeout of the query command that each process is handling.
+    pending_timeouts: BTreeMap<Index, Duration>,
     /// The members named by the command that a process is handling.
-    naming: BTreeMap<Index, Vec<NodeId>>,
+    pending_targets: BTreeMap<Index, Vec<NodeId>>,
     /// The members that each direct query names.
-    named: BTreeMap<MessageId, Vec<NodeId>>,
+    targets: BTreeMap<MessageId, Vec<NodeId>>,
     /// The direct queries that each member has run, in any of its processes.
-    run: BTreeSet<(NodeId, MessageId)>,
-    asked: BTreeMap<(Index, MessageId), Asked>,
+    executed: BTreeSet<(NodeId, MessageId)>,
+    outgoing: BTreeMap<(Index, MessageId), OutgoingQuery>,
     /// The queries that the current boot of a process has received, and when.
-    shown: BTreeMap<(Index, MessageId), Time>,
+    received: BTreeMap<(Index, MessageId), Time>,
 }
 
 #[derive(Clone, Debug)]
-struct Asked {
+struct OutgoingQuery {
     at: Time,
     within: Duration,
-    /// The end by the clock of the asker.
-    ends: Time,
+    /// The deadline on the requester's clock.
+    deadline: Time,
     responded: BTreeSet<NodeId>,
     has_ended: bool,
 }
 
 impl Queries {
-    /// Judges a member that runs a direct query.
-    fn runs_direct(
+    /// Checks that a member runs a direct query only if the query names it, and only once.
+    fn check_direct_query(
         &mut self,
         node: Index,
         query: MessageId,
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        let id = scene.world.id(node);
+        let id = cx.world.id(node);
         // A requester runs its own query before the command returns the id.
-        let named = self.naming.get(&node).or_else(|| self.named.get(&query));
-        if !named.is_some_and(|named| named.contains(&id)) {
-            return Err(scene.violation(node, format!("ran query {query}, which does not name it")));
+        let targets = self.pending_targets.get(&node).or_else(|| self.targets.get(&query));
+        if !targets.is_some_and(|targets| targets.contains(&id)) {
+            return Err(cx.violation(node, format!("ran query {query}, which does not name it")));
         }
+
         // Processes that resume from one snapshot share a boot number, and may reuse a query id.
-        let is_copied = scene.world.is_copied(id) || scene.world.is_copied(query.origin);
-        if !self.run.insert((id, query)) && !is_copied {
-            return Err(scene.violation(node, format!("ran query {query} for the second time")));
+        let has_resumed_snapshot =
+            cx.world.has_resumed_snapshot(id) || cx.world.has_resumed_snapshot(query.origin);
+        if !self.executed.insert((id, query)) && !has_resumed_snapshot {
+            return Err(cx.violation(node, format!("ran query {query} for the second time")));
         }
         Ok(())
     }
 
-    /// Judges progress: in a steady cluster, a direct query reaches every member that it names.
-    fn has_reached_all(
+    /// Checks that a direct query in a steady cluster has reached every member that it names.
+    fn check_targets_reached(
         &self,
         node: Index,
         query: MessageId,
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        let (Some(asked), Some(named)) = (self.asked.get(&(node, query)), self.named.get(&query)) else {
+        let (Some(outgoing), Some(targets)) = (self.outgoing.get(&(node, query)), self.targets.get(&query))
+        else {
             return Ok(());
         };
-        let has_waited = scene.at.since(asked.at) >= RESPONSE_TIME + scene.bounds.broadcast.ask * 4;
-        let Some(steady) = scene.steady_since(asked.at).filter(|_| has_waited) else { return Ok(()) };
+
+        let has_waited = cx.at.since(outgoing.at) >= RESPONSE_TIME + cx.bounds.broadcast.ask * 4;
+        if !has_waited {
+            return Ok(());
+        }
+        let Some(steady) = cx.steady_since(outgoing.at) else { return Ok(()) };
+
         let is_missing = |index: &Index| {
-            let (id, is_able) =
-                (scene.world.id(*index), scene.node(*index).is_some_and(|node| node.kv().is_kept()));
-            is_able && named.contains(&id) && !self.run.contains(&(id, query))
+            let id = cx.world.id(*index);
+            let supports_queries = cx.node(*index).is_some_and(|node| node.kv().is_kept());
+            supports_queries && targets.contains(&id) && !self.executed.contains(&(id, query))
         };
         match steady.members.into_iter().find(is_missing) {
             Some(other) => {
-                Err(scene.violation(node, format!("{query} has not reached {other} without a fault")))
+                Err(cx.violation(node, format!("{query} has not reached {other} without a fault")))
             }
             None => Ok(()),
         }
     }
 
-    fn responded(
+    fn check_response(
         &mut self,
         node: Index,
         (query, from, replied): (MessageId, NodeId, &Reply),
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        scene.judges();
-        let object = |text: &str| {
-            Err(scene.violation(node, format!("received the response of {from} to {query}, {text}")))
+        cx.count_evaluation();
+        let fail = |text: &str| {
+            Err(cx.violation(node, format!("received the response of {from} to {query}, {text}")))
         };
-        let Some(asked) = self.asked.get_mut(&(node, query)) else {
-            return object("which it never sent");
+
+        let Some(outgoing) = self.outgoing.get_mut(&(node, query)) else {
+            return fail("which it never sent");
         };
-        if asked.has_ended || scene.node(node).is_some_and(|inside| inside.now() >= asked.ends) {
-            return object("which has completed");
+        if outgoing.has_ended || cx.node(node).is_some_and(|node_state| node_state.now() >= outgoing.deadline)
+        {
+            return fail("which has completed");
         }
-        if !asked.responded.insert(from) {
-            return object("for the second time");
+        if !outgoing.responded.insert(from) {
+            return fail("for the second time");
         }
         if *replied != reply(from, query) {
-            return object("but it belongs to a different member or query");
+            return fail("but it belongs to a different member or query");
         }
         Ok(())
     }
 
-    /// Judges who is called silent: nobody who was shown the query early, and has responded at once.
-    fn ended(
+    /// Checks a completed query. A member that received the query early and responded immediately must not be
+    /// reported as silent.
+    fn check_completion(
         &mut self,
         node: Index,
         query: MessageId,
         silent: &[NodeId],
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        let Some(asked) = self.asked.get_mut(&(node, query)) else {
-            return Err(scene.violation(node, format!("completed {query}, which it never sent")));
+        let Some(outgoing) = self.outgoing.get_mut(&(node, query)) else {
+            return Err(cx.violation(node, format!("completed {query}, which it never sent")));
         };
-        if core::mem::replace(&mut asked.has_ended, true) {
-            return Err(scene.violation(node, format!("completed {query} for the second time")));
+        if core::mem::replace(&mut outgoing.has_ended, true) {
+            return Err(cx.violation(node, format!("completed {query} for the second time")));
         }
-        let wrong = silent.iter().find(|id| asked.responded.contains(id));
+
+        let wrong = silent.iter().find(|id| outgoing.responded.contains(id));
         if let Some(id) = wrong {
-            return Err(
-                scene.violation(node, format!("{id} responded to {query}, but is reported as silent"))
-            );
+            return Err(cx.violation(node, format!("{id} responded to {query}, but is reported as silent")));
         }
+
         let is_prompt = |id| silent.contains(&id) && responds_after(id, query) == Some(Duration::ZERO);
         // Progress under load: a response needs a path, but no direct link.
-        if let Some(steady) =
-            scene.steady_since(asked.at).filter(|_| scene.at.since(asked.at) >= asked.within)
+        if cx.at.since(outgoing.at) >= outgoing.within
+            && let Some(steady) = cx.steady_since(outgoing.at)
         {
-            scene.judges();
-            let had_time = |at: &Time| *at + RESPONSE_TIME + scene.bounds.broadcast.ask * 4 <= scene.at;
+            cx.count_evaluation();
+            let had_time = |at: &Time| *at + RESPONSE_TIME + cx.bounds.broadcast.ask * 4 <= cx.at;
             let is_missing = |index: &Index| {
-                is_prompt(scene.world.id(*index)) && self.shown.get(&(*index, query)).is_some_and(had_time)
+                is_prompt(cx.world.id(*index)) && self.received.get(&(*index, query)).is_some_and(had_time)
             };
             if let Some(other) = steady.members.into_iter().find(is_missing) {
-                return Err(scene
-                    .violation(node, format!("response of {other} to {query} is missing without a fault")));
+                return Err(
+                    cx.violation(node, format!("response of {other} to {query} is missing without a fault"))
+                );
             }
         }
-        let enough = scene.bounds.broadcast.everywhere * 2 + scene.bounds.broadcast.ask * 4;
-        let is_long = asked.within / 2 > enough && scene.at.since(asked.at) >= asked.within;
-        if !is_long || scene.world.calm().is_none_or(|calm| calm + scene.bounds.agreement > asked.at) {
+
+        let enough = cx.bounds.broadcast.everywhere * 2 + cx.bounds.broadcast.ask * 4;
+        let is_long = outgoing.within / 2 > enough && cx.at.since(outgoing.at) >= outgoing.within;
+        if !is_long
+            || cx
+                .world
+                .stable_since()
+                .is_none_or(|stable_since| stable_since + cx.bounds.agreement > outgoing.at)
+        {
             return Ok(());
         }
-        // Half of the time is left after the last first try.
-        scene.judges();
-        let promptly =
-            |index: &Index| self.shown.contains_key(&(*index, query)) && is_prompt(scene.world.id(*index));
-        match scene.world.indices().find(promptly) {
-            Some(other) if scene.world.is_whole() && !scene.nodes.is_translated() => {
-                Err(scene.violation(node, format!("the response of {other} to {query} has not arrived")))
+
+        // At least half of the timeout remained after every member's first attempt to respond.
+        cx.count_evaluation();
+        let responded_promptly =
+            |index: &Index| self.received.contains_key(&(*index, query)) && is_prompt(cx.world.id(*index));
+        match cx.world.indices().find(responded_promptly) {
+            Some(other) if cx.world.is_fully_connected() && !cx.nodes.is_translated() => {
+                Err(cx.violation(node, format!("the response of {other} to {query} has not arrived")))
             }
             _ => Ok(()),
         }
@@ -166,51 +185,56 @@ impl Queries {
 }
 
 impl Check<CheckContext<'_>> for Queries {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Command { node, command: Command::Query(query) } => {
-                self.asking.insert(node, query.within);
+                self.pending_timeouts.insert(node, query.within);
             }
             Happening::Command { node, command: Command::QueryTo { members, query } } => {
-                self.asking.insert(node, query.within);
-                self.naming.insert(node, members.clone());
+                self.pending_timeouts.insert(node, query.within);
+                self.pending_targets.insert(node, members.clone());
             }
             Happening::Answered { node, answer } => {
-                if let (Some(members), Ok(Answer::Querying(id))) = (self.naming.remove(&node), answer) {
-                    self.named.entry(*id).or_default().extend(members);
+                if let (Some(members), Ok(Answer::Querying(id))) =
+                    (self.pending_targets.remove(&node), answer)
+                {
+                    self.targets.entry(*id).or_default().extend(members);
                 }
-                let within = self.asking.remove(&node);
+
+                let within = self.pending_timeouts.remove(&node);
                 if let (Ok(Answer::Querying(id)), Some(within)) = (answer, within) {
-                    let now = scene.node(node).map_or(scene.at, bruit_core::Node::now);
-                    let (at, ends) = (scene.at, now + within);
-                    let asked = Asked { at, within, ends, responded: BTreeSet::new(), has_ended: false };
-                    self.asked.insert((node, *id), asked);
+                    let now = cx.node(node).map_or(cx.at, bruit_core::Node::now);
+                    let at = cx.at;
+                    let deadline = now + within;
+                    let outgoing =
+                        OutgoingQuery { at, within, deadline, responded: BTreeSet::new(), has_ended: false };
+                    self.outgoing.insert((node, *id), outgoing);
                 }
             }
-            // A process may go on from a snapshot, in which a query has not ended.
+            // A process may resume from a snapshot in which a query is still open.
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
-                self.asked.retain(|(index, _), _| *index != node);
-                self.shown.retain(|(index, _), _| *index != node);
+                self.outgoing.retain(|(index, _), _| *index != node);
+                self.received.retain(|(index, _), _| *index != node);
             }
             Happening::Notice { node, notice: Notice::Query { id, .. } } => {
-                scene.judges();
+                cx.count_evaluation();
                 if id.is_direct() {
-                    self.runs_direct(node, *id, scene)?;
+                    self.check_direct_query(node, *id, cx)?;
                 }
-                if self.shown.insert((node, *id), scene.at).is_some() {
-                    return Err(scene.violation(node, format!("received query {id} for the second time")));
+                if self.received.insert((node, *id), cx.at).is_some() {
+                    return Err(cx.violation(node, format!("received query {id} for the second time")));
                 }
             }
             Happening::Notice { node, notice: Notice::Response { query, from, reply } }
-                if !scene.world.has_twin(query.origin) =>
+                if !cx.world.has_duplicate(query.origin) =>
             {
-                return self.responded(node, (*query, *from, reply), scene);
+                return self.check_response(node, (*query, *from, reply), cx);
             }
             Happening::Notice { node, notice: Notice::QueryEnded { query, silent, .. } }
-                if !scene.world.has_twin(query.origin) =>
+                if !cx.world.has_duplicate(query.origin) =>
             {
-                self.has_reached_all(node, *query, scene)?;
-                return self.ended(node, *query, silent, scene);
+                self.check_targets_reached(node, *query, cx)?;
+                return self.check_completion(node, *query, silent, cx);
             }
             _ => {}
         }
@@ -231,10 +255,10 @@ mod tests {
 
     const ID: MessageId = message(1, 1, 1);
 
-    fn asked() -> Fixture {
+    fn open_query() -> Fixture {
         let mut history = Fixture::new(3, "CB12");
-        history.commanded(0, &Command::Query(Query::new("load", "")));
-        history.sees(&Happening::Answered { node: Index(0), answer: &Ok(Answer::Querying(ID)) });
+        history.receives_command(0, &Command::Query(Query::new("load", "")));
+        history.observes(&Happening::Answered { node: Index(0), answer: &Ok(Answer::Querying(ID)) });
         history
     }
 
@@ -248,65 +272,76 @@ mod tests {
     }
 
     #[test]
-    fn a_response_to_another_member_or_a_second_one_is_found() {
-        let mut history = asked();
-        let two = reply(NodeId(2), ID);
-        responds(&mut history, 0, 2, &two);
-        history.is_silent();
-        responds(&mut history, 0, 2, &two);
-        history.fires("for the second time");
-        let mut history = asked();
-        responds(&mut history, 1, 2, &two);
-        history.fires("which it never sent");
-        let mut history = asked();
-        responds(&mut history, 0, 3, &two);
-        history.fires("belongs to a different member");
-        let mut history = asked();
+    fn duplicate_misrouted_or_altered_response_is_detected() {
+        let mut history = open_query();
+        let valid_reply = reply(NodeId(2), ID);
+        responds(&mut history, 0, 2, &valid_reply);
+        history.assert_passes();
+        responds(&mut history, 0, 2, &valid_reply);
+        history.assert_violation("for the second time");
+
+        let mut history = open_query();
+        responds(&mut history, 1, 2, &valid_reply);
+        history.assert_violation("which it never sent");
+
+        let mut history = open_query();
+        responds(&mut history, 0, 3, &valid_reply);
+        history.assert_violation("belongs to a different member");
+
+        let mut history = open_query();
         responds(&mut history, 0, 2, &Reply::Failed("no disk".to_owned()));
-        history.fires("belongs to a different member");
+        history.assert_violation("belongs to a different member");
     }
 
     #[test]
-    fn a_response_after_the_end_is_found() {
-        let mut history = asked();
+    fn response_after_completion_is_detected() {
+        let mut history = open_query();
         ends(&mut history, &[2, 3]);
-        history.is_silent();
+        history.assert_passes();
         responds(&mut history, 0, 2, &reply(NodeId(2), ID));
-        history.fires("which has completed");
+        history.assert_violation("which has completed");
     }
 
     #[test]
-    fn a_member_that_has_responded_is_not_silent_and_is_asked_once() {
-        let mut history = asked();
+    fn false_silence_and_duplicate_query_are_detected() {
+        let mut history = open_query();
         responds(&mut history, 0, 2, &reply(NodeId(2), ID));
         ends(&mut history, &[2]);
-        history.fires("is reported as silent");
-        let mut history = asked();
-        let asks = || Notice::Query {
+        history.assert_violation("is reported as silent");
+
+        let mut history = open_query();
+        let query_notice = || Notice::Query {
             id: ID,
             name: "load".into(),
             payload: Cow::Borrowed(&[]),
             within: core::time::Duration::from_secs(1),
         };
-        history.notices(1, &asks()).is_silent();
-        history.notices(1, &asks()).fires("received query n1:1:1 for the second time");
+        history.notices(1, &query_notice()).assert_passes();
+        history.notices(1, &query_notice()).assert_violation("received query n1:1:1 for the second time");
     }
 
     #[test]
-    fn a_direct_query_on_an_unnamed_member_or_again_after_a_restart_is_found() {
+    fn misdirected_or_repeated_direct_query_is_detected() {
         let id = message(1, 1, 1 << 63);
-        let asked = || {
+        let open_query = || {
             let mut history = Fixture::new(3, "CB12");
-            history
-                .commanded(0, &Command::QueryTo { members: vec![NodeId(2)], query: Query::new("load", "") });
-            history.sees(&Happening::Answered { node: Index(0), answer: &Ok(Answer::Querying(id)) });
+            history.receives_command(
+                0,
+                &Command::QueryTo { members: vec![NodeId(2)], query: Query::new("load", "") },
+            );
+            history.observes(&Happening::Answered { node: Index(0), answer: &Ok(Answer::Querying(id)) });
             history
         };
         let within = core::time::Duration::from_secs(1);
-        let runs = Notice::Query { id, name: "load".into(), payload: Cow::Borrowed(&[]), within };
-        asked().notices(2, &runs).fires("does not name it");
-        let mut history = asked();
-        history.notices(1, &runs).is_silent();
-        history.crashes(1).restarts(1, node(2, 2, config())).notices(1, &runs).fires("for the second time");
+        let query_notice = Notice::Query { id, name: "load".into(), payload: Cow::Borrowed(&[]), within };
+
+        open_query().notices(2, &query_notice).assert_violation("does not name it");
+        let mut history = open_query();
+        history.notices(1, &query_notice).assert_passes();
+        history
+            .crashes(1)
+            .restarts(1, node(2, 2, config()))
+            .notices(1, &query_notice)
+            .assert_violation("for the second time");
     }
 }

@@ -1,37 +1,42 @@
-//! CB10: without new broadcasts and disturbances the traffic of the broadcast ends. No message causes others forever.
+//! CB10: broadcast traffic stops when there are no new broadcasts or disturbances. No message triggers an
+//! endless exchange.
 
 use bruit_core::broadcast::Repair;
 use bruit_core::wire::{self, Kind};
 
-use super::is_of_broadcast;
-use crate::checks::scene::CheckContext;
+use super::is_broadcast_traffic;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// CB10: decodes every datagram that is sent after the bound, when none should be for a broadcast.
+/// CB10: checks that no datagram contains broadcast traffic after the bound.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Quiet;
 
 impl Check<CheckContext<'_>> for Quiet {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *happening else { return Ok(()) };
-        let (Some(last), Some(calm)) = (scene.messages.last(), scene.world.calm()) else { return Ok(()) };
-        if !scene.world.is_whole() || scene.quiet_from(calm) > scene.at {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *event else { return Ok(()) };
+        let (Some(last), Some(stable_since)) = (cx.messages.last_activity(), cx.world.stable_since()) else {
+            return Ok(());
+        };
+        if !cx.world.is_fully_connected() || cx.quiet_from(stable_since) > cx.at {
             return Ok(());
         }
-        scene.judges();
+
+        cx.count_evaluation();
         let Ok(datagram) = wire::describe(bytes) else { return Ok(()) };
-        // The questions of a pull never end; everything else does.
-        let asks = matches!(scene.config.broadcast.repair, Repair::Ask(_));
-        let ends = |kind: &Kind| is_of_broadcast(*kind) && !(asks && *kind == Kind::States);
-        match datagram.kinds().find(ends) {
+
+        // Pull repair sends its digests periodically. All other broadcast traffic must stop.
+        let uses_pull = matches!(cx.config.broadcast.repair, Repair::Ask(_));
+        let must_stop = |kind: &Kind| is_broadcast_traffic(*kind) && !(uses_pull && *kind == Kind::States);
+        match datagram.kinds().find(must_stop) {
             Some(kind) => {
                 let text = format!(
                     "sent {}, although the last broadcast was {:.0?} ago",
                     kind.name(),
-                    scene.at.since(last)
+                    cx.at.since(last)
                 );
-                Err(scene.violation(from, text))
+                Err(cx.violation(from, text))
             }
             None => Ok(()),
         }
@@ -56,18 +61,28 @@ mod tests {
     }
 
     #[test]
-    fn traffic_after_the_bound_is_found() {
+    fn broadcast_traffic_after_the_bound_is_detected() {
         let mut history = Fixture::new(2, "CB10");
         let bound = history.bounds().broadcast.quiet;
-        history.acquainted().broadcasts(0, 1, b"a").after(bound).sends(0, &fragment()).is_silent();
-        history.after(Duration::from_secs(1)).sends(0, &fragment()).fires("sent publish");
+        history.all_members_up().broadcasts(0, 1, b"a").after(bound).sends(0, &fragment()).assert_passes();
+        history.after(Duration::from_secs(1)).sends(0, &fragment()).assert_violation("sent publish");
     }
 
     #[test]
-    fn a_new_broadcast_and_a_disturbance_restart_the_bound() {
+    fn new_broadcast_or_disturbance_restarts_the_bound() {
         let mut history = Fixture::new(2, "CB10");
         let bound = history.bounds().broadcast.quiet + Duration::from_secs(1);
-        history.broadcasts(0, 1, b"a").after(bound).broadcasts(0, 2, b"b").sends(0, &fragment()).is_silent();
-        history.gets(1, message(1, 1, 2), b"b").after(bound).crashes(1).sends(0, &fragment()).is_silent();
+        history
+            .broadcasts(0, 1, b"a")
+            .after(bound)
+            .broadcasts(0, 2, b"b")
+            .sends(0, &fragment())
+            .assert_passes();
+        history
+            .delivers_message(1, message(1, 1, 2), b"b")
+            .after(bound)
+            .crashes(1)
+            .sends(0, &fragment())
+            .assert_passes();
     }
 }

@@ -11,9 +11,9 @@ use bruit_core::locks::LockState;
 use bruit_core::{Command, Config, Estimate, Notice, Time};
 
 use super::health::{Health, Majority};
-use super::locks::{are_judged, has_tiny_limits, is_copy};
+use super::locks::{has_tiny_limits, is_snapshot_copy, lease_guarantees_apply};
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::checks::world::Delays;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -24,7 +24,7 @@ pub(crate) struct Availability {
     next_poll: Time,
     tenures: Vec<Tenure>,
     /// The latest time at which any process is known to have had the lease.
-    led: Time,
+    last_leader_at: Time,
     /// The TTL of the latest request of each process for each lock.
     ttls: BTreeMap<(Index, String), Duration>,
 }
@@ -34,11 +34,11 @@ pub(crate) struct Availability {
 struct Tenure {
     leader: Index,
     since: Time,
-    end: Option<(Time, Ending)>,
+    end: Option<(Time, TenureEnd)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
+enum TenureEnd {
     Crash,
     StepDown,
 }
@@ -52,44 +52,43 @@ fn election_time(config: &Config, delays: Delays, majority: &Majority) -> Durati
     config.election.grant() + turn * (majority.absent + 1) + attempt
 }
 
-/// Returns the worst delays since this time, if progress is required with them.
-fn bearable_delays(since: Time, scene: &CheckContext<'_>) -> Option<Delays> {
-    Some(scene.world.delays.worst_since(since))
-        .filter(|delays| delays.exchange() < scene.config.election.lease / 2)
+/// Returns the worst delays since this time, or `None` if they are too long to require progress.
+fn tolerable_delays(since: Time, cx: &CheckContext<'_>) -> Option<Delays> {
+    Some(cx.world.delays.worst_since(since)).filter(|delays| delays.exchange() < cx.config.election.lease / 2)
 }
 
 impl Availability {
-    fn poll(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        self.next_poll = scene.at + scene.config.election.lease / 2;
-        self.health.sample(scene);
-        if scene.world.indices().any(|index| super::token(index, scene).is_some()) {
-            self.led = scene.at;
+    fn poll(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        self.next_poll = cx.at + cx.config.election.lease / 2;
+        self.health.sample(cx);
+        if cx.world.indices().any(|index| super::token(index, cx).is_some()) {
+            self.last_leader_at = cx.at;
         }
 
-        let due = scene.world.indices().find_map(|index| Some((index, self.vacancy_bound(index, scene)?)));
+        let due = cx.world.indices().find_map(|index| Some((index, self.vacancy_bound(index, cx)?)));
         let Some((member, bound)) = due else { return Ok(()) };
-        scene.judges();
+        cx.count_evaluation();
 
-        let vacancy = scene.at.since(self.led);
+        let vacancy = cx.at.since(self.last_leader_at);
         if vacancy <= bound {
             return Ok(());
         }
         let text = format!(
             "no leader for {vacancy:.1?}, although a majority has been connected for the bound of {bound:.1?}"
         );
-        Err(scene.violation(member, text))
+        Err(cx.violation(member, text))
     }
 
     /// Returns how long there may be no leader, if `member` has been connected to a majority for that long.
-    /// The bound allows for two elections, because a candidate may fail or split the votes after it was
-    /// granted some.
-    fn vacancy_bound(&self, member: Index, scene: &CheckContext<'_>) -> Option<Duration> {
+    /// The bound allows for two elections, because a candidate may fail or split the vote after it has won
+    /// some votes.
+    fn vacancy_bound(&self, member: Index, cx: &CheckContext<'_>) -> Option<Duration> {
         // A longer period may have had fewer healthy voters or longer delays, which raise the bound in turn.
-        let mut bound = scene.config.election.grant();
+        let mut bound = cx.config.election.grant();
         loop {
-            let since = scene.at - bound;
-            let majority = self.health.majority_around(member, since, scene)?;
-            let needed = election_time(scene.config, bearable_delays(since, scene)?, &majority) * 2;
+            let since = cx.at - bound;
+            let majority = self.health.majority_around(member, since, cx)?;
+            let needed = election_time(cx.config, tolerable_delays(since, cx)?, &majority) * 2;
             if needed <= bound {
                 return Some(bound);
             }
@@ -98,37 +97,36 @@ impl Availability {
     }
 
     /// Ends the tenure of a process, and returns whether it had one.
-    fn end_tenure(&mut self, node: Index, ending: Ending, at: Time) -> bool {
+    fn end_tenure(&mut self, node: Index, ending: TenureEnd, at: Time) -> bool {
         let open = self.tenures.iter_mut().rfind(|tenure| tenure.leader == node && tenure.end.is_none());
         let Some(tenure) = open else { return false };
         tenure.end = Some((at, ending));
-        self.led = at;
+        self.last_leader_at = at;
         true
     }
 
-    fn on_lease_lost(&mut self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        self.health.sample(scene);
+    fn on_lease_lost(&mut self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        self.health.sample(cx);
 
         // The voters must have stopped abstaining before the last renewal that succeeded.
-        let since = scene.at - scene.config.election.grant() * 2;
-        let term = scene.node(node).and_then(|node| node.extended_config().election.lease_term);
+        let since = cx.at - cx.config.election.grant() * 2;
+        let term = cx.node(node).and_then(|node| node.extended_config().election.lease_term);
         let fits_term = |delays: Delays| term.is_none_or(|term| delays.exchange() < term / 2);
-        if has_tiny_limits(node, scene)
-            || !bearable_delays(since, scene).is_some_and(fits_term)
-            || self.health.majority_around(node, since, scene).is_none()
+        if has_tiny_limits(node, cx)
+            || !tolerable_delays(since, cx).is_some_and(fits_term)
+            || self.health.majority_around(node, since, cx).is_none()
         {
             return Ok(());
         }
-        Err(scene.violation(node, "lease lost, although the leader is healthy and connected to a majority"))
+        Err(cx.violation(node, "lease lost, although the leader is healthy and connected to a majority"))
     }
 
-    fn on_lock_lost(&mut self, node: Index, name: &str, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        self.health.sample(scene);
+    fn on_lock_lost(&mut self, node: Index, name: &str, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        self.health.sample(cx);
 
-        let ttl =
-            self.ttls.get(&(node, name.to_owned())).copied().unwrap_or(scene.config.election.lock_ttl());
-        let Some(outage) = self.longest_outage(node, scene.at - ttl, scene) else { return Ok(()) };
-        scene.judges();
+        let ttl = self.ttls.get(&(node, name.to_owned())).copied().unwrap_or(cx.config.election.lock_ttl());
+        let Some(outage) = self.longest_outage(node, cx.at - ttl, cx) else { return Ok(()) };
+        cx.count_evaluation();
 
         // A holder renews after a sixth of the TTL. Another sixth covers a retry and clock drift.
         if outage >= ttl * 2 / 3 {
@@ -137,18 +135,18 @@ impl Availability {
         let text = format!(
             "lock {name} lost by a healthy holder: its TTL is {ttl:.1?}, and a renewal may take {outage:.1?}"
         );
-        Err(scene.violation(node, text))
+        Err(cx.violation(node, text))
     }
 
     /// Returns the longest time that a holder may have needed to renew a lock since `renewed`. There is such
     /// a bound if the leader was healthy throughout, or if the only leader that failed did so by crashing.
-    fn longest_outage(&self, holder: Index, renewed: Time, scene: &CheckContext<'_>) -> Option<Duration> {
-        if has_tiny_limits(holder, scene) || is_copy(holder, scene) {
+    fn longest_outage(&self, holder: Index, renewed: Time, cx: &CheckContext<'_>) -> Option<Duration> {
+        if has_tiny_limits(holder, cx) || is_snapshot_copy(holder, cx) {
             return None;
         }
-        let since = renewed - scene.config.election.grant();
-        let delays = bearable_delays(since, scene)?;
-        let majority = self.health.majority_around(holder, since, scene)?;
+        let since = renewed - cx.config.election.grant();
+        let delays = tolerable_delays(since, cx)?;
+        let majority = self.health.majority_around(holder, since, cx)?;
 
         let mut tenures = self.tenures.iter().filter(|tenure| tenure.end.is_none_or(|(at, _)| at >= renewed));
         let first = tenures.next().filter(|first| first.since <= renewed)?;
@@ -158,29 +156,30 @@ impl Availability {
         }
 
         // A leader that crashed after the next renewal was due had some other fault before.
-        let (crashed, Ending::Crash) = first.end? else { return None };
-        let is_crash_loop =
-            |tenure: &Tenure| tenure.leader == first.leader && matches!(tenure.end, Some((_, Ending::Crash)));
-        if crashed.since(renewed) > scene.at.since(renewed) / 6 + delays.exchange()
+        let (crashed, TenureEnd::Crash) = first.end? else { return None };
+        let is_crash_loop = |tenure: &Tenure| {
+            tenure.leader == first.leader && matches!(tenure.end, Some((_, TenureEnd::Crash)))
+        };
+        if crashed.since(renewed) > cx.at.since(renewed) / 6 + delays.exchange()
             || !tenures.all(|tenure| is_healthy(tenure) || is_crash_loop(tenure))
         {
             return None;
         }
 
-        let members = u32::try_from(scene.nodes.len()).ok()?;
-        let announcement = Estimate::new(scene.config, members).spread + delays.round_trip;
-        Some(election_time(scene.config, delays, &majority) + announcement + delays.exchange())
+        let members = u32::try_from(cx.nodes.len()).ok()?;
+        let announcement = Estimate::new(cx.config, members).spread + delays.round_trip;
+        Some(election_time(cx.config, delays, &majority) + announcement + delays.exchange())
     }
 }
 
 impl Check<CheckContext<'_>> for Availability {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if !are_judged(scene) {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if !lease_guarantees_apply(cx) {
             return Ok(());
         }
-        self.health.observe(happening, scene);
+        self.health.observe(event, cx);
 
-        match *happening {
+        match *event {
             Happening::Command { node, command: Command::Lock(name) } => {
                 _ = self.ttls.remove(&(node, name.clone()))
             }
@@ -188,18 +187,18 @@ impl Check<CheckContext<'_>> for Availability {
                 self.ttls.insert((node, name.clone()), *ttl);
             }
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } } => {
-                return self.on_lock_lost(node, name, scene);
+                return self.on_lock_lost(node, name, cx);
             }
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
-                if self.end_tenure(node, Ending::StepDown, scene.at) {
-                    self.on_lease_lost(node, scene)?;
+                if self.end_tenure(node, TenureEnd::StepDown, cx.at) {
+                    self.on_lease_lost(node, cx)?;
                 }
                 if matches!(leadership, Leadership::Leading { .. }) {
-                    self.tenures.push(Tenure { leader: node, since: scene.at, end: None });
+                    self.tenures.push(Tenure { leader: node, since: cx.at, end: None });
                 }
             }
-            Happening::Crashed { node } => _ = self.end_tenure(node, Ending::Crash, scene.at),
-            Happening::Handled { .. } if scene.at >= self.next_poll => return self.poll(scene),
+            Happening::Crashed { node } => _ = self.end_tenure(node, TenureEnd::Crash, cx.at),
+            Happening::Handled { .. } if cx.at >= self.next_poll => return self.poll(cx),
             _ => {}
         }
         Ok(())
@@ -208,20 +207,20 @@ impl Check<CheckContext<'_>> for Availability {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::{leader, leased};
+    use super::super::fixture::{leader, lease_config};
     use super::*;
     use crate::checks::fixture::Fixture;
 
     const SECOND: Duration = Duration::from_secs(1);
     const LEADING: Notice<'static> = Notice::Leadership(Leadership::Leading { token: 1 });
 
-    /// A sole voter with a slow disk, beside a second process. Its node is never ticked, so its lease
-    /// expires.
+    /// Returns a history with a sole voter that has a slow disk, and a second process. The voter is never
+    /// ticked, so its lease expires.
     fn cluster(write: Duration) -> Fixture {
         let (node, at) = leader(1, SECOND * 60);
-        let mut history = Fixture::configured(2, "CE10", leased());
-        history.sees(&Happening::DiskDelayed { node: Index(0), delay: write });
-        history.after(at).becomes(0, node).without_timers();
+        let mut history = Fixture::configured(2, "CE10", lease_config());
+        history.observes(&Happening::DiskDelayed { node: Index(0), delay: write });
+        history.after(at).sets_node(0, node).without_timers();
         history
     }
 
@@ -230,40 +229,40 @@ mod tests {
     }
 
     #[test]
-    fn a_vacancy_beyond_the_bound_for_the_delays_is_found() {
-        cluster(Duration::ZERO).after(SECOND * 12).handles(0).fires("no leader for 12.0s");
-        cluster(SECOND).after(SECOND * 12).handles(0).is_silent();
-        cluster(SECOND).after(SECOND * 16).crashes(1).handles(0).fires("no leader");
-        cluster(SECOND * 3).after(SECOND * 600).handles(0).is_silent();
+    fn leader_vacancy_beyond_the_bound_is_detected() {
+        cluster(Duration::ZERO).after(SECOND * 12).handles(0).assert_violation("no leader for 12.0s");
+        cluster(SECOND).after(SECOND * 12).handles(0).assert_passes();
+        cluster(SECOND).after(SECOND * 16).crashes(1).handles(0).assert_violation("no leader");
+        cluster(SECOND * 3).after(SECOND * 600).handles(0).assert_passes();
     }
 
     #[test]
-    fn a_lease_that_a_healthy_leader_loses_is_found() {
+    fn lease_loss_by_a_healthy_leader_is_detected() {
         let vacant = Notice::Leadership(Leadership::Vacant);
-        cluster(SECOND).notices(0, &LEADING).pauses(1).notices(0, &vacant).fires("lease lost");
-        cluster(SECOND).notices(0, &LEADING).pauses(0).resumes(0).notices(0, &vacant).is_silent();
+        cluster(SECOND).notices(0, &LEADING).pauses(1).notices(0, &vacant).assert_violation("lease lost");
+        cluster(SECOND).notices(0, &LEADING).pauses(0).resumes(0).notices(0, &vacant).assert_passes();
     }
 
     #[test]
-    fn a_lock_that_is_lost_under_a_healthy_leader_is_found_unless_its_ttl_is_too_short() {
+    fn lock_loss_under_a_healthy_leader_is_detected_unless_the_ttl_is_too_short() {
         let loses = |ttl| {
             let mut history = cluster(SECOND * 2);
-            history.notices(0, &LEADING).commanded(0, &Command::LockFor { name: "x".into(), ttl });
+            history.notices(0, &LEADING).receives_command(0, &Command::LockFor { name: "x".into(), ttl });
             history.after(SECOND * 20).notices(0, &lost());
             history
         };
-        loses(SECOND * 4).fires("lock x lost by a healthy holder");
-        loses(SECOND * 2).is_silent();
+        loses(SECOND * 4).assert_violation("lock x lost by a healthy holder");
+        loses(SECOND * 2).assert_passes();
     }
 
     #[test]
-    fn a_lock_that_is_lost_in_one_failover_is_found_unless_the_election_may_take_that_long() {
+    fn lock_loss_during_failover_is_detected_unless_disks_are_slow() {
         let loses = |write| {
             let mut history = cluster(write);
             history.notices(1, &LEADING).after(SECOND * 20).crashes(1).after(SECOND * 14).notices(0, &lost());
             history
         };
-        loses(Duration::ZERO).fires("lock x lost by a healthy holder");
-        loses(SECOND * 2).is_silent();
+        loses(Duration::ZERO).assert_violation("lock x lost by a healthy holder");
+        loses(SECOND * 2).assert_passes();
     }
 }

@@ -1,4 +1,4 @@
-//! CE1: two members never have the lease of one life at one instant of true time (rules E1 to E8).
+//! CE1: two members of one generation never hold the lease at the same instant of real time (rules E1 to E8).
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,14 @@ use bruit_core::{Command, ElectionMode, Time};
 
 use super::token;
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CE1: judged whenever a process that leads has handled something. A paused process has its lease until its clock says otherwise.
+/// CE1: checked after each event of a leader. A paused process keeps its lease until the lease expires on its
+/// own clock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Exclusion {
-    /// The processes that led when they last handled something.
+    /// The processes that were leaders after their latest event.
     leaders: BTreeSet<Index>,
     /// Whether the current command forces a roster.
     is_forcing: bool,
@@ -22,65 +23,66 @@ pub(crate) struct Exclusion {
 }
 
 impl Exclusion {
-    fn track_forced_rosters(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) {
-        match happening {
+    fn track_forced_rosters(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) {
+        match event {
             Happening::Command { command, .. } => {
                 self.is_forcing = matches!(command, Command::ChangeRoster(RosterChange::Force(_)));
             }
-            Happening::Answered { answer: Ok(_), .. } if self.is_forcing => self.diverged = Some(scene.at),
-            Happening::Handled { .. } if self.diverged.is_some() && !rosters_agree(scene) => {
-                self.diverged = Some(scene.at);
+            Happening::Answered { answer: Ok(_), .. } if self.is_forcing => self.diverged = Some(cx.at),
+            Happening::Handled { .. } if self.diverged.is_some() && !rosters_agree(cx) => {
+                self.diverged = Some(cx.at);
             }
             _ => {}
         }
     }
 }
 
-fn rosters_agree(scene: &CheckContext<'_>) -> bool {
-    let members = scene.world.indices().filter(|index| scene.nodes.is_member(*index));
-    let mut versions = members.filter_map(|index| Some(scene.node(index)?.quorum().version()));
+fn rosters_agree(cx: &CheckContext<'_>) -> bool {
+    let members = cx.world.indices().filter(|index| cx.nodes.is_member(*index));
+    let mut versions = members.filter_map(|index| Some(cx.node(index)?.quorum().version()));
     versions.next().is_none_or(|first| versions.all(|version| version == first))
 }
 
 /// Returns whether two processes follow rosters of different generations, which each have a leader until one
-/// replaces the other (rule E17). No voter supports both, unless the two rosters have the same version. A member
-/// of version 0.1.0 names no generation, so after a forced roster it may be in either one.
-fn are_apart(one: Index, other: Index, has_forced: bool, scene: &CheckContext<'_>) -> bool {
-    let version = |index| scene.node(index).map(|node| node.quorum().version());
-    let (life, others) = (super::life(one, scene), super::life(other, scene));
-    if life.is_unknown() || others.is_unknown() {
+/// replaces the other (rule E17). No voter supports both, unless the two rosters have the same version. A
+/// member of version 0.1.0 names no generation, so after a forced roster it may be in either one.
+fn in_different_generations(one: Index, other: Index, has_forced: bool, cx: &CheckContext<'_>) -> bool {
+    let version = |index| cx.node(index).map(|node| node.quorum().version());
+    let generation = super::generation_of(one, cx);
+    let other_generation = super::generation_of(other, cx);
+    if generation.is_unknown() || other_generation.is_unknown() {
         return has_forced;
     }
-    life != others && version(one) != version(other)
+    generation != other_generation && version(one) != version(other)
 }
 
 impl Check<CheckContext<'_>> for Exclusion {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         // Two processes of one voter can vote for two leaders (rule E8).
-        if scene.config.election.mode != ElectionMode::Lease || scene.world.has_duplicate_voter() {
+        if cx.config.election.mode != ElectionMode::Lease || cx.world.has_duplicate_voter() {
             return Ok(());
         }
-        self.track_forced_rosters(happening, scene);
+        self.track_forced_rosters(event, cx);
 
-        let Happening::Handled { node } = *happening else { return Ok(()) };
-        let Some(own) = token(node, scene) else {
+        let Happening::Handled { node } = *event else { return Ok(()) };
+        let Some(own_token) = token(node, cx) else {
             self.leaders.remove(&node);
             return Ok(());
         };
-        scene.judges();
+        cx.count_evaluation();
         self.leaders.insert(node);
 
-        let has_forced = self.diverged.is_some_and(|at| scene.at < at + scene.config.election.grant());
+        let has_forced = self.diverged.is_some_and(|at| cx.at < at + cx.config.election.grant());
         let mut others = self
             .leaders
             .iter()
-            .filter(|other| **other != node && !are_apart(node, **other, has_forced, scene));
-        match others.find_map(|other| Some((other, token(*other, scene)?))) {
+            .filter(|other| **other != node && !in_different_generations(node, **other, has_forced, cx));
+        match others.find_map(|other| Some((other, token(*other, cx)?))) {
             Some((other, token)) => {
                 let text = format!(
-                    "two leaders: this member leads with token {own}, and {other} with token {token}"
+                    "two leaders: this member leads with token {own_token}, and {other} with token {token}"
                 );
-                Err(scene.violation(node, text))
+                Err(cx.violation(node, text))
             }
             None => Ok(()),
         }
@@ -94,37 +96,40 @@ mod tests {
     use bruit_core::quorum::Roster;
     use bruit_core::{Answer, Rejected};
 
-    use super::super::fixture::{leader, leased};
+    use super::super::fixture::{leader, lease_config};
     use super::*;
     use crate::checks::fixture::Fixture;
 
     #[test]
-    fn two_leases_at_one_time_are_found() {
-        let ((one, at), (other, _)) = (leader(1, Duration::ZERO), leader(2, Duration::ZERO));
-        let mut history = Fixture::configured(2, "CE1", leased());
-        history.after(at).becomes(0, one).is_silent();
-        history.becomes(1, other).fires("leads with token");
+    fn overlapping_leases_are_detected() {
+        let (one, at) = leader(1, Duration::ZERO);
+        let (other, _) = leader(2, Duration::ZERO);
+        let mut history = Fixture::configured(2, "CE1", lease_config());
+        history.after(at).sets_node(0, one).assert_passes();
+        history.sets_node(1, other).assert_violation("leads with token");
     }
 
     #[test]
-    fn a_lease_that_has_ended_is_none() {
-        let ((one, at), (other, _)) = (leader(1, Duration::ZERO), leader(2, Duration::ZERO));
-        let mut history = Fixture::configured(2, "CE1", leased());
-        history.after(at).becomes(0, one).after(Duration::from_secs(6)).becomes(1, other).is_silent();
+    fn expired_lease_does_not_count_as_an_overlap() {
+        let (one, at) = leader(1, Duration::ZERO);
+        let (other, _) = leader(2, Duration::ZERO);
+        let mut history = Fixture::configured(2, "CE1", lease_config());
+        history.after(at).sets_node(0, one).after(Duration::from_secs(6)).sets_node(1, other).assert_passes();
     }
 
     #[test]
-    fn two_leaders_without_generations_are_found_unless_a_roster_was_really_forced() {
+    fn two_leaders_without_generations_are_detected_unless_a_roster_was_forced() {
         let overlap = |answer| {
             let (one, at) = leader(1, Duration::ZERO);
             let (other, _) = leader(2, Duration::ZERO);
-            let mut history = Fixture::configured(2, "CE1", leased());
-            history.commanded(0, &Command::ChangeRoster(RosterChange::Force(Roster::default())));
-            history.sees(&Happening::Answered { node: Index(0), answer: &answer });
-            history.after(at).becomes(0, one.without_lives()).becomes(1, other.without_lives());
+            let mut history = Fixture::configured(2, "CE1", lease_config());
+            history.receives_command(0, &Command::ChangeRoster(RosterChange::Force(Roster::default())));
+            history.observes(&Happening::Answered { node: Index(0), answer: &answer });
+            history.after(at).sets_node(0, one.without_lives()).sets_node(1, other.without_lives());
             history
         };
-        overlap(Ok(Answer::Done)).is_silent();
-        overlap(Err(Rejected::Stopped)).fires("two leaders");
+
+        overlap(Ok(Answer::Done)).assert_passes();
+        overlap(Err(Rejected::Stopped)).assert_violation("two leaders");
     }
 }

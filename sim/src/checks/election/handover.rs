@@ -1,5 +1,6 @@
 //! CE9: after the leader of a steady cluster resigns, a lock that nobody has used is granted within a second
-//! (rule E24). Every voter has a summary then, so the successor need not wait for the locks of its predecessor.
+//! (rule E24). Every voter has a summary then, so the successor need not wait for the locks of its
+//! predecessor.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,64 +9,69 @@ use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::{Command, Node, Notice, Time};
 
-use super::locks::are_judged;
+use super::locks::lease_guarantees_apply;
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The leases after a change until all voters have a summary: two to elect a leader, and the four that it waits.
-const SETTLE: u32 = 7;
-const WITHIN: Duration = Duration::from_secs(1);
+/// The number of lease durations after a change until all voters have a lock summary. It covers two for the
+/// election and four for the new leader's wait.
+const SETTLE_LEASES: u32 = 7;
+const GRANT_WITHIN: Duration = Duration::from_secs(1);
 
-/// CE9: checked at each event of a member that waits for such a lock.
+/// CE9: checked after each event of a member that waits for an unused lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Handover {
     /// The latest change in the cluster, as of the previous event.
     changed: Time,
-    /// When the leader has resigned, and the token of its lease.
+    /// When the leader resigned, and the token of its lease.
     resigned: Option<(Time, u64)>,
     used: BTreeSet<String>,
-    /// The first requests of unused names, and since when their members have known the successor.
+    /// The first request for each unused lock, with the time since which the requester has known the
+    /// successor.
     waiting: BTreeMap<(Index, String), Option<Time>>,
 }
 
 impl Handover {
-    fn on_resign(&mut self, node: Index, scene: &CheckContext<'_>) {
-        let is_current = |index: &Index| {
-            let locks = scene.node(*index).map(Node::locks);
+    fn on_resign(&mut self, node: Index, cx: &CheckContext<'_>) {
+        let uses_summaries = |index: &Index| {
+            let locks = cx.node(*index).map(Node::locks);
             locks.is_some_and(|locks| !locks.has_tiny_limits() && !locks.imitates_earlier_release())
         };
-        let is_steady = self.changed + scene.config.election.grant() * SETTLE <= scene.at
-            && scene
-                .steady_since(scene.at)
-                .is_some_and(|it| !it.has_broken_link && it.members.iter().all(is_current));
-        self.resigned = super::token(node, scene).filter(|_| is_steady).map(|token| (scene.at, token));
+        let is_steady = self.changed + cx.config.election.grant() * SETTLE_LEASES <= cx.at
+            && cx
+                .steady_since(cx.at)
+                .is_some_and(|steady| !steady.has_broken_link && steady.members.iter().all(uses_summaries));
+
+        self.resigned = if is_steady { super::token(node, cx).map(|token| (cx.at, token)) } else { None };
         self.waiting.clear();
     }
 
-    fn on_request(&mut self, node: Index, name: &str, scene: &CheckContext<'_>) {
-        let Some(locks) = scene.node(node).map(Node::locks) else { return };
+    fn on_request(&mut self, node: Index, name: &str, cx: &CheckContext<'_>) {
+        let Some(locks) = cx.node(node).map(Node::locks) else { return };
         if self.resigned.is_some() && !self.used.iter().any(|used| locks.collide(used, name)) {
             self.waiting.insert((node, name.to_owned()), None);
         }
         self.used.insert(name.to_owned());
     }
 
-    fn on_handled(&mut self, index: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        self.changed = scene.world.calm().map_or(scene.at, |calm| calm.max(scene.world.changes.latest));
+    fn on_handled(&mut self, index: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        self.changed =
+            cx.world.stable_since().map_or(cx.at, |stable_since| stable_since.max(cx.world.changes.latest));
         self.resigned = self.resigned.filter(|(at, _)| self.changed <= *at);
-        let (Some((_, former)), Some(node)) = (self.resigned, scene.node(index)) else { return Ok(()) };
-        for ((_, name), since) in self.waiting.iter_mut().filter(|((of, _), _)| *of == index) {
+        let (Some((_, former)), Some(node)) = (self.resigned, cx.node(index)) else { return Ok(()) };
+
+        for ((_, name), since) in self.waiting.iter_mut().filter(|((waiter, _), _)| *waiter == index) {
             let knows_successor = matches!(
                 node.election().leadership(),
                 Leadership::Leading { token } | Leadership::Following { token, .. } if token != former
             );
             if knows_successor && matches!(node.locks().state(name), Some(LockState::Waiting { .. })) {
-                scene.judges();
-                let waited = scene.at.since(*since.get_or_insert(scene.at));
-                if waited > WITHIN {
+                cx.count_evaluation();
+                let waited = cx.at.since(*since.get_or_insert(cx.at));
+                if waited > GRANT_WITHIN {
                     let text = format!("unused lock {name} is not granted {waited:.1?} after a hand-over");
-                    return Err(scene.violation(index, text));
+                    return Err(cx.violation(index, text));
                 }
             }
         }
@@ -74,19 +80,20 @@ impl Handover {
 }
 
 impl Check<CheckContext<'_>> for Handover {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if !are_judged(scene) {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if !lease_guarantees_apply(cx) {
             return Ok(());
         }
-        match *happening {
-            Happening::Command { node, command: Command::Resign } => self.on_resign(node, scene),
+
+        match *event {
+            Happening::Command { node, command: Command::Resign } => self.on_resign(node, cx),
             Happening::Command { node, command: Command::Lock(name) | Command::LockFor { name, .. } } => {
-                self.on_request(node, name, scene);
+                self.on_request(node, name, cx);
             }
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {
                 self.waiting.retain(|(_, waited_for), _| waited_for != name);
             }
-            Happening::Handled { node } => return self.on_handled(node, scene),
+            Happening::Handled { node } => return self.on_handled(node, cx),
             _ => {}
         }
         Ok(())
@@ -97,23 +104,28 @@ impl Check<CheckContext<'_>> for Handover {
 mod tests {
     use bruit_core::Event;
 
-    use super::super::fixture::{leader, leader_from, leased};
+    use super::super::fixture::{leader, leader_from, lease_config};
     use super::*;
     use crate::checks::fixture::Fixture;
 
     #[test]
-    fn a_successor_that_waits_for_an_unused_lock_is_found() {
+    fn delayed_grant_of_an_unused_lock_after_handover_is_detected() {
         let (former, at) = leader(1, Duration::from_secs(60));
         // This successor has just started, so it has no summary.
         let (mut successor, now) = leader_from(1, 1 << 40, at, at);
         let request = Command::Lock("x".to_owned());
         successor.handle(Event::Command(request.clone()), Time::ZERO + now);
-        let mut history = Fixture::configured(1, "CE9", leased());
-        history.after(at).becomes(0, former).commanded(0, &Command::Resign).commanded(0, &request);
-        history.after(now - at).becomes(0, successor.clone()).is_silent();
+
+        let mut history = Fixture::configured(1, "CE9", lease_config());
+        history
+            .after(at)
+            .sets_node(0, former)
+            .receives_command(0, &Command::Resign)
+            .receives_command(0, &request);
+        history.after(now - at).sets_node(0, successor.clone()).assert_passes();
         history
             .after(Duration::from_millis(1_100))
-            .becomes(0, successor)
-            .fires("unused lock x is not granted");
+            .sets_node(0, successor)
+            .assert_violation("unused lock x is not granted");
     }
 }

@@ -1,4 +1,4 @@
-//! The precondition of check CE10: which members have been healthy, and connected to each other, since when.
+//! The precondition of check CE10. Tracks since when members have been healthy and connected to each other.
 
 use std::collections::BTreeMap;
 
@@ -7,51 +7,50 @@ use bruit_core::{Command, MemberChange, MemberState, Node, NodeId, Notice, Time}
 
 use crate::base::Index;
 use crate::checks::changes::is_late;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::Happening;
 
 /// The latest disturbances, in addition to those that `World` records.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Health {
     /// When the candidates or the encryption keys last changed, or members were in different generations.
-    cluster: Time,
+    cluster_disturbed_at: Time,
     members: BTreeMap<Index, Time>,
     /// When a process last considered a member down, or did not know its address.
     views: BTreeMap<(Index, NodeId), Time>,
 }
 
-/// A majority of the voters that are healthy and directly connected. At least one of them stands.
+/// A majority of the voters that are healthy and directly connected. At least one of them is a candidate.
 pub(super) struct Majority {
     pub(super) voters: Vec<Index>,
     /// The number of other voters in the roster.
     pub(super) absent: u32,
 }
 
-fn members<'a>(scene: &'a CheckContext<'_>) -> impl Iterator<Item = (Index, &'a Node)> {
-    let running = scene.world.indices().filter(|index| scene.nodes.is_member(*index));
-    running.filter_map(|index| Some((index, scene.node(index)?)))
+fn members<'a>(cx: &'a CheckContext<'_>) -> impl Iterator<Item = (Index, &'a Node)> {
+    let running = cx.world.indices().filter(|index| cx.nodes.is_member(*index));
+    running.filter_map(|index| Some((index, cx.node(index)?)))
 }
 
 /// Returns a node that has the latest roster.
-fn most_recent<'a>(scene: &'a CheckContext<'_>) -> Option<&'a Node> {
-    members(scene).map(|(_, node)| node).max_by_key(|node| node.quorum().version())
+fn node_with_latest_roster<'a>(cx: &'a CheckContext<'_>) -> Option<&'a Node> {
+    members(cx).map(|(_, node)| node).max_by_key(|node| node.quorum().version())
 }
 
 /// Returns whether `from` sends its requests to `to`. A suspicion does not prevent that.
-fn addresses(from: Index, to: Index, scene: &CheckContext<'_>) -> bool {
-    let state = scene.nodes.shown(from, scene.world.id(to));
-    from == to || matches!(state, Some(MemberState::Alive | MemberState::Suspect)) && scene.finds(from, to)
+fn sends_requests_to(from: Index, to: Index, cx: &CheckContext<'_>) -> bool {
+    let state = cx.nodes.shown(from, cx.world.id(to));
+    from == to
+        || matches!(state, Some(MemberState::Alive | MemberState::Suspect)) && cx.knows_address(from, to)
 }
 
 impl Health {
-    pub(super) fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) {
-        match *happening {
-            Happening::Ticked { node } if is_late(node, scene.nodes) => {
-                _ = self.members.insert(node, scene.at)
-            }
+    pub(super) fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) {
+        match *event {
+            Happening::Ticked { node } if is_late(node, cx.nodes) => _ = self.members.insert(node, cx.at),
             Happening::DiskChanged { node, .. }
             | Happening::Notice { node, notice: Notice::Roster { .. } | Notice::Standing { .. } } => {
-                self.members.insert(node, scene.at);
+                self.members.insert(node, cx.at);
             }
             Happening::Notice {
                 node,
@@ -61,7 +60,7 @@ impl Health {
                         member,
                     },
             } => {
-                self.views.insert((node, member.id), scene.at);
+                self.views.insert((node, member.id), cx.at);
             }
             Happening::Forged { .. }
             | Happening::Command {
@@ -76,45 +75,45 @@ impl Health {
             | Happening::Notice {
                 notice: Notice::NoSharedKey { .. } | Notice::UnknownKey { .. } | Notice::Unsealed { .. },
                 ..
-            } => self.cluster = scene.at,
+            } => self.cluster_disturbed_at = cx.at,
             _ => {}
         }
     }
 
     /// Records the disturbances whose end no trace event reports.
-    pub(super) fn sample(&mut self, scene: &CheckContext<'_>) {
-        let Some(latest) = most_recent(scene).map(Node::quorum) else { return };
+    pub(super) fn sample(&mut self, cx: &CheckContext<'_>) {
+        let Some(latest) = node_with_latest_roster(cx).map(Node::quorum) else { return };
         let voters: Vec<Index> =
-            members(scene).filter(|(_, node)| latest.votes(node.id())).map(|(index, _)| index).collect();
+            members(cx).filter(|(_, node)| latest.votes(node.id())).map(|(index, _)| index).collect();
 
-        for (index, node) in members(scene) {
+        for (index, node) in members(cx) {
             let quorum = node.quorum();
-            if scene.nodes.is_translated() || quorum.roster().is_some() && quorum.life() != latest.life() {
-                self.cluster = scene.at;
+            if cx.nodes.is_translated() || quorum.roster().is_some() && quorum.life() != latest.life() {
+                self.cluster_disturbed_at = cx.at;
             }
 
             let has_roster = quorum.version() == latest.version() && !quorum.sleeps();
-            let has_fault = is_late(index, scene.nodes) || scene.world.changes.failing_disks.contains(&index);
+            let has_fault = is_late(index, cx.nodes) || cx.world.changes.failing_disks.contains(&index);
             if !has_roster || has_fault || quorum.quorum_state() != QuorumState::Up {
-                self.members.insert(index, scene.at);
+                self.members.insert(index, cx.at);
             }
 
             for (from, to) in voters.iter().flat_map(|voter| [(index, *voter), (*voter, index)]) {
-                if !addresses(from, to, scene) {
-                    self.views.insert((from, scene.world.id(to)), scene.at);
+                if !sends_requests_to(from, to, cx) {
+                    self.views.insert((from, cx.world.id(to)), cx.at);
                 }
             }
         }
     }
 
     /// Returns whether two processes have been healthy members with a lossless direct link since this time.
-    pub(super) fn are_connected(&self, a: Index, b: Index, since: Time, scene: &CheckContext<'_>) -> bool {
-        let is_healthy = |(own, other): (Index, Index)| {
-            scene.world.joined(own).is_some_and(|joined| joined <= since)
-                && self.members.get(&own).is_none_or(|at| *at < since)
-                && self.views.get(&(own, scene.world.id(other))).is_none_or(|at| *at < since)
+    pub(super) fn are_connected(&self, a: Index, b: Index, since: Time, cx: &CheckContext<'_>) -> bool {
+        let is_healthy = |(observer, other): (Index, Index)| {
+            cx.world.joined(observer).is_some_and(|joined| joined <= since)
+                && self.members.get(&observer).is_none_or(|at| *at < since)
+                && self.views.get(&(observer, cx.world.id(other))).is_none_or(|at| *at < since)
         };
-        scene.world.lossless(a, b).is_some_and(|from| from.max(self.cluster) < since)
+        cx.world.lossless(a, b).is_some_and(|from| from.max(self.cluster_disturbed_at) < since)
             && [(a, b), (b, a)].into_iter().all(is_healthy)
     }
 
@@ -124,20 +123,22 @@ impl Health {
         &self,
         member: Index,
         since: Time,
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
     ) -> Option<Majority> {
-        let roster = scene.node(member)?.quorum().roster()?;
+        let roster = cx.node(member)?.quorum().roster()?;
         let seats = || roster.nodes.iter().filter(|(_, seat)| seat.voter);
 
         let mut voters = Vec::new();
-        for voter in seats().filter(|(_, seat)| !seat.removed).filter_map(|(id, _)| scene.world.only(*id)) {
-            if voters.iter().chain([&member]).all(|other| self.are_connected(voter, *other, since, scene)) {
+        for voter in
+            seats().filter(|(_, seat)| !seat.removed).filter_map(|(id, _)| cx.world.sole_process(*id))
+        {
+            if voters.iter().chain([&member]).all(|other| self.are_connected(voter, *other, since, cx)) {
                 voters.push(voter);
             }
         }
 
         let absent = seats().count() - voters.len();
-        let stands = |voter: &Index| scene.node(*voter).is_some_and(|node| node.election().stands());
+        let stands = |voter: &Index| cx.node(*voter).is_some_and(|node| node.election().stands());
         if voters.len() <= absent || !voters.iter().any(stands) {
             return None;
         }

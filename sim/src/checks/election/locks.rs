@@ -6,103 +6,113 @@ use std::collections::BTreeMap;
 use bruit_core::locks::LockState;
 use bruit_core::{Command, ElectionMode, Life, NodeId, Notice, Time};
 
-use super::life;
+use super::generation_of;
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::process::Status;
 
-/// Locks are given out by leases. Two processes of one voter can grant two.
-pub(in crate::checks) fn are_judged(scene: &CheckContext<'_>) -> bool {
-    scene.config.election.mode == ElectionMode::Lease && !scene.world.has_duplicate_voter()
+/// Returns whether the guarantees of leases and locks apply to this run. They require lease mode and no
+/// duplicate voter, because two processes of one voter can grant two leases.
+pub(in crate::checks) fn lease_guarantees_apply(cx: &CheckContext<'_>) -> bool {
+    cx.config.election.mode == ElectionMode::Lease && !cx.world.has_duplicate_voter()
 }
 
 /// Returns whether the member of a process has resumed from a snapshot. The copy shares the boot and the
 /// locks of its original, so no leader can tell them apart.
-pub(in crate::checks) fn is_copy(index: Index, scene: &CheckContext<'_>) -> bool {
-    scene.world.is_copied(scene.world.id(index))
+pub(in crate::checks) fn is_snapshot_copy(index: Index, cx: &CheckContext<'_>) -> bool {
+    cx.world.has_resumed_snapshot(cx.world.id(index))
 }
 
 /// With tiny limits, a leader resigns and rejects requests under load by design.
-pub(in crate::checks) fn has_tiny_limits(index: Index, scene: &CheckContext<'_>) -> bool {
-    scene.node(index).is_some_and(|node| node.locks().has_tiny_limits())
+pub(in crate::checks) fn has_tiny_limits(index: Index, cx: &CheckContext<'_>) -> bool {
+    cx.node(index).is_some_and(|node| node.locks().has_tiny_limits())
 }
 
 /// Returns the entries of the leader's lock table, if it has no room for another request.
-fn full_table(scene: &CheckContext<'_>) -> Option<Vec<(String, NodeId)>> {
-    let mut tables = running(scene).filter_map(|index| Some(scene.node(index)?.locks()));
+fn full_table(cx: &CheckContext<'_>) -> Option<Vec<(String, NodeId)>> {
+    let mut tables = running(cx).filter_map(|index| Some(cx.node(index)?.locks()));
     Some(tables.find(|locks| locks.is_table_full())?.table_entries())
 }
 
-fn running<'a>(scene: &'a CheckContext<'_>) -> impl Iterator<Item = Index> + 'a {
-    (0..scene.nodes.len()).map(Index::new).filter(|index| scene.nodes.status(*index) == Status::Running)
+fn running<'a>(cx: &'a CheckContext<'_>) -> impl Iterator<Item = Index> + 'a {
+    (0..cx.nodes.len()).map(Index::new).filter(|index| cx.nodes.status(*index) == Status::Running)
 }
 
-/// The token under which a process holds a name now, by its own clock.
-pub(super) fn token(index: Index, name: &str, scene: &CheckContext<'_>) -> Option<u64> {
-    scene.node(index)?.locks().token(name, scene.nodes.local_now(index))
+/// Returns the fencing token of a lock, if the process holds the lock according to its own clock.
+pub(super) fn token(index: Index, name: &str, cx: &CheckContext<'_>) -> Option<u64> {
+    cx.node(index)?.locks().token(name, cx.nodes.local_now(index))
 }
 
-/// CE4: judged whenever a process that holds a lock has handled something. A paused process has its locks until its clock says otherwise.
+/// CE4: checked after each event of a lock holder. A paused process keeps its locks until they expire on its
+/// own clock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Holders {
-    /// The processes that held each name when they last handled something, with the token and
-    /// the generation of that grant.
+    /// For each lock, the processes that held it after their latest event, with the token and the generation
+    /// of the grant.
     by_name: BTreeMap<String, BTreeMap<Index, (u64, Life)>>,
 }
 
 impl Check<CheckContext<'_>> for Holders {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if !are_judged(scene) {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if !lease_guarantees_apply(cx) {
             return Ok(());
         }
-        let Happening::Handled { node } = *happening else { return Ok(()) };
-        let Some(inside) = scene.node(node) else { return Ok(()) };
-        for (name, _) in inside.locks().own().filter(|_| !is_copy(node, scene)) {
-            let Some(own) = token(node, name, scene) else { continue };
-            scene.judges();
+        let Happening::Handled { node } = *event else { return Ok(()) };
+        let Some(node_state) = cx.node(node) else { return Ok(()) };
+        if is_snapshot_copy(node, cx) {
+            return Ok(());
+        }
+
+        for (name, _) in node_state.locks().own() {
+            let Some(own_token) = token(node, name, cx) else { continue };
+            cx.count_evaluation();
+
             let holders = self.by_name.entry(name.to_owned()).or_default();
             holders.retain(|holder, (held, _)| {
-                token(*holder, name, scene) == Some(*held) && !is_copy(*holder, scene)
+                token(*holder, name, cx) == Some(*held) && !is_snapshot_copy(*holder, cx)
             });
-            let (_, won_in) = *holders.entry(node).or_insert_with(|| (own, life(node, scene)));
+            let (_, granted_in) =
+                *holders.entry(node).or_insert_with(|| (own_token, generation_of(node, cx)));
 
-            // Two clusters of one name have a leader each until they have met.
-            if let Some((other, _)) = holders.iter().find(|(other, (_, of))| **other != node && *of == won_in)
+            // Two generations of a cluster each have a leader until they meet.
+            if let Some((other, _)) =
+                holders.iter().find(|(other, (_, generation))| **other != node && *generation == granted_in)
             {
                 let text = format!(
-                    "two holders: this member holds {name} with token {own}, and {other} holds it too"
+                    "two holders: this member holds {name} with token {own_token}, and {other} holds it too"
                 );
-                return Err(scene.violation(node, text));
+                return Err(cx.violation(node, text));
             }
         }
         Ok(())
     }
 }
 
-/// CE5: judged when a process is told that it holds a lock.
+/// CE5: checked whenever a process acquires a lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LockTokens {
     highest: BTreeMap<(Life, String), u64>,
 }
 
 impl Check<CheckContext<'_>> for LockTokens {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if !are_judged(scene) {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if !lease_guarantees_apply(cx) {
             return Ok(());
         }
-        match happening {
+
+        match event {
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Held { token } } }
-                if !scene.world.voters.may_have_forgotten(scene.config) && !is_copy(*node, scene) =>
+                if !cx.world.voters.may_have_forgotten(cx.config) && !is_snapshot_copy(*node, cx) =>
             {
-                scene.judges();
-                let highest = self.highest.entry((life(*node, scene), name.to_string())).or_default();
+                cx.count_evaluation();
+                let highest = self.highest.entry((generation_of(*node, cx), name.to_string())).or_default();
                 if token <= highest {
                     let text = format!(
                         "fencing token did not increase: holds {name} with token {token}, but an \
                          earlier one was {highest}"
                     );
-                    return Err(scene.violation(*node, text));
+                    return Err(cx.violation(*node, text));
                 }
                 *highest = *token;
             }
@@ -112,87 +122,93 @@ impl Check<CheckContext<'_>> for LockTokens {
     }
 }
 
-/// CE6: judged at the end, and when a lock is lost.
+/// CE6: checked when a lock is lost, and at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LockLiveness {
-    /// Since when each process wants each name.
-    since: BTreeMap<(Index, String), Time>,
-    /// When somebody was told to lead or not to lead, or the roster was changed.
+    /// When each process last requested each lock.
+    requested_at: BTreeMap<(Index, String), Time>,
+    /// When a member last left, or a candidacy or the roster last changed.
     changed: Time,
     /// When a leader last had a full table, and so rejected new requests.
-    full: Time,
+    table_full_at: Time,
 }
 
 impl LockLiveness {
-    /// Whether a leader has led for so long that all former locks have ended.
-    fn is_settled(&self, scene: &CheckContext<'_>) -> bool {
-        let calm = scene.world.calm().map(|calm| calm.max(self.changed));
-        let leads = || running(scene).any(|index| super::token(index, scene).is_some());
-        calm.is_some_and(|calm| calm + scene.bounds.agreement + scene.config.election.grant() * 8 <= scene.at)
-            && leads()
+    /// Returns whether the cluster has a leader, and has been stable for so long that all locks of earlier
+    /// leaders have expired.
+    fn is_stable(&self, cx: &CheckContext<'_>) -> bool {
+        let stable_since = cx.world.stable_since().map(|stable_since| stable_since.max(self.changed));
+        let leads = || running(cx).any(|index| super::token(index, cx).is_some());
+        stable_since.is_some_and(|stable_since| {
+            stable_since + cx.bounds.agreement + cx.config.election.grant() * 8 <= cx.at
+        }) && leads()
     }
 }
 
 impl Check<CheckContext<'_>> for LockLiveness {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if !are_judged(scene) {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if !lease_guarantees_apply(cx) {
             return Ok(());
         }
-        match happening {
+
+        match event {
             Happening::Command { node, command: Command::Lock(name) | Command::LockFor { name, .. } } => {
-                self.since.insert((*node, name.clone()), scene.at);
+                self.requested_at.insert((*node, name.clone()), cx.at);
             }
-            Happening::Handled { node } if scene.node(*node).is_some_and(|it| it.locks().is_table_full()) => {
-                self.full = scene.at;
+            Happening::Handled { node }
+                if cx.node(*node).is_some_and(|node| node.locks().is_table_full()) =>
+            {
+                self.table_full_at = cx.at;
             }
             Happening::Command {
                 command: Command::Leave { .. } | Command::LeavePermanently { .. }, ..
-            } => self.changed = scene.at,
+            } => self.changed = cx.at,
             Happening::Command {
                 command: Command::SetPriority(_) | Command::Resign | Command::Stand | Command::ChangeRoster(_),
                 ..
-            } => self.changed = scene.at,
+            } => self.changed = cx.at,
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } }
-                if self.is_settled(scene) && !is_copy(*node, scene) =>
+                if self.is_stable(cx) && !is_snapshot_copy(*node, cx) =>
             {
-                scene.judges();
-                return Err(scene.violation(*node, format!("lost lock {name} long after the last change")));
+                cx.count_evaluation();
+                return Err(cx.violation(*node, format!("lost lock {name} long after the last change")));
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if !are_judged(scene)
-            || !self.is_settled(scene)
-            || scene.world.sides().is_none_or(|sides| sides.len() != 1)
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if !lease_guarantees_apply(cx)
+            || !self.is_stable(cx)
+            || cx.world.sides().is_none_or(|sides| sides.len() != 1)
         {
             return Ok(());
         }
 
         // A full table excuses only the requests that it rejects, and only if all its entries are in use.
-        let entries = full_table(scene).unwrap_or_default();
+        let entries = full_table(cx).unwrap_or_default();
         let is_wanted = |(name, id): &(String, NodeId)| {
-            scene
-                .world
+            cx.world
                 .active(*id)
-                .any(|index| scene.node(index).is_some_and(|it| it.locks().ttl(name).is_some()))
+                .any(|index| cx.node(index).is_some_and(|node| node.locks().ttl(name).is_some()))
         };
         // A rejected request is repeated within a lease.
-        let may_reject = self.full + scene.config.election.lease > scene.at && entries.iter().all(is_wanted);
+        let may_reject =
+            self.table_full_at + cx.config.election.lease > cx.at && entries.iter().all(is_wanted);
 
-        let wait = scene.config.election.grant() * 8;
-        for ((node, name), since) in &self.since {
-            let state = scene.node(*node).and_then(|node| node.locks().state(name));
+        let wait = cx.config.election.grant() * 8;
+        for ((node, name), requested_at) in &self.requested_at {
+            let state = cx.node(*node).and_then(|node| node.locks().state(name));
             let Some(LockState::Waiting { .. }) = state else { continue };
-            let is_rejected = may_reject && !entries.contains(&(name.clone(), scene.world.id(*node)));
-            if *since + wait > scene.at || is_rejected {
+            let is_rejected = may_reject && !entries.contains(&(name.clone(), cx.world.id(*node)));
+            if *requested_at + wait > cx.at || is_rejected {
                 continue;
             }
-            scene.judges();
-            if !running(scene).any(|other| token(other, name, scene).is_some()) {
-                return Err(scene.violation(*node, format!("still waiting for lock {name}, which is free")));
+
+            cx.count_evaluation();
+            if !running(cx).any(|other| token(other, name, cx).is_some()) {
+                return Err(cx.violation(*node, format!("still waiting for lock {name}, which is free")));
             }
         }
         Ok(())
@@ -206,10 +222,10 @@ mod tests {
     use bruit_core::locks::LockState;
     use bruit_core::{Command, Event, Node, Notice, Time};
 
-    use super::super::fixture::{leader, leased};
+    use super::super::fixture::{leader, lease_config};
     use crate::checks::fixture::{Fixture, node};
 
-    /// A node that leads itself, and holds a lock after this time.
+    /// Returns a sole voter that is the leader and acquires a lock after this many seconds.
     fn holder(id: u64, seconds: u64) -> (Node, Duration) {
         let (mut node, at) = leader(id, Duration::from_secs(seconds));
         node.handle(Event::Command(Command::Lock("x".to_owned())), Time::ZERO + at);
@@ -218,52 +234,55 @@ mod tests {
     }
 
     #[test]
-    fn two_holders_at_one_time_are_found() {
-        let ((one, at), (other, _)) = (holder(1, 30), holder(2, 30));
-        let mut history = Fixture::configured(2, "CE4", leased());
-        history.after(at).becomes(0, one.clone()).is_silent();
-        history.after(Duration::from_secs(20)).becomes(1, other.clone()).is_silent();
-        let mut history = Fixture::configured(2, "CE4", leased());
-        history.after(at).becomes(0, one).is_silent();
-        history.becomes(1, other).fires("this member holds x with token");
+    fn concurrent_lock_holders_are_detected() {
+        let (one, at) = holder(1, 30);
+        let (other, _) = holder(2, 30);
+        let mut history = Fixture::configured(2, "CE4", lease_config());
+        history.after(at).sets_node(0, one.clone()).assert_passes();
+        history.after(Duration::from_secs(20)).sets_node(1, other.clone()).assert_passes();
+
+        let mut history = Fixture::configured(2, "CE4", lease_config());
+        history.after(at).sets_node(0, one).assert_passes();
+        history.sets_node(1, other).assert_violation("this member holds x with token");
     }
 
     #[test]
-    fn a_token_that_falls_and_a_lock_that_is_lost_without_reason_are_found() {
-        let told = |state| Notice::Lock { name: "x".into(), state };
-        let mut history = Fixture::configured(2, "CE5", leased());
-        history.notices(0, &told(LockState::Held { token: 7 })).is_silent();
-        history.notices(1, &told(LockState::Held { token: 7 })).fires("an earlier one was 7");
-        let lost = told(LockState::Lost { token: 7 });
+    fn repeated_token_and_spurious_lock_loss_are_detected() {
+        let notice = |state| Notice::Lock { name: "x".into(), state };
+        let mut history = Fixture::configured(2, "CE5", lease_config());
+        history.notices(0, &notice(LockState::Held { token: 7 })).assert_passes();
+        history.notices(1, &notice(LockState::Held { token: 7 })).assert_violation("an earlier one was 7");
+
+        let lost = notice(LockState::Lost { token: 7 });
         for (seconds, is_long) in [(30, false), (400, true)] {
             let (node, at) = holder(1, seconds);
-            let mut history = Fixture::configured(1, "CE6", leased());
-            history.after(at).becomes(0, node).notices(0, &lost);
+            let mut history = Fixture::configured(1, "CE6", lease_config());
+            history.after(at).sets_node(0, node).notices(0, &lost);
             if is_long {
-                history.fires("long after the last change")
+                history.assert_violation("long after the last change")
             } else {
-                history.is_silent()
+                history.assert_passes()
             };
         }
     }
 
     #[test]
-    fn two_holders_are_found_despite_a_duplicate_unless_it_is_a_voter() {
+    fn concurrent_holders_are_excused_only_by_a_duplicate_voter() {
         let overlap = |duplicate| {
             let (one, at) = holder(1, 30);
-            let mut history = Fixture::configured(3, "CE4", leased());
-            history.cloned(duplicate).after(at).becomes(0, one).becomes(1, holder(2, 30).0);
+            let mut history = Fixture::configured(3, "CE4", lease_config());
+            history.cloned(duplicate).after(at).sets_node(0, one).sets_node(1, holder(2, 30).0);
             history
         };
-        overlap(2).fires("two holders");
-        overlap(0).is_silent();
+        overlap(2).assert_violation("two holders");
+        overlap(0).assert_passes();
     }
 
     #[test]
-    fn a_token_that_falls_after_a_non_voter_has_lost_its_disk_is_found() {
+    fn token_decrease_after_disk_loss_of_a_non_voter_is_detected() {
         let held = |token| Notice::Lock { name: "x".into(), state: LockState::Held { token } };
-        let mut history = Fixture::configured(2, "CE5", leased());
-        history.notices(0, &held(7)).crashes(1).restarts(1, node(2, 2, leased()));
-        history.notices(0, &held(6)).fires("an earlier one was 7");
+        let mut history = Fixture::configured(2, "CE5", lease_config());
+        history.notices(0, &held(7)).crashes(1).restarts(1, node(2, 2, lease_config()));
+        history.notices(0, &held(6)).assert_violation("an earlier one was 7");
     }
 }

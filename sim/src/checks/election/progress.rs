@@ -8,17 +8,17 @@ use bruit_core::locks::LockState;
 use bruit_core::{Command, Notice, Time};
 
 use super::leaders::Leaders;
-use super::locks::{are_judged, has_tiny_limits, token};
+use super::locks::{has_tiny_limits, lease_guarantees_apply, token};
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::checks::steady::Steady;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The leases that the cluster has after a fault: two to elect a leader, four in which that leader grants no
-/// unclaimed lock, and two for retries.
-const SETTLE: u32 = 8;
+/// The number of lease durations for recovery from a fault: two to elect a leader, four in which that leader
+/// grants no unclaimed lock, and two for retries.
+const SETTLE_LEASES: u32 = 8;
 
-/// CE8: checked once per lease, and when a lock or a lease is lost.
+/// CE8: checked twice per lease, and when a lock or a lease is lost.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LockProgress {
     next_poll: Time,
@@ -31,54 +31,53 @@ pub(crate) struct LockProgress {
 }
 
 /// Returns the steady period if it is long enough.
-fn steady(scene: &CheckContext<'_>) -> Option<Steady> {
-    let before = scene.at.since(Time::ZERO).checked_sub(scene.config.election.grant() * SETTLE)?;
-    scene.steady_since(Time::ZERO + before)
+fn steady(cx: &CheckContext<'_>) -> Option<Steady> {
+    let before = cx.at.since(Time::ZERO).checked_sub(cx.config.election.grant() * SETTLE_LEASES)?;
+    cx.steady_since(Time::ZERO + before)
 }
 
 impl LockProgress {
     /// With tiny limits, a request must be served only while it is in the table of an established leader. The
     /// wait of every other request starts again.
-    fn excuse_rejected_requests(&mut self, scene: &CheckContext<'_>) {
-        let established =
-            self.leader.filter(|_| self.elected + scene.config.election.grant() * SETTLE <= scene.at);
-        let leader = established.and_then(|leader| scene.node(leader));
+    fn excuse_rejected_requests(&mut self, cx: &CheckContext<'_>) {
+        let is_established = self.elected + cx.config.election.grant() * SETTLE_LEASES <= cx.at;
+        let leader = if is_established { self.leader.and_then(|leader| cx.node(leader)) } else { None };
         let entries = leader.map(|leader| leader.locks().table_entries()).unwrap_or_default();
 
         for ((name, node), requested) in &mut self.requested {
-            if !entries.iter().any(|(queued, id)| queued == name && *id == scene.world.id(*node)) {
-                *requested = scene.at;
+            if !entries.iter().any(|(queued, id)| queued == name && *id == cx.world.id(*node)) {
+                *requested = cx.at;
             }
         }
     }
 
-    fn poll(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let lease = scene.config.election.lease;
-        self.next_poll = scene.at + lease / 2;
+    fn poll(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let lease = cx.config.election.lease;
+        self.next_poll = cx.at + lease / 2;
         for (name, used) in &mut self.used {
-            if scene.world.indices().any(|index| token(index, name, scene).is_some()) {
-                *used = scene.at;
+            if cx.world.indices().any(|index| token(index, name, cx).is_some()) {
+                *used = cx.at;
             }
         }
 
-        let is_tiny = scene.world.indices().any(|index| has_tiny_limits(index, scene));
+        let is_tiny = cx.world.indices().any(|index| has_tiny_limits(index, cx));
         if is_tiny {
-            self.excuse_rejected_requests(scene);
+            self.excuse_rejected_requests(cx);
         }
 
-        let Some(Steady { members, .. }) = steady(scene) else { return Ok(()) };
-        if !is_tiny && !members.iter().any(|index| super::token(*index, scene).is_some()) {
+        let Some(Steady { members, .. }) = steady(cx) else { return Ok(()) };
+        if !is_tiny && !members.iter().any(|index| super::token(*index, cx).is_some()) {
             let text = "no leader without a fault, although this voter has a quorum";
-            return Leaders::any_candidate(&members, scene)
-                .map_or(Ok(()), |node| Err(scene.violation(node, text)));
+            return Leaders::any_candidate(&members, cx).map_or(Ok(()), |node| Err(cx.violation(node, text)));
         }
-        scene.judges();
+
+        cx.count_evaluation();
         for ((name, node), requested) in self.requested.iter().filter(|((_, node), _)| members.contains(node))
         {
-            let state = scene.node(*node).and_then(|node| node.locks().state(name));
-            let waited = scene.at.since(self.used.get(name).copied().unwrap_or_default().max(*requested));
+            let state = cx.node(*node).and_then(|node| node.locks().state(name));
+            let waited = cx.at.since(self.used.get(name).copied().unwrap_or_default().max(*requested));
             if matches!(state, Some(LockState::Waiting { .. })) && waited > lease * 2 {
-                return Err(scene.violation(
+                return Err(cx.violation(
                     *node,
                     format!("lock {name} is free but not granted after {waited:.1?} without a fault"),
                 ));
@@ -89,34 +88,36 @@ impl LockProgress {
 }
 
 impl Check<CheckContext<'_>> for LockProgress {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if !are_judged(scene) {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if !lease_guarantees_apply(cx) {
             return Ok(());
         }
-        let unless_disturbed = |node: Index, text: String| {
-            let is_steady = steady(scene).is_some_and(|steady| steady.members.contains(&node));
-            if is_steady && !has_tiny_limits(node, scene) { Err(scene.violation(node, text)) } else { Ok(()) }
+
+        let fail_if_steady = |node: Index, text: String| {
+            let is_steady = steady(cx).is_some_and(|steady| steady.members.contains(&node));
+            if is_steady && !has_tiny_limits(node, cx) { Err(cx.violation(node, text)) } else { Ok(()) }
         };
-        match *happening {
+
+        match *event {
             Happening::Command { node, command: Command::Lock(name) | Command::LockFor { name, .. } } => {
-                self.requested.insert((name.clone(), node), scene.at);
+                self.requested.insert((name.clone(), node), cx.at);
             }
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {
-                self.used.insert(name.to_string(), scene.at);
+                self.used.insert(name.to_string(), cx.at);
             }
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } } => {
-                return unless_disturbed(node, format!("lock {name} lost without a fault"));
+                return fail_if_steady(node, format!("lock {name} lost without a fault"));
             }
             Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { .. }) } => {
                 self.leader = Some(node);
-                self.elected = scene.at;
+                self.elected = cx.at;
             }
             Happening::Notice { node, notice: Notice::Leadership(_) } if self.leader == Some(node) => {
                 self.leader = None;
-                return unless_disturbed(node, "lease lost without a fault".to_owned());
+                return fail_if_steady(node, "lease lost without a fault".to_owned());
             }
             Happening::Crashed { node } => self.leader = self.leader.filter(|leader| *leader != node),
-            Happening::Handled { .. } if scene.at >= self.next_poll => return self.poll(scene),
+            Happening::Handled { .. } if cx.at >= self.next_poll => return self.poll(cx),
             _ => {}
         }
         Ok(())
@@ -127,25 +128,26 @@ impl Check<CheckContext<'_>> for LockProgress {
 mod tests {
     use core::time::Duration;
 
-    use super::super::fixture::{leader, leased};
+    use super::super::fixture::{leader, lease_config};
     use super::*;
     use crate::checks::fixture::Fixture;
 
     #[test]
-    fn a_lock_and_a_lease_that_are_lost_without_a_fault_are_found() {
+    fn lock_or_lease_loss_without_a_fault_is_detected() {
         let history = |seconds, notice: Notice<'_>| {
             let (node, at) = leader(1, Duration::from_secs(seconds));
-            let mut history = Fixture::configured(1, "CE8", leased());
+            let mut history = Fixture::configured(1, "CE8", lease_config());
             history
                 .after(at)
-                .becomes(0, node)
+                .sets_node(0, node)
                 .notices(0, &Notice::Leadership(Leadership::Leading { token: 1 }));
             history.notices(0, &notice);
             history
         };
         let lost = || Notice::Lock { name: "x".into(), state: LockState::Lost { token: 7 } };
-        history(20, lost()).is_silent();
-        history(60, lost()).fires("lock x lost without a fault");
-        history(60, Notice::Leadership(Leadership::Vacant)).fires("lease lost without a fault");
+
+        history(20, lost()).assert_passes();
+        history(60, lost()).assert_violation("lock x lost without a fault");
+        history(60, Notice::Leadership(Leadership::Vacant)).assert_violation("lease lost without a fault");
     }
 }

@@ -1,5 +1,5 @@
-//! CE7: a lock is not granted before its former holder has released it, or has had a third of its TTL to stop its
-//! work (rule E19). This also applies if the holder's process has crashed, because its work may not have.
+//! CE7: a lock is not granted before its former holder has released it, or has had a third of its TTL to stop
+//! its work (rule E19). This also applies if the holder's process has crashed, because its work may not have.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use bruit_core::locks::LockState;
 use bruit_core::{Command, Life, Notice, Time};
 
-use super::life;
-use super::locks::{are_judged, is_copy};
+use super::generation_of;
+use super::locks::{is_snapshot_copy, lease_guarantees_apply};
 use crate::base::{Index, MILLION};
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CE7: checked at each grant.
@@ -28,18 +28,19 @@ struct Holder {
     token: u64,
     ttl: Duration,
     has_crashed: bool,
-    /// The true time until which its work may continue.
+    /// The global time until which the holder's work may continue.
     stops_by: Time,
 }
 
-/// Returns the true time at which a holder's time to stop ends at the earliest, if its lock lasts for `left`.
-fn stops_by(left: Duration, ttl: Duration, scene: &CheckContext<'_>) -> Time {
-    let settings = &scene.config.election;
-    scene.at + (left + ttl / 3) / MILLION * (MILLION - settings.drift_ppm)
+/// Returns the earliest global time at which a holder's time to stop ends, if its lock is valid for another
+/// `left`.
+fn stops_by(left: Duration, ttl: Duration, cx: &CheckContext<'_>) -> Time {
+    let settings = &cx.config.election;
+    cx.at + (left + ttl / 3) / MILLION * (MILLION - settings.drift_ppm)
 }
 
 impl TimeToStop {
-    fn of(&mut self, node: Index) -> impl Iterator<Item = (&str, &mut Holder)> {
+    fn held_by(&mut self, node: Index) -> impl Iterator<Item = (&str, &mut Holder)> {
         let all = self.holders.iter_mut().map(|((_, name), holder)| (name.as_str(), holder));
         all.filter(move |(_, holder)| holder.node == node && !holder.has_crashed)
     }
@@ -49,18 +50,19 @@ impl TimeToStop {
         node: Index,
         name: &str,
         token: u64,
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        scene.judges();
-        let ttl =
-            self.ttls.get(&(node, name.to_owned())).copied().unwrap_or(scene.config.election.lock_ttl());
+        cx.count_evaluation();
+        let ttl = self.ttls.get(&(node, name.to_owned())).copied().unwrap_or(cx.config.election.lock_ttl());
         let holder =
-            Holder { node, token, ttl, has_crashed: false, stops_by: stops_by(Duration::ZERO, ttl, scene) };
-        match self.holders.insert((life(node, scene), name.to_owned()), holder) {
-            Some(former) if is_copy(former.node, scene) || is_copy(node, scene) => Ok(()),
-            Some(former) if scene.at < former.stops_by && (former.node != node || former.has_crashed) => {
-                let (early, former) = (former.stops_by.since(scene.at), former.node);
-                Err(scene.violation(
+            Holder { node, token, ttl, has_crashed: false, stops_by: stops_by(Duration::ZERO, ttl, cx) };
+
+        match self.holders.insert((generation_of(node, cx), name.to_owned()), holder) {
+            Some(former) if is_snapshot_copy(former.node, cx) || is_snapshot_copy(node, cx) => Ok(()),
+            Some(former) if cx.at < former.stops_by && (former.node != node || former.has_crashed) => {
+                let early = former.stops_by.since(cx.at);
+                let former = former.node;
+                Err(cx.violation(
                     node,
                     format!("lock {name} granted {early:.1?} before {former} has had its time to stop"),
                 ))
@@ -71,20 +73,21 @@ impl TimeToStop {
 }
 
 impl Check<CheckContext<'_>> for TimeToStop {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if !are_judged(scene) {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if !lease_guarantees_apply(cx) {
             return Ok(());
         }
-        match *happening {
+
+        match *event {
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Held { token } } } => {
-                return self.on_grant(node, name, *token, scene);
+                return self.on_grant(node, name, *token, cx);
             }
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } } => {
-                for (_, holder) in self.of(node).filter(|(held, _)| held == name) {
-                    holder.stops_by = holder.stops_by.min(stops_by(Duration::ZERO, holder.ttl, scene));
+                for (_, holder) in self.held_by(node).filter(|(held, _)| held == name) {
+                    holder.stops_by = holder.stops_by.min(stops_by(Duration::ZERO, holder.ttl, cx));
                 }
             }
-            // A new request also ends the former work.
+            // A new request for the lock also ends the work under the previous grant.
             Happening::Command {
                 node,
                 command:
@@ -98,14 +101,18 @@ impl Check<CheckContext<'_>> for TimeToStop {
                 self.holders
                     .retain(|(_, held), holder| held != name || holder.node != node || holder.has_crashed);
             }
-            Happening::Crashed { node } => self.of(node).for_each(|(_, holder)| holder.has_crashed = true),
+            Happening::Crashed { node } => {
+                for (_, holder) in self.held_by(node) {
+                    holder.has_crashed = true;
+                }
+            }
             Happening::Handled { node } => {
-                let Some(locks) = scene.node(node).map(bruit_core::Node::locks) else { return Ok(()) };
-                let now = scene.nodes.local_now(node);
+                let Some(locks) = cx.node(node).map(bruit_core::Node::locks) else { return Ok(()) };
+                let now = cx.nodes.local_now(node);
                 for (name, holder) in
-                    self.of(node).filter(|(name, it)| locks.token(name, now) == Some(it.token))
+                    self.held_by(node).filter(|(name, holder)| locks.token(name, now) == Some(holder.token))
                 {
-                    holder.stops_by = stops_by(locks.left(name, now).unwrap_or_default(), holder.ttl, scene);
+                    holder.stops_by = stops_by(locks.left(name, now).unwrap_or_default(), holder.ttl, cx);
                 }
             }
             _ => {}
@@ -116,23 +123,25 @@ impl Check<CheckContext<'_>> for TimeToStop {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::leased;
+    use super::super::fixture::lease_config;
     use super::*;
     use crate::checks::fixture::Fixture;
 
     #[test]
-    fn a_grant_within_the_time_to_stop_is_found() {
+    fn grant_before_the_former_holder_could_stop_is_detected() {
         let notice = |state| Notice::Lock { name: "x".into(), state };
         let history = |between: fn(&mut Fixture) -> &mut Fixture| {
-            let mut history = Fixture::configured(2, "CE7", leased());
+            let mut history = Fixture::configured(2, "CE7", lease_config());
             history
                 .notices(0, &notice(LockState::Held { token: 7 }))
                 .notices(0, &notice(LockState::Lost { token: 7 }));
             between(&mut history).notices(1, &notice(LockState::Held { token: 8 }));
             history
         };
-        history(|history| history.after(Duration::from_secs(1))).fires("before n1 has had its time to stop");
-        history(|history| history.after(leased().election.lease)).is_silent();
-        history(|history| history.commanded(0, &Command::Unlock("x".into()))).is_silent();
+
+        history(|history| history.after(Duration::from_secs(1)))
+            .assert_violation("before n1 has had its time to stop");
+        history(|history| history.after(lease_config().election.lease)).assert_passes();
+        history(|history| history.receives_command(0, &Command::Unlock("x".into()))).assert_passes();
     }
 }

@@ -1,40 +1,42 @@
-//! CM7: after the bound, members that can reach each other hold the same members alive, namely those that run on their side,
-//! and have equal roots.
+//! CM7: after the bound, the members of each side consider exactly the running members of that side alive,
+//! and have equal root hashes.
 
 use bruit_core::NodeId;
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Violation};
 
-/// CM7: judged once, at the end, if nothing has changed for the agreement bound.
+/// CM7: checked at the end, if nothing has changed for the agreement bound.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Agreement;
 
 impl Agreement {
-    fn judge_side(side: &[Index], scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let mut expected: Vec<NodeId> = side.iter().map(|node| scene.world.id(*node)).collect();
+    fn check_side(side: &[Index], cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let mut expected: Vec<NodeId> = side.iter().map(|node| cx.world.id(*node)).collect();
         expected.sort_unstable();
+
         for observer in side {
-            scene.judges();
-            let live = scene.nodes.live(*observer);
+            cx.count_evaluation();
+            let live = cx.nodes.live(*observer);
             if live != expected {
                 let missing: Vec<_> = expected.iter().filter(|id| !live.contains(id)).collect();
-                let spare: Vec<_> = live.iter().filter(|id| !expected.contains(id)).collect();
+                let unexpected: Vec<_> = live.iter().filter(|id| !expected.contains(id)).collect();
                 let text = format!(
                     "wrong view: it is missing the reachable members {missing:?}, and wrongly \
-                     considers {spare:?} alive"
+                     considers {unexpected:?} alive"
                 );
-                return Err(scene.violation(*observer, text));
+                return Err(cx.violation(*observer, text));
             }
         }
-        let mut roots = side.iter().filter_map(|node| Some((*node, scene.nodes.roots(*node)?)));
+
+        let mut roots = side.iter().filter_map(|node| Some((*node, cx.nodes.roots(*node)?)));
         let Some((first, root)) = roots.next() else { return Ok(()) };
         for (node, other) in roots {
             if other != root {
                 let text =
                     format!("its root hashes differ from those of {first}, long after the last change");
-                return Err(scene.violation(node, text));
+                return Err(cx.violation(node, text));
             }
         }
         Ok(())
@@ -42,14 +44,18 @@ impl Agreement {
 }
 
 impl Check<CheckContext<'_>> for Agreement {
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let calm = scene.world.calm().is_some_and(|calm| calm + scene.bounds.agreement <= scene.at);
-        let Some(sides) = scene.world.sides().filter(|_| calm) else { return Ok(()) };
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if cx.world.stable_since().is_none_or(|stable_since| stable_since + cx.bounds.agreement > cx.at) {
+            return Ok(());
+        }
+        let Some(sides) = cx.world.sides() else { return Ok(()) };
+
         for side in sides {
+            // Clusters with different names never merge, so each is checked separately.
             let mut clusters: Vec<(String, Vec<Index>)> = Vec::new();
             for index in side {
-                let Some(node) = scene.node(index) else { continue };
-                if !scene.nodes.is_member(index) {
+                let Some(node) = cx.node(index) else { continue };
+                if !cx.nodes.is_member(index) {
                     continue;
                 }
                 let cluster = &node.config().cluster;
@@ -58,7 +64,10 @@ impl Check<CheckContext<'_>> for Agreement {
                     None => clusters.push((cluster.clone(), vec![index])),
                 }
             }
-            clusters.iter().try_for_each(|(_, members)| Self::judge_side(members, scene))?;
+
+            for (_, members) in &clusters {
+                Self::check_side(members, cx)?;
+            }
         }
         Ok(())
     }
@@ -70,40 +79,50 @@ mod tests {
     use bruit_core::MemberChange;
 
     #[test]
-    fn a_missing_member_is_found() {
+    fn member_missing_from_a_view_is_detected() {
         let mut history = Fixture::new(3, "CM7");
         let bound = history.bounds().agreement;
         history
-            .acquainted()
-            .tells(2, MemberChange::Down, 1, 0)
+            .all_members_up()
+            .reports_member(2, MemberChange::Down, 1, 0)
             .after(bound)
             .ends()
-            .fires("is missing the reachable members [NodeId(1)]");
+            .assert_violation("is missing the reachable members [NodeId(1)]");
     }
 
     #[test]
-    fn a_crashed_member_that_is_still_held_alive_is_found() {
+    fn crashed_member_still_considered_alive_is_detected() {
         let mut history = Fixture::new(3, "CM7");
         let bound = history.bounds().agreement;
-        history.acquainted().crashes(2).after(bound).ends().fires("wrongly considers [NodeId(3)] alive");
+        history
+            .all_members_up()
+            .crashes(2)
+            .after(bound)
+            .ends()
+            .assert_violation("wrongly considers [NodeId(3)] alive");
     }
 
     #[test]
-    fn unequal_roots_are_found() {
+    fn unequal_root_hashes_are_detected() {
         let mut history = Fixture::new(3, "CM7");
         let bound = history.bounds().agreement;
-        history.acquainted().root(1, 9).after(bound).ends().fires("root hashes differ");
+        history
+            .all_members_up()
+            .has_root_hash(1, 9)
+            .after(bound)
+            .ends()
+            .assert_violation("root hashes differ");
     }
 
     #[test]
-    fn agreement_on_each_side_of_a_cut_and_a_difference_within_the_bound_are_fine() {
+    fn views_may_differ_across_a_partition_and_within_the_bound() {
         let mut history = Fixture::new(3, "CM7");
         let bound = history.bounds().agreement;
-        history.acquainted().cut(0, 2).cut(1, 2);
+        history.all_members_up().partitions(0, 2).partitions(1, 2);
         for (observer, id) in [(0, 3), (1, 3), (2, 1), (2, 2)] {
-            history.tells(observer, MemberChange::Down, id, 0);
+            history.reports_member(observer, MemberChange::Down, id, 0);
         }
-        history.root(2, 7).after(bound).ends().is_silent();
-        history.heals().ends().is_silent();
+        history.has_root_hash(2, 7).after(bound).ends().assert_passes();
+        history.heals().ends().assert_passes();
     }
 }

@@ -1,6 +1,6 @@
-//! CM9: no datagram is longer than the mtu; no node passes on an update more than λ · ⌈log₁₀(n + 1)⌉ times; and in a settled
-//! cluster no node sends more bytes a second than the configuration promises, beside those of locks and two datagrams in each healing to those that
-//! do not answer.
+//! CM9: no datagram exceeds the MTU, and no node gossips an update more than λ · ⌈log₁₀(n + 1)⌉ times. In the
+//! steady state, each node stays within the byte rate that the configuration implies. That rate excludes lock
+//! traffic, and two datagrams per healing round to silent addresses.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, HashMap};
@@ -9,65 +9,70 @@ use bruit_core::wire::{Alive, Described, Kind, Message, Record, Swim, Verdict, c
 use bruit_core::{Incarnation, MemberChange, MemberState, NodeId, Notice, Time, broadcast::Repair};
 
 use crate::base::Index;
+use crate::checks::context::{CheckContext, change};
 use crate::checks::election::has_tiny_limits;
-use crate::checks::scene::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// The time over which the bytes of a settled node are counted.
+/// The period over which steady-state traffic is measured.
 const WINDOW: Duration = Duration::from_secs(20);
 
 /// CM9: decodes every datagram that is sent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Budget {
-    passed_on: HashMap<Index, HashMap<Update, u32>>,
-    doubts: Doubts,
+    gossip_counts: HashMap<Index, HashMap<Update, u32>>,
+    accusations: Accusations,
     window: Option<Window>,
-    /// The processes whose seeds are all silent. They ask them all the time, until one answers.
+    /// The processes whose seeds are all silent. They keep sending join requests until a seed responds.
     joining: BTreeSet<Index>,
-    /// The boot and the number of the latest datagram of each process.
+    /// The boot and sequence number of each process's latest datagram.
     latest: HashMap<Index, (u64, u64)>,
 }
 
-/// The doubts in the datagram that a node handles now: what its sender says of members that it does not hold alive. Who knows
-/// of a refutation owes the sender one answer to each (rule B1).
+/// The verdicts other than Alive in the datagram that a node is handling. A node that knows a refutation
+/// sends it in response to each such verdict (rule B1).
 #[derive(Clone, Debug, Default)]
-struct Doubts {
-    heard_by: Option<(Index, NodeId)>,
-    of: Vec<(NodeId, Incarnation)>,
+struct Accusations {
+    receiver_and_sender: Option<(Index, NodeId)>,
+    pending: Vec<(NodeId, Incarnation)>,
 }
 
-impl Doubts {
-    fn hear(&mut self, node: Index, bytes: &[u8], scene: &CheckContext<'_>) {
-        self.of.clear();
-        let Ok(datagram) = open(bytes, cluster_tag(&scene.config.cluster)) else { return };
-        self.heard_by = Some((node, datagram.header.sender));
-        self.of.extend(datagram.messages.map_while(Result::ok).filter_map(|message| match message {
-            Message::Swim(Swim::Verdict(it)) if it.state != MemberState::Alive => {
-                Some((it.id, it.incarnation))
+impl Accusations {
+    fn on_datagram(&mut self, node: Index, bytes: &[u8], cx: &CheckContext<'_>) {
+        self.pending.clear();
+        let Ok(datagram) = open(bytes, cluster_tag(&cx.config.cluster)) else { return };
+        self.receiver_and_sender = Some((node, datagram.header.sender));
+        self.pending.extend(datagram.messages.map_while(Result::ok).filter_map(|message| match message {
+            Message::Swim(Swim::Verdict(verdict)) if verdict.state != MemberState::Alive => {
+                Some((verdict.id, verdict.incarnation))
             }
             _ => None,
         }));
     }
 
-    /// Whether a verdict of `node` answers a doubt; if so, the doubt is answered.
-    fn answers(&mut self, node: Index, receiver: NodeId, verdict: &Verdict) -> bool {
+    /// Returns whether a verdict from `node` refutes a pending accusation, and removes that accusation.
+    fn take_refuted(&mut self, node: Index, receiver: NodeId, verdict: &Verdict) -> bool {
+        if self.receiver_and_sender != Some((node, receiver)) {
+            return false;
+        }
+
         let refutes = |(id, incarnation): &(NodeId, Incarnation)| {
             (*id, verdict.state) == (verdict.id, MemberState::Alive) && *incarnation < verdict.incarnation
         };
-        let place = self.of.iter().position(refutes).filter(|_| self.heard_by == Some((node, receiver)));
-        place.map(|place| self.of.swap_remove(place)).is_some()
+        let Some(position) = self.pending.iter().position(refutes) else { return false };
+        self.pending.swap_remove(position);
+        true
     }
 }
 
-/// An update as gossip counts it: member, incarnation, state, author of a suspicion, and digest of a record.
+/// The identity of a gossiped update: member, incarnation, state, author of a suspicion, and record digest.
 type Update = (NodeId, Incarnation, MemberState, NodeId, u64);
 
 #[derive(Clone, Debug)]
 struct Window {
     since: Time,
     bytes: HashMap<Index, u64>,
-    /// The datagrams with which each node contacted members that are Down, and silent seeds.
+    /// The number of datagrams that each node sent to Down members and silent seeds.
     contacts: HashMap<Index, u32>,
 }
 
@@ -78,30 +83,33 @@ impl Window {
 }
 
 impl Budget {
-    /// Whether a datagram is the same as the one before, under another key. All forms of one have one number.
+    /// Returns whether a datagram repeats the previous one under a different encryption key. All such copies
+    /// have the same sequence number.
     pub(super) fn is_repeated(&mut self, from: Index, bytes: &[u8]) -> bool {
         let Ok(Described { header, .. }) = describe(bytes) else { return false };
         let number = (header.boot, header.sequence);
         header.sequence > 0 && self.latest.insert(from, number) == Some(number)
     }
 
-    fn gossip(&mut self, from: Index, bytes: &[u8], scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Ok(datagram) = open(bytes, cluster_tag(&scene.config.cluster)) else { return Ok(()) };
-        // Answers to a reconciliation, a join or a doubt are not gossip, nor are verdicts that are sent to their subject,
-        // nor updates that a member sends about itself.
+    fn check_gossip(&mut self, from: Index, bytes: &[u8], cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Ok(datagram) = open(bytes, cluster_tag(&cx.config.cluster)) else { return Ok(()) };
+
+        // Responses to a reconciliation, a join or an accusation do not count as gossip. Neither do verdicts
+        // sent to their subject, or a member's updates about itself.
         let messages = || datagram.messages.map_while(Result::ok);
         if messages().any(|message| matches!(message.kind(), Kind::Delta | Kind::JoinAnswer)) {
             return Ok(());
         }
+
         let receiver = datagram.header.receiver;
-        let counts = self.passed_on.entry(from).or_default();
+        let counts = self.gossip_counts.entry(from).or_default();
         for message in messages() {
             let update = match message {
                 Message::Swim(Swim::Alive(Alive(record))) => {
                     (record.id(), record.incarnation(), MemberState::Alive, NodeId::NOBODY, digest(record))
                 }
                 Message::Swim(Swim::Verdict(verdict))
-                    if verdict.id != receiver && !self.doubts.answers(from, receiver, &verdict) =>
+                    if verdict.id != receiver && !self.accusations.take_refuted(from, receiver, &verdict) =>
                 {
                     let author =
                         if verdict.state == MemberState::Suspect { verdict.author } else { NodeId::NOBODY };
@@ -112,31 +120,38 @@ impl Budget {
             if update.0 == datagram.header.sender {
                 continue;
             }
+
             let count = counts.entry(update).or_insert(0);
             *count += 1;
-            // The record that belongs to a verdict may arrive after it, and restarts its transmissions; a refutation is sent
-            // once more behind the record.
+            // A verdict has twice the limit. Its record may arrive later and restart the transmissions, and a
+            // refutation is sent again after the record.
             let is_record = update.4 != 0;
-            let limit = scene.bounds.transmissions * if is_record { 1 } else { 2 };
+            let limit = cx.bounds.transmissions * if is_record { 1 } else { 2 };
             if *count > limit {
                 let (id, incarnation, state, ..) = update;
                 let text =
                     format!("gossiped {state:?} {id}@{incarnation} {count} times; the limit is {limit}");
-                return Err(scene.violation(from, text));
+                return Err(cx.violation(from, text));
             }
         }
         Ok(())
     }
 
-    fn settled(&mut self, from: Index, bytes: &[u8], scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let calm = scene.world.calm().filter(|_| scene.world.is_whole());
+    fn check_steady_state(
+        &mut self,
+        from: Index,
+        bytes: &[u8],
+        cx: &CheckContext<'_>,
+    ) -> Result<(), Violation> {
+        let stable_since = if cx.world.is_fully_connected() { cx.world.stable_since() } else { None };
         // The estimate does not include broadcasts.
-        let calm = calm.map(|calm| (calm + scene.bounds.agreement).max(scene.quiet_from(calm)));
-        if calm.is_none_or(|calm| calm > scene.at) {
+        let stable_since = stable_since
+            .map(|stable_since| (stable_since + cx.bounds.agreement).max(cx.quiet_from(stable_since)));
+        if stable_since.is_none_or(|stable_since| stable_since > cx.at) {
             self.discard_window();
             return Ok(());
         }
-        self.count(from, bytes, scene)
+        self.count(from, bytes, cx)
     }
 
     pub(super) fn discard_window(&mut self) {
@@ -144,8 +159,8 @@ impl Budget {
     }
 
     /// Records which processes have only silent seeds.
-    pub(super) fn track_joins(&mut self, happening: &Happening<'_>) {
-        match *happening {
+    pub(super) fn track_joins(&mut self, event: &Happening<'_>) {
+        match *event {
             Happening::Notice { node, notice: Notice::SeedSilent { .. } } => _ = self.joining.insert(node),
             Happening::Notice { node, notice: Notice::Joined { .. } } => _ = self.joining.remove(&node),
             _ => {}
@@ -157,36 +172,42 @@ impl Budget {
         &mut self,
         from: Index,
         bytes: &[u8],
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        let window = self.window.get_or_insert_with(|| Window::new(scene.at));
+        let window = self.window.get_or_insert_with(|| Window::new(cx.at));
         if self.joining.contains(&from) {
             return Ok(());
         }
-        if is_contact(bytes, &scene.config.cluster) {
+
+        if is_contact(bytes, &cx.config.cluster) {
             *window.contacts.entry(from).or_insert(0) += 1;
         } else {
-            let counted = bytes.len() - summary_bytes(bytes, &scene.config.cluster);
+            let counted = bytes.len() - summary_bytes(bytes, &cx.config.cluster);
             *window.bytes.entry(from).or_insert(0) += counted as u64;
         }
-        let length = scene.at.since(window.since);
+
+        let length = cx.at.since(window.since);
         if length < WINDOW {
             return Ok(());
         }
-        // The shortest pause between two healings is nine tenths of the interval.
-        let healings = length.as_millis() * 10 / (scene.config.membership.heal_interval.as_millis() * 9) + 1;
+
+        // Two healing rounds are at least nine tenths of the interval apart.
+        let healing_rounds =
+            length.as_millis() * 10 / (cx.config.membership.heal_interval.as_millis() * 9) + 1;
         let contacts = window.contacts.iter().max_by_key(|(node, count)| (**count, **node));
-        if let Some((node, count)) = contacts.filter(|(_, count)| u128::from(**count) > 2 * healings) {
-            let text =
-                format!("contacted {count} silent addresses in {healings} heal intervals of {length:.0?}");
-            return Err(scene.violation(*node, text));
+        if let Some((node, count)) = contacts.filter(|(_, count)| u128::from(**count) > 2 * healing_rounds) {
+            let text = format!(
+                "contacted {count} silent addresses in {healing_rounds} heal intervals of {length:.0?}"
+            );
+            return Err(cx.violation(*node, text));
         }
-        let voters = scene.node(from).and_then(|node| node.quorum().roster());
+
+        let voters = cx.node(from).and_then(|node| node.quorum().roster());
         let voters =
             voters.map_or(0, |roster| roster.nodes.values().filter(|seat| seat.voter).count() as u64);
-        let per_second =
-            scene.bounds.settled_bytes_per_second + lease_bytes_per_second(voters, scene) * voters;
+        let per_second = cx.bounds.settled_bytes_per_second + lease_bytes_per_second(voters, cx) * voters;
         let cap = per_second * (length.as_secs() + 1);
+
         let worst = window
             .bytes
             .iter()
@@ -196,7 +217,7 @@ impl Budget {
         match worst {
             Some((node, bytes)) if bytes > cap => {
                 let text = format!("sent {bytes} bytes in {length:.0?} of steady state; the limit is {cap}");
-                Err(scene.violation(node, text))
+                Err(cx.violation(node, text))
             }
             _ => Ok(()),
         }
@@ -205,36 +226,40 @@ impl Budget {
 
 /// Returns the budget for the renewals to one voter. A leader renews three times per lease, or ten times per
 /// term if it has one and there are at least three voters.
-fn lease_bytes_per_second(voters: u64, scene: &CheckContext<'_>) -> u64 {
-    let usual = scene.bounds.lease_bytes_per_second;
-    let terms =
-        scene.world.indices().filter_map(|index| scene.node(index)?.extended_config().election.lease_term);
-    let Some(term) = terms.min().filter(|_| voters >= 3) else { return usual };
+fn lease_bytes_per_second(voters: u64, cx: &CheckContext<'_>) -> u64 {
+    let default_rate = cx.bounds.lease_bytes_per_second;
+    if voters < 3 {
+        return default_rate;
+    }
+
+    let terms = cx.world.indices().filter_map(|index| cx.node(index)?.extended_config().election.lease_term);
+    let Some(term) = terms.min() else { return default_rate };
 
     let bytes =
-        (u128::from(usual) * scene.config.election.lease.as_nanos() * 10).div_ceil(term.as_nanos() * 3);
+        (u128::from(default_rate) * cx.config.election.lease.as_nanos() * 10).div_ceil(term.as_nanos() * 3);
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
 /// Rejects a request to forward a message, if every direct link has long worked without loss (rule B24).
-fn check_forwarding(from: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
+fn check_forwarding(from: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
     // A full lock table does not respond, which looks like a broken link.
-    if scene.nodes.loss_ppm() > 0 || !scene.world.is_whole() || has_tiny_limits(from, scene) {
+    if cx.nodes.loss_ppm() > 0 || !cx.world.is_fully_connected() || has_tiny_limits(from, cx) {
         return Ok(());
     }
 
     // A member uses a forwarder until its next probe of the receiver succeeds.
-    let Some(before) = scene.at.since(Time::ZERO).checked_sub(scene.bounds.agreement) else { return Ok(()) };
-    if scene.steady_since(Time::ZERO + before).is_none_or(|steady| steady.has_broken_link) {
+    let Some(before) = cx.at.since(Time::ZERO).checked_sub(cx.bounds.agreement) else { return Ok(()) };
+    if cx.steady_since(Time::ZERO + before).is_none_or(|steady| steady.has_broken_link) {
         return Ok(());
     }
-    Err(scene.violation(
+    Err(cx.violation(
         from,
         "sent a message through a forwarder in a steady cluster without loss or broken links",
     ))
 }
 
-/// Whether a datagram begins with a Join, or with the sender's own record: so are silent seeds and Down members contacted.
+/// Returns whether a datagram starts with a Join or the sender's own record. A node contacts silent seeds and
+/// Down members in this way.
 fn is_contact(bytes: &[u8], cluster: &str) -> bool {
     let Ok(mut datagram) = open(bytes, cluster_tag(cluster)) else { return false };
     match datagram.messages.next() {
@@ -244,14 +269,16 @@ fn is_contact(bytes: &[u8], cluster: &str) -> bool {
     }
 }
 
-/// The size of the summaries of held locks in a datagram, which count as lock traffic.
+/// Returns the size of the summaries of held locks in a datagram, which count as lock traffic.
 fn summary_bytes(bytes: &[u8], cluster: &str) -> usize {
     let Ok(mut datagram) = open(bytes, cluster_tag(cluster)) else { return 0 };
     let messages = core::iter::from_fn(|| datagram.messages.next_whole()?.ok());
-    messages.map(|it| if let Message::WithSummary(_, trailer) = it { trailer.summary.len() } else { 0 }).sum()
+    messages
+        .map(|message| if let Message::WithSummary(_, trailer) = message { trailer.summary.len() } else { 0 })
+        .sum()
 }
 
-/// The digest of a record. Two records of one incarnation are two updates.
+/// Returns the digest of a record. Different records with the same incarnation count as separate updates.
 fn digest(record: Record<'_>) -> u64 {
     record
         .bytes()
@@ -260,48 +287,58 @@ fn digest(record: Record<'_>) -> u64 {
 }
 
 impl Check<CheckContext<'_>> for Budget {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         // After a leave, a process may gossip the same updates again.
         if let Happening::Crashed { node } | Happening::Notice { node, notice: Notice::Departed { .. } } =
-            *happening
+            *event
         {
-            self.passed_on.remove(&node);
+            self.gossip_counts.remove(&node);
         }
-        if let Some((observer, MemberChange::Forgotten, member)) = change(happening) {
+        if let Some((observer, MemberChange::Forgotten, member)) = change(event) {
             // If the member appears again, its updates are new.
-            if let Some(counts) = self.passed_on.get_mut(&observer) {
+            if let Some(counts) = self.gossip_counts.get_mut(&observer) {
                 counts.retain(|update, _| update.0 != member.id);
             }
         }
-        match *happening {
-            Happening::Delivered { to, bytes, port: BRUIT_PORT, .. } => self.doubts.hear(to, bytes, scene),
-            Happening::Handled { .. } => self.doubts.of.clear(),
+
+        match *event {
+            Happening::Delivered { to, bytes, port: BRUIT_PORT, .. } => {
+                self.accusations.on_datagram(to, bytes, cx)
+            }
+            Happening::Handled { .. } => self.accusations.pending.clear(),
             _ => {}
         }
-        self.track_joins(happening);
-        let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *happening else {
+        self.track_joins(event);
+
+        let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *event else {
             return Ok(());
         };
         if self.is_repeated(from, bytes) {
             return Ok(());
         }
-        let mtu = usize::from(scene.config.mtu);
+
+        let mtu = usize::from(cx.config.mtu);
         if bytes.len() > mtu {
             let text = format!("sent a datagram of {} bytes, above the mtu of {mtu}", bytes.len());
-            return Err(scene.violation(from, text));
+            return Err(cx.violation(from, text));
         }
-        scene.judges();
-        self.gossip(from, bytes, scene)?;
-        // The estimate includes neither locks, which cost those that use them, nor the questions of a pull, which never end.
-        let pulls = matches!(scene.config.broadcast.repair, Repair::Ask(_));
+
+        cx.count_evaluation();
+        self.check_gossip(from, bytes, cx)?;
+
+        // The estimate excludes lock traffic, which depends on the application, and the periodic digests of
+        // pull repair.
+        let pulls = matches!(cx.config.broadcast.repair, Repair::Ask(_));
         let is_extra = |kind| {
             matches!(kind, Kind::Lock | Kind::Forward | Kind::Forwarded) || pulls && kind == Kind::States
         };
-        let is_counted = !describe(bytes).is_ok_and(|it| it.kinds().any(is_extra));
-        if !is_counted && describe(bytes).is_ok_and(|it| it.kinds().any(|kind| kind == Kind::Forward)) {
-            check_forwarding(from, scene)?;
+        let is_counted = !describe(bytes).is_ok_and(|datagram| datagram.kinds().any(is_extra));
+        if !is_counted
+            && describe(bytes).is_ok_and(|datagram| datagram.kinds().any(|kind| kind == Kind::Forward))
+        {
+            check_forwarding(from, cx)?;
         }
-        if is_counted { self.settled(from, bytes, scene) } else { Ok(()) }
+        if is_counted { self.check_steady_state(from, bytes, cx) } else { Ok(()) }
     }
 }
 
@@ -313,111 +350,120 @@ mod tests {
     use bruit_core::{MemberState, NodeId};
     use core::time::Duration;
 
-    /// A suspicion of member 3 by member 1, sent to `receiver`.
+    /// Returns a suspicion of member 3 by member 1, sent to `receiver`.
     fn suspicion(receiver: u64) -> Vec<u8> {
         verdict(1, receiver, 0, MemberState::Suspect)
     }
 
-    /// What `sender` tells `receiver` of the state of member 3.
+    /// Returns a datagram from `sender` to `receiver` with a verdict about member 3.
     fn verdict(sender: u64, receiver: u64, counter: u32, state: MemberState) -> Vec<u8> {
-        let (incarnation, author) = (incarnation(1, counter), NodeId(1));
+        let incarnation = incarnation(1, counter);
+        let author = NodeId(1);
         let verdict = Verdict { id: NodeId(3), incarnation, state, removed: false, age: 0, author };
         forge::datagram(&forge::header("fixture", NodeId(sender), NodeId(receiver)), &[verdict.into()])
     }
 
-    /// The record of member 1 itself, as a Down member receives it.
+    /// Returns the datagram with which member 1 contacts a Down member.
     fn contact() -> Vec<u8> {
         let record = forge::record(1, incarnation(1, 0)).encode();
         let header = forge::header("fixture", NodeId(1), NodeId(2));
-        forge::datagram(&header, &[Alive(Record::read(&record).expect("it is one")).into()])
+        forge::datagram(&header, &[Alive(Record::read(&record).expect("the record was just encoded")).into()])
     }
 
     #[test]
-    fn a_datagram_above_the_mtu_is_found() {
-        Fixture::new(2, "CM9").sends(0, &[0; 1_401]).fires("1401 bytes");
+    fn datagram_above_the_mtu_is_detected() {
+        Fixture::new(2, "CM9").sends(0, &[0; 1_401]).assert_violation("1401 bytes");
     }
 
     #[test]
-    fn an_update_that_is_passed_on_too_often_is_found() {
+    fn excessive_gossip_of_an_update_is_detected() {
         let mut history = Fixture::new(3, "CM9");
         for _ in 0..2 * history.bounds().transmissions {
-            history.sends(0, &suspicion(2)).is_silent();
+            history.sends(0, &suspicion(2)).assert_passes();
         }
-        history.sends(0, &suspicion(2)).fires("Suspect n3@1.0");
+        history.sends(0, &suspicion(2)).assert_violation("Suspect n3@1.0");
     }
 
     #[test]
-    fn a_refutation_is_an_answer_once_for_each_doubt_and_at_once() {
+    fn one_immediate_refutation_per_accusation_does_not_count_as_gossip() {
         let refutation = |counter| verdict(1, 2, counter, MemberState::Alive);
         let mut history = Fixture::new(3, "CM9");
         for _ in 0..100 {
             history
                 .delivers(1, 0, &verdict(2, 1, 0, MemberState::Suspect))
                 .sends(0, &refutation(1))
-                .is_silent();
+                .assert_passes();
             history.handles(0);
         }
+
         for _ in 0..history.bounds().transmissions {
             history.delivers(1, 0, &verdict(2, 1, 0, MemberState::Suspect));
-            history.sends(0, &refutation(1)).sends(0, &refutation(1)).is_silent();
-            history.handles(0).sends(0, &refutation(1)).is_silent();
+            history.sends(0, &refutation(1)).sends(0, &refutation(1)).assert_passes();
+            history.handles(0).sends(0, &refutation(1)).assert_passes();
         }
-        history.sends(0, &refutation(1)).fires("Alive n3@1.0+1");
+        history.sends(0, &refutation(1)).assert_violation("Alive n3@1.0+1");
     }
 
     #[test]
-    fn what_is_no_refutation_is_no_answer_to_a_doubt() {
+    fn alive_verdict_without_a_higher_incarnation_counts_as_gossip() {
         let mut history = Fixture::new(3, "CM9");
         for _ in 0..=2 * history.bounds().transmissions {
             history.delivers(1, 0, &verdict(2, 1, 1, MemberState::Suspect));
             history.sends(0, &verdict(1, 2, 1, MemberState::Alive)).handles(0);
         }
-        history.fires("Alive n3@1.0+1");
+        history.assert_violation("Alive n3@1.0+1");
     }
 
     #[test]
-    fn too_many_bytes_in_a_settled_cluster_are_found() {
+    fn excessive_steady_state_traffic_is_detected() {
         let mut history = Fixture::new(2, "CM9");
         let bound = history.bounds().agreement;
         history.after(bound);
         for _ in 0..300 {
             history.after(Duration::from_millis(100)).sends(0, &[0; 1_000]);
         }
-        history.fires("steady state");
+        history.assert_violation("steady state");
     }
 
     #[test]
-    fn silent_addresses_that_are_contacted_too_often_are_found() {
+    fn excessive_contact_with_silent_addresses_is_detected() {
         let mut history = Fixture::new(2, "CM9");
         let bound = history.bounds().agreement;
         history.after(bound);
         for _ in 0..30 {
             history.after(Duration::from_secs(5)).sends(0, &contact());
         }
-        history.is_silent();
+        history.assert_passes();
+
         for _ in 0..30 {
             history.after(Duration::from_secs(1)).sends(0, &contact());
         }
-        history.fires("silent addresses");
+        history.assert_violation("silent addresses");
     }
 
     #[test]
-    fn verdicts_that_are_sent_to_their_subject_are_fine() {
+    fn verdicts_sent_to_their_subject_do_not_count_as_gossip() {
         let mut history = Fixture::new(3, "CM9");
         for _ in 0..100 {
-            history.after(Duration::from_secs(1)).sends(0, &suspicion(3)).is_silent();
+            history.after(Duration::from_secs(1)).sends(0, &suspicion(3)).assert_passes();
         }
     }
 
     #[test]
-    fn forwarding_without_a_broken_link_is_found() {
+    fn forwarding_without_a_broken_link_is_detected() {
         let envelope = Forward { to: NodeId(3), message: &[0; 8] };
         let datagram = forge::datagram(&forge::header("fixture", NodeId(1), NodeId(2)), &[envelope.into()]);
         let mut history = Fixture::new(3, "CM9");
         let bound = history.bounds().agreement;
 
-        history.without_timers().acquainted().cut(0, 2).after(bound).sends(0, &datagram).is_silent();
-        history.heals().sends(0, &datagram).is_silent();
-        history.after(bound).sends(0, &datagram).fires("through a forwarder");
+        history
+            .without_timers()
+            .all_members_up()
+            .partitions(0, 2)
+            .after(bound)
+            .sends(0, &datagram)
+            .assert_passes();
+        history.heals().sends(0, &datagram).assert_passes();
+        history.after(bound).sends(0, &datagram).assert_violation("through a forwarder");
     }
 }

@@ -1,68 +1,72 @@
-//! CM1: a member that crashed and did not return is Down, Left or unknown at every connected member within the bound. This
-//! is the time-bounded completeness of SWIM §3.1, which follows from probing in round-robin order.
+//! CM1: a member that crashed and did not return is Down, Left or unknown at every connected member within
+//! the bound. This is the time-bounded completeness of SWIM §3.1, which follows from probing in round-robin
+//! order.
 
 use std::collections::BTreeMap;
 
 use bruit_core::{MemberState, Time};
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM1: judges each crash once the completeness bound has passed without a new disturbance.
+/// CM1: checks each crash once the completeness bound has passed without a new disturbance.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Completeness {
-    /// The crashes that are not judged yet, with their times.
-    waiting: BTreeMap<Index, Time>,
-    /// The time at which the check looks at the waiting crashes again.
-    next: Option<Time>,
+    /// The time of each crash that has not been checked yet.
+    pending: BTreeMap<Index, Time>,
+    /// When the pending crashes are next examined.
+    next_poll: Option<Time>,
 }
 
 impl Completeness {
-    fn judge(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Some(calm) = scene.world.calm() else {
-            self.next = Some(scene.at + scene.bounds.period);
+    fn check_due_crashes(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Some(stable_since) = cx.world.stable_since() else {
+            self.next_poll = Some(cx.at + cx.bounds.period);
             return Ok(());
         };
+
         let due: Vec<Index> = self
-            .waiting
+            .pending
             .iter()
-            .filter(|(_, since)| self.is_due(**since, calm, scene))
+            .filter(|(_, since)| self.is_due(**since, stable_since, cx))
             .map(|(node, _)| *node)
             .collect();
         for node in due {
-            self.waiting.remove(&node);
-            self.judge_one(node, scene)?;
+            self.pending.remove(&node);
+            self.check_crash(node, cx)?;
         }
+
         let earliest =
-            self.waiting.values().min().map(|since| (*since).max(calm) + scene.bounds.completeness);
-        self.next = earliest.map(|time| time.max(scene.at + scene.bounds.period));
+            self.pending.values().min().map(|since| (*since).max(stable_since) + cx.bounds.completeness);
+        self.next_poll = earliest.map(|time| time.max(cx.at + cx.bounds.period));
         Ok(())
     }
 
-    fn is_due(&self, since: Time, calm: Time, scene: &CheckContext<'_>) -> bool {
-        since.max(calm) + scene.bounds.completeness <= scene.at
+    fn is_due(&self, since: Time, stable_since: Time, cx: &CheckContext<'_>) -> bool {
+        since.max(stable_since) + cx.bounds.completeness <= cx.at
     }
 
-    fn judge_one(&self, crashed: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Some(since) = scene.world.crashed(crashed) else { return Ok(()) };
-        let id = scene.world.id(crashed);
-        // Another process with the id may run.
-        if scene.world.active(id).next().is_some() {
+    fn check_crash(&self, crashed: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Some(since) = cx.world.crashed(crashed) else { return Ok(()) };
+        let id = cx.world.id(crashed);
+        // Another process with the same id may be running.
+        if cx.world.active(id).next().is_some() {
             return Ok(());
         }
-        // A node that has stopped observes nothing: the smaller of two twins, or a member that was removed.
-        let observes = |node: &Index| scene.world.joined(*node).is_some() && scene.nodes.is_member(*node);
-        for observer in scene.world.indices().filter(observes) {
-            scene.judges();
-            let Some(state) = scene.nodes.view(observer, id) else { continue };
+
+        // A node that yielded to a duplicate or was removed has stopped, and no longer updates its view.
+        let observes = |node: &Index| cx.world.joined(*node).is_some() && cx.nodes.is_member(*node);
+        for observer in cx.world.indices().filter(observes) {
+            cx.count_evaluation();
+            let Some(state) = cx.nodes.view(observer, id) else { continue };
             if matches!(state, MemberState::Alive | MemberState::Suspect) {
-                let bound = scene.bounds.completeness;
+                let bound = cx.bounds.completeness;
                 let text = format!(
                     "{id} crashed at {since}, but is still {state:?} here after the bound of \
                      {bound:.1?}"
                 );
-                return Err(scene.violation(observer, text));
+                return Err(cx.violation(observer, text));
             }
         }
         Ok(())
@@ -70,19 +74,23 @@ impl Completeness {
 }
 
 impl Check<CheckContext<'_>> for Completeness {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Crashed { node } = *happening {
-            self.waiting.insert(node, scene.at);
-            self.next.get_or_insert(scene.at + scene.bounds.completeness);
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Happening::Crashed { node } = *event {
+            self.pending.insert(node, cx.at);
+            self.next_poll.get_or_insert(cx.at + cx.bounds.completeness);
         }
-        if let Happening::Restarted { node, .. } = *happening {
-            self.waiting.remove(&node);
+        if let Happening::Restarted { node, .. } = *event {
+            self.pending.remove(&node);
         }
-        if self.next.is_some_and(|next| next <= scene.at) { self.judge(scene) } else { Ok(()) }
+        if self.next_poll.is_some_and(|next_poll| next_poll <= cx.at) {
+            self.check_due_crashes(cx)
+        } else {
+            Ok(())
+        }
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        self.judge(scene)
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        self.check_due_crashes(cx)
     }
 }
 
@@ -92,19 +100,19 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn a_crash_that_nobody_notices_is_found() {
+    fn unnoticed_crash_is_detected() {
         let mut history = Fixture::new(3, "CM1");
-        history.acquainted();
+        history.all_members_up();
         let bound = history.bounds().completeness;
-        history.crashes(2).after(bound).ends().fires("n3 crashed");
+        history.crashes(2).after(bound).ends().assert_violation("n3 crashed");
     }
 
     #[test]
-    fn a_crash_is_not_judged_before_the_bound_nor_after_a_restart() {
+    fn crash_is_not_checked_before_the_bound_or_after_a_restart() {
         let mut history = Fixture::new(3, "CM1");
-        history.acquainted();
+        history.all_members_up();
         let bound = history.bounds().completeness;
         history.crashes(2).after(bound - Duration::from_secs(1)).ends();
-        history.restarts(2, node(3, 2, config())).after(bound * 2).ends().is_silent();
+        history.restarts(2, node(3, 2, config())).after(bound * 2).ends().assert_passes();
     }
 }

@@ -1,72 +1,75 @@
-//! CM15: two members that can exchange datagrams do so: each pings the other one in turn, wherever that one
-//! can be reached.
+//! CM15: two members that can exchange datagrams ping each other, at whichever address is reachable.
 
 use bruit_core::wire::{Kind, describe};
 use bruit_core::{MemberState, Time};
 
 use crate::base::{Index, Lookup};
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// CM15: a member that another one shows as alive hears a ping of that one within two rounds of probes.
+/// CM15: if an observer considers a member alive, one of its pings reaches that member within two probe
+/// rounds.
 ///
-/// Acks do not count: they go where a ping came from, and not where the sender holds the member to be.
+/// Acks do not count, because they go to the source address of a ping instead of the member's known address.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contact {
     /// When a ping of the first process last arrived at the second one.
-    heard: Lookup<(u32, u32), Time>,
+    last_ping: Lookup<(u32, u32), Time>,
 }
 
 impl Contact {
-    fn hear(&mut self, from: Index, to: Index, bytes: &[u8], scene: &CheckContext<'_>) {
+    fn on_datagram(&mut self, from: Index, to: Index, bytes: &[u8], cx: &CheckContext<'_>) {
         let pair = (from.0, to.0);
-        // A period more or less makes no difference to the bound, and few datagrams need to be decoded.
-        if self.heard.get(&pair).is_some_and(|last| scene.at < *last + scene.bounds.period) {
+        // Record at most one ping per period. That is precise enough for the bound, and avoids decoding most
+        // datagrams.
+        if self.last_ping.get(&pair).is_some_and(|last| cx.at < *last + cx.bounds.period) {
             return;
         }
         if describe(bytes).is_ok_and(|datagram| datagram.kinds().any(|kind| kind == Kind::Ping)) {
-            self.heard.insert(pair, scene.at);
+            self.last_ping.insert(pair, cx.at);
         }
     }
 
-    fn judge(&self, from: Index, to: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let id = scene.world.id(to);
-        let bound = scene.bounds.contact;
-        let free =
-            scene.world.undisturbed(from, to).max(scene.world.joined(from)).max(scene.world.joined(to));
-        let is_judged = free.is_some_and(|free| free + bound < scene.at)
-            && scene.world.undisturbed(from, to).is_some()
-            && scene.world.joined(from).is_some()
-            && scene.world.joined(to).is_some()
-            && !scene.world.has_hidden(from, id)
-            && scene.nodes.shown(from, id) == Some(MemberState::Alive);
-        if !is_judged {
+    fn check_pair(&self, from: Index, to: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let id = cx.world.id(to);
+        let bound = cx.bounds.contact;
+        let reachable_since =
+            cx.world.undisturbed(from, to).max(cx.world.joined(from)).max(cx.world.joined(to));
+        let applies = reachable_since.is_some_and(|reachable_since| reachable_since + bound < cx.at)
+            && cx.world.undisturbed(from, to).is_some()
+            && cx.world.joined(from).is_some()
+            && cx.world.joined(to).is_some()
+            && !cx.world.has_hidden(from, id)
+            && cx.nodes.shown(from, id) == Some(MemberState::Alive);
+        if !applies {
             return Ok(());
         }
-        scene.judges();
-        let last = self.heard.get(&(from.0, to.0)).copied();
-        if last.is_some_and(|last| scene.at <= last + bound) {
+
+        cx.count_evaluation();
+        let last = self.last_ping.get(&(from.0, to.0)).copied();
+        if last.is_some_and(|last| cx.at <= last + bound) {
             return Ok(());
         }
+
         let since = last.map_or_else(|| "ever".to_owned(), |last| format!("since {last}"));
         let text = format!("none of its pings has reached {to} {since}, although the link works");
-        Err(scene.violation(from, text))
+        Err(cx.violation(from, text))
     }
 }
 
 impl Check<CheckContext<'_>> for Contact {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Delivered { from, to, port: BRUIT_PORT, bytes, damaged: false, .. } = *happening {
-            self.hear(from, to, bytes, scene);
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Happening::Delivered { from, to, port: BRUIT_PORT, bytes, damaged: false, .. } = *event {
+            self.on_datagram(from, to, bytes, cx);
         }
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        for from in scene.world.indices().filter(|node| scene.world.joined(*node).is_some()) {
-            for to in scene.world.indices().filter(|to| *to != from) {
-                self.judge(from, to, scene)?;
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        for from in cx.world.indices().filter(|node| cx.world.joined(*node).is_some()) {
+            for to in cx.world.indices().filter(|to| *to != from) {
+                self.check_pair(from, to, cx)?;
             }
         }
         Ok(())
@@ -89,21 +92,21 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_another_one_never_pings_is_found() {
+    fn missing_pings_between_connected_members_are_detected() {
         let mut history = Fixture::new(2, "CM15");
-        history.acquainted();
+        history.all_members_up();
         let bound = history.bounds().contact;
-        history.after(bound).ends().is_silent();
+        history.after(bound).ends().assert_passes();
         history.after(Duration::from_secs(1)).delivers(0, 1, &ping(1, 2)).delivers(1, 0, &ping(2, 1));
-        history.after(bound).ends().is_silent();
+        history.after(bound).ends().assert_passes();
         history.delivers(0, 1, &ping(1, 2)).after(Duration::from_secs(1)).ends();
-        history.fires("none of its pings has reached n1 since");
+        history.assert_violation("none of its pings has reached n1 since");
     }
 
     #[test]
-    fn members_that_a_cut_parts_need_not_ping_each_other() {
+    fn partitioned_members_need_not_ping_each_other() {
         let mut history = Fixture::new(2, "CM15");
-        let bound = history.acquainted().bounds().contact;
-        history.cut(0, 1).after(bound * 2).ends().is_silent();
+        let bound = history.all_members_up().bounds().contact;
+        history.partitions(0, 1).after(bound * 2).ends().assert_passes();
     }
 }

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{NodeId, Notice, Phase, Time};
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The epochs that the processes of one id may use after a twin has started, for each of them beyond the first: as many
-/// conflicts must be decided. Refutations within an epoch are not counted, as they answer accusations (CM4).
+/// The number of epochs that an id may use after a duplicate starts. The limit applies per duplicate, because
+/// each duplicate is a separate conflict. Refutations within an epoch do not count, because they respond to
+/// accusations (CM4).
 const EPOCHS_MAX: usize = 8;
 
 /// CM13: tracks conflicts between processes with the same id.
@@ -23,27 +24,28 @@ pub(crate) struct DuplicateId {
 struct Conflict {
     /// The time at which the second process was started.
     cloned: Time,
-    /// The processes that have reported another one in their present boot.
+    /// The processes that have reported a duplicate in their current boot.
     reported: BTreeSet<Index>,
-    /// Epochs that the two have used since.
+    /// The number of epochs that the processes have used since the conflict began.
     epochs: usize,
 }
 
 impl Check<CheckContext<'_>> for DuplicateId {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Cloned { id, .. } => {
                 let conflict = self.conflicts.entry(id).or_default();
-                (conflict.cloned, conflict.epochs) = (scene.at, 0);
+                conflict.cloned = cx.at;
+                conflict.epochs = 0;
             }
             // A restart of either process restarts the conflict.
             Happening::Restarted { node, .. } => {
-                if let Some(conflict) = self.conflicts.get_mut(&scene.world.id(node)) {
+                if let Some(conflict) = self.conflicts.get_mut(&cx.world.id(node)) {
                     conflict.epochs = 0;
                 }
             }
             Happening::Crashed { node } => {
-                if let Some(conflict) = self.conflicts.get_mut(&scene.world.id(node)) {
+                if let Some(conflict) = self.conflicts.get_mut(&cx.world.id(node)) {
                     conflict.reported.remove(&node);
                 }
             }
@@ -51,24 +53,25 @@ impl Check<CheckContext<'_>> for DuplicateId {
                 node,
                 notice: Notice::IdentityConflict { .. } | Notice::NameTaken { .. },
             } => {
-                if let Some(conflict) = self.conflicts.get_mut(&scene.world.id(node)) {
+                if let Some(conflict) = self.conflicts.get_mut(&cx.world.id(node)) {
                     conflict.reported.insert(node);
                 }
             }
             Happening::Notice { node, notice: Notice::Reincarnated { incarnation } }
                 if incarnation.counter == 0 =>
             {
-                let id = scene.world.id(node);
+                let id = cx.world.id(node);
                 let Some(conflict) = self.conflicts.get_mut(&id) else { return Ok(()) };
                 conflict.epochs += 1;
-                let rivals = scene.world.processes(id).len().saturating_sub(1);
-                if conflict.epochs > EPOCHS_MAX * rivals {
+
+                let duplicates = cx.world.processes(id).len().saturating_sub(1);
+                if conflict.epochs > EPOCHS_MAX * duplicates {
                     let text = format!(
                         "{id} and its duplicate keep refuting each other: they are at {incarnation}, \
                          in epoch {} since they met",
                         conflict.epochs
                     );
-                    return Err(scene.violation(node, text));
+                    return Err(cx.violation(node, text));
                 }
             }
             _ => {}
@@ -76,37 +79,40 @@ impl Check<CheckContext<'_>> for DuplicateId {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         for (id, conflict) in &self.conflicts {
-            let processes = scene.world.processes(*id);
-            let runs = |node: &&Index| scene.world.joined(**node).is_some() && scene.nodes.is_member(**node);
+            let processes = cx.world.processes(*id);
+            let runs = |node: &&Index| cx.world.joined(**node).is_some() && cx.nodes.is_member(**node);
             let running: Vec<_> = processes.iter().filter(runs).copied().collect();
+
             let is_silent = |node: &&Index| !conflict.reported.contains(node);
-            let told = |node: &&Index| scene.world.is_told_to_run(**node);
+            let should_run = |node: &&Index| cx.world.should_be_running(**node);
             let waits =
-                |node: &Index| scene.nodes.node(*node).is_some_and(|node| node.phase() == Phase::Waiting);
-            let stopped = |node: &&Index| told(node) && !scene.nodes.is_member(**node) && !waits(node);
+                |node: &Index| cx.nodes.node(*node).is_some_and(|node| node.phase() == Phase::Waiting);
+            let stopped = |node: &&Index| should_run(node) && !cx.nodes.is_member(**node) && !waits(node);
             for stopped in processes.iter().filter(stopped) {
-                scene.judges();
+                cx.count_evaluation();
                 if is_silent(&stopped) {
                     let text = format!("stopped without reporting the other process with the id {id}");
-                    return Err(scene.violation(*stopped, text));
+                    return Err(cx.violation(*stopped, text));
                 }
             }
+
             let [first, second, ..] = running.as_slice() else { continue };
-            let met = scene.world.in_contact(*first, *second);
-            let due = met.map(|met| met.max(conflict.cloned) + scene.bounds.conflict);
-            if due.is_none_or(|due| scene.at < due) {
+            let met = cx.world.in_contact(*first, *second);
+            let due = met.map(|met| met.max(conflict.cloned) + cx.bounds.conflict);
+            if due.is_none_or(|due| cx.at < due) {
                 continue;
             }
-            scene.judges();
+
+            cx.count_evaluation();
             let reported = if conflict.reported.is_empty() {
                 "and none reported it"
             } else {
                 "and one reported the other"
             };
             let text = format!("two processes with the id {id} keep running, {reported}");
-            return Err(scene.violation(*first, text));
+            return Err(cx.violation(*first, text));
         }
         Ok(())
     }
@@ -118,27 +124,27 @@ mod tests {
     use bruit_core::Notice;
 
     #[test]
-    fn twins_that_run_on_are_found() {
+    fn duplicates_that_both_keep_running_are_detected() {
         let mut history = Fixture::new(2, "CM13");
         let bound = history.bounds().conflict;
-        history.cloned(1).after(bound * 2).ends().fires("none reported it");
+        history.cloned(1).after(bound * 2).ends().assert_violation("none reported it");
     }
 
     #[test]
-    fn a_twin_that_stops_without_a_notice_is_found() {
+    fn duplicate_that_stops_without_a_notice_is_detected() {
         let mut history = Fixture::new(2, "CM13");
         history.cloned(1).notices(1, &Notice::IdentityConflict { other: 1, stopped: false }).stops(2);
-        history.ends().fires("stopped without reporting");
+        history.ends().assert_violation("stopped without reporting");
     }
 
     #[test]
-    fn incarnations_that_raise_each_other_are_found() {
+    fn endless_mutual_refutation_is_detected() {
         let mut history = Fixture::new(2, "CM13");
         history.cloned(1);
         for epoch in 0..9 {
             history.notices(1, &Notice::Reincarnated { incarnation: incarnation(epoch, 0) });
         }
-        history.fires("keep refuting each other");
+        history.assert_violation("keep refuting each other");
     }
 
     #[test]
@@ -148,18 +154,18 @@ mod tests {
         for epoch in 0..16 {
             history.notices(1, &Notice::Reincarnated { incarnation: incarnation(epoch, 0) });
         }
-        history.is_silent();
+        history.assert_passes();
         history
             .notices(1, &Notice::Reincarnated { incarnation: incarnation(16, 0) })
-            .fires("keep refuting each other");
+            .assert_violation("keep refuting each other");
     }
 
     #[test]
-    fn a_twin_that_stops_after_a_notice_is_fine() {
+    fn duplicate_that_stops_after_a_notice_is_accepted() {
         let mut history = Fixture::new(2, "CM13");
         let bound = history.bounds().conflict;
         history.cloned(1).notices(1, &Notice::Reincarnated { incarnation: incarnation(2, 0) });
         history.notices(1, &Notice::IdentityConflict { other: 1, stopped: true }).crashes(1);
-        history.after(bound * 2).ends().is_silent();
+        history.after(bound * 2).ends().assert_passes();
     }
 }

@@ -6,92 +6,109 @@ use std::collections::HashMap;
 use bruit_core::{MemberChange, MemberState, NodeId, Phase, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{CheckContext, change};
+use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
 /// CM8: checks a node's own state after each event, each Down notice about a member that has left, and the
 /// final state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GracefulLeave {
-    /// The members that were told of a leave, and since when.
+    /// For each member that left, the observers that reported the leave, and when.
     witnesses: HashMap<NodeId, Vec<(Index, Time)>>,
 }
 
 impl GracefulLeave {
-    /// Whether nothing kept the news of this leave from the observer: either nothing disturbed the two of them and all others
-    /// since before the leave, or a member that has heard of it, and that nothing disturbed towards the observer since
-    /// before the leave, had the time to pass it on.
-    fn could_hear(&self, observer: Index, subject: Index, left: Time, scene: &CheckContext<'_>) -> bool {
-        let free = |a: Index, b: Index| {
-            a == b || scene.world.undisturbed(a, b).is_some_and(|free| free == Time::ZERO || free < left)
+    /// Returns whether the observer should have learned of this leave. That is the case if the observer and
+    /// the subject have been connected to all members since before the leave. It is also the case if a
+    /// witness has been connected to the observer for that long, and has had time to gossip the leave.
+    fn could_learn_of_leave(
+        &self,
+        observer: Index,
+        subject: Index,
+        left: Time,
+        cx: &CheckContext<'_>,
+    ) -> bool {
+        let is_undisturbed = |a: Index, b: Index| {
+            a == b || cx.world.undisturbed(a, b).is_some_and(|since| since == Time::ZERO || since < left)
         };
-        let mut others = scene.world.indices().filter(|other| scene.world.is_up(*other));
-        let witnesses = self.witnesses.get(&scene.world.id(subject));
-        others.all(|other| free(observer, other) && free(subject, other))
+        let mut others = cx.world.indices().filter(|other| cx.world.is_up(*other));
+        let witnesses = self.witnesses.get(&cx.world.id(subject));
+        others.all(|other| is_undisturbed(observer, other) && is_undisturbed(subject, other))
             || witnesses.into_iter().flatten().any(|(witness, since)| {
-                *since >= left && free(observer, *witness) && *since + scene.bounds.leave <= scene.at
+                *since >= left && is_undisturbed(observer, *witness) && *since + cx.bounds.leave <= cx.at
             })
     }
 }
 
 impl Check<CheckContext<'_>> for GracefulLeave {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Handled { node: index } = *happening {
-            let Some(node) = scene.node(index) else { return Ok(()) };
-            let state = scene.nodes.view(index, node.id());
-            // One that joins again waits first, and has not published that yet.
-            let gone = matches!(node.phase(), Phase::Waiting | Phase::Leaving | Phase::Left | Phase::Ended);
-            let fine =
-                matches!(state, None | Some(MemberState::Alive)) || gone && state == Some(MemberState::Left);
-            if !fine {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Happening::Handled { node: index } = *event {
+            let Some(node) = cx.node(index) else { return Ok(()) };
+            let state = cx.nodes.view(index, node.id());
+            // A node that rejoins first waits for its id, and still shows itself as Left during that wait.
+            let is_inactive =
+                matches!(node.phase(), Phase::Waiting | Phase::Leaving | Phase::Left | Phase::Ended);
+            let is_valid = matches!(state, None | Some(MemberState::Alive))
+                || is_inactive && state == Some(MemberState::Left);
+            if !is_valid {
                 let text = format!(
                     "considers itself {:?} in phase {:?}",
-                    state.expect("None is fine"),
+                    state.expect("a missing state is valid"),
                     node.phase()
                 );
-                return Err(scene.violation(index, text));
+                return Err(cx.violation(index, text));
             }
             return Ok(());
         }
-        let Some((observer, change, member)) = change(happening) else { return Ok(()) };
+
+        let Some((observer, change, member)) = change(event) else { return Ok(()) };
         if change == MemberChange::Left {
-            self.witnesses.entry(member.id).or_default().push((observer, scene.at));
+            self.witnesses.entry(member.id).or_default().push((observer, cx.at));
         }
         if change != MemberChange::Down {
             return Ok(());
         }
-        let Some(subject) = scene.world.only(member.id) else { return Ok(()) };
-        let Some(left) = scene.world.left(subject) else { return Ok(()) };
-        let free = scene.world.undisturbed(observer, subject);
-        // Who joined later hears of it only from others, and perhaps nobody has heard of it.
-        let was_there = scene.world.joined(observer).is_some_and(|joined| joined < left);
-        let free = free.is_some_and(|free| free == Time::ZERO || free < left);
-        if was_there && left < scene.at && free && self.could_hear(observer, subject, left, scene) {
-            scene.judges();
+
+        let Some(subject) = cx.world.sole_process(member.id) else { return Ok(()) };
+        let Some(left) = cx.world.left(subject) else { return Ok(()) };
+        let undisturbed_since = cx.world.undisturbed(observer, subject);
+        // A member that joined after the leave depends on other members, which may all have missed the leave.
+        let was_member = cx.world.joined(observer).is_some_and(|joined| joined < left);
+        let is_undisturbed = undisturbed_since.is_some_and(|since| since == Time::ZERO || since < left);
+        if was_member
+            && left < cx.at
+            && is_undisturbed
+            && self.could_learn_of_leave(observer, subject, left, cx)
+        {
+            cx.count_evaluation();
             let text = format!("{} left at {left}, but is marked down", member.id);
-            return Err(scene.violation(observer, text));
+            return Err(cx.violation(observer, text));
         }
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        for subject in scene.world.indices() {
-            let id = scene.world.id(subject);
-            let Some(left) = scene.world.left(subject).filter(|_| !scene.world.is_replaced(subject)) else {
-                continue;
-            };
-            let due = scene.world.calm().map(|calm| calm.max(left) + scene.bounds.completeness);
-            if due.is_none_or(|due| scene.at < due) {
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        for subject in cx.world.indices() {
+            let id = cx.world.id(subject);
+            let Some(left) = cx.world.left(subject) else { continue };
+            if cx.world.is_replaced(subject) {
                 continue;
             }
-            // A process that has stopped keeps the view that it had.
-            let runs = |node: &Index| scene.world.joined(*node).is_some() && scene.nodes.is_member(*node);
-            for observer in scene.world.indices().filter(runs) {
-                let state = scene.nodes.view(observer, id);
-                scene.judges();
+
+            let due =
+                cx.world.stable_since().map(|stable_since| stable_since.max(left) + cx.bounds.completeness);
+            if due.is_none_or(|due| cx.at < due) {
+                continue;
+            }
+
+            // A stopped process no longer updates its view.
+            let runs = |node: &Index| cx.world.joined(*node).is_some() && cx.nodes.is_member(*node);
+            for observer in cx.world.indices().filter(runs) {
+                let state = cx.nodes.view(observer, id);
+                cx.count_evaluation();
                 if matches!(state, Some(MemberState::Alive | MemberState::Suspect)) {
                     let text = format!("{id} left at {left}, but is still a member here");
-                    return Err(scene.violation(observer, text));
+                    return Err(cx.violation(observer, text));
                 }
             }
         }
@@ -108,81 +125,88 @@ mod tests {
     const LEAVE: Command = Command::Leave { within: Duration::from_secs(5) };
 
     #[test]
-    fn a_node_that_holds_itself_down_is_found() {
+    fn node_that_considers_itself_down_is_detected() {
         let mut history = Fixture::new(2, "CM8");
         history
-            .tells(0, MemberChange::Down, 1, 0)
-            .becomes(0, node(1, 1, config()))
-            .fires("considers itself Down");
+            .reports_member(0, MemberChange::Down, 1, 0)
+            .sets_node(0, node(1, 1, config()))
+            .assert_violation("considers itself Down");
     }
 
     #[test]
-    fn a_leaver_called_down_is_found() {
+    fn leave_reported_as_down_is_detected() {
         let mut history = Fixture::new(3, "CM8");
-        history.acquainted().after(Duration::from_secs(1)).commanded(1, &LEAVE);
-        history.after(Duration::from_secs(9)).tells(0, MemberChange::Down, 2, 0).fires("n2 left at");
+        history.all_members_up().after(Duration::from_secs(1)).receives_command(1, &LEAVE);
+        history
+            .after(Duration::from_secs(9))
+            .reports_member(0, MemberChange::Down, 2, 0)
+            .assert_violation("n2 left at");
     }
 
     #[test]
-    fn a_leaver_called_down_although_another_member_knows_of_the_leave_is_found() {
+    fn leave_reported_as_down_despite_a_reachable_witness_is_detected() {
         let mut history = Fixture::new(4, "CM8");
         let bound = history.bounds().leave;
-        history.acquainted().after(Duration::from_secs(1)).cut(1, 3).commanded(1, &LEAVE);
+        history.all_members_up().after(Duration::from_secs(1)).partitions(1, 3).receives_command(1, &LEAVE);
         history
-            .tells(2, MemberChange::Left, 2, 0)
+            .reports_member(2, MemberChange::Left, 2, 0)
             .after(bound)
-            .tells(0, MemberChange::Down, 2, 0)
-            .fires("n2 left at");
+            .reports_member(0, MemberChange::Down, 2, 0)
+            .assert_violation("n2 left at");
     }
 
     #[test]
-    fn a_leave_of_which_only_members_beyond_a_cut_know_is_not_judged() {
+    fn leave_known_only_across_a_partition_may_be_reported_as_down() {
         let mut history = Fixture::new(4, "CM8");
         let bound = history.bounds().leave;
-        history.acquainted().after(Duration::from_secs(1)).commanded(1, &LEAVE);
-        history.tells(2, MemberChange::Left, 2, 0).cut(0, 2).after(bound);
-        history.tells(0, MemberChange::Down, 2, 0).is_silent();
+        history.all_members_up().after(Duration::from_secs(1)).receives_command(1, &LEAVE);
+        history.reports_member(2, MemberChange::Left, 2, 0).partitions(0, 2).after(bound);
+        history.reports_member(0, MemberChange::Down, 2, 0).assert_passes();
     }
 
     #[test]
-    fn who_leaves_while_it_waits_for_its_id_was_no_member() {
+    fn leave_before_the_id_is_claimed_may_be_reported_as_down() {
         let mut history = Fixture::new(3, "CM8");
-        history.acquainted().crashes(1).stops(1).restarts(1, node(2, 2, config()));
-        history.joins(1).after(Duration::from_secs(1)).commanded(1, &LEAVE);
-        history.after(Duration::from_secs(9)).tells(0, MemberChange::Down, 2, 0).is_silent();
+        history.all_members_up().crashes(1).stops(1).restarts(1, node(2, 2, config()));
+        history.joins(1).after(Duration::from_secs(1)).receives_command(1, &LEAVE);
+        history.after(Duration::from_secs(9)).reports_member(0, MemberChange::Down, 2, 0).assert_passes();
     }
 
     #[test]
-    fn a_leaver_that_stays_a_member_is_found() {
-        let mut history = Fixture::new(3, "CM8");
-        let bound = history.bounds().completeness;
-        history.acquainted().commanded(1, &LEAVE).after(bound).ends().fires("still a member");
-    }
-
-    #[test]
-    fn a_removed_member_that_stopped_and_stays_a_member_is_found() {
+    fn departed_member_that_stays_in_a_view_is_detected() {
         let mut history = Fixture::new(3, "CM8");
         let bound = history.bounds().completeness;
         history
-            .acquainted()
-            .commanded(0, &Command::RemovePeer(NodeId(2)))
+            .all_members_up()
+            .receives_command(1, &LEAVE)
+            .after(bound)
+            .ends()
+            .assert_violation("still a member");
+    }
+
+    #[test]
+    fn removed_member_that_stays_in_a_view_is_detected() {
+        let mut history = Fixture::new(3, "CM8");
+        let bound = history.bounds().completeness;
+        history
+            .all_members_up()
+            .receives_command(0, &Command::RemovePeer(NodeId(2)))
             .after(bound * 2)
             .ends()
-            .is_silent();
-        history.notices(1, &Notice::Removed).stops(1).after(bound).ends().fires("still a member");
+            .assert_passes();
+        history.notices(1, &Notice::Removed).stops(1).after(bound).ends().assert_violation("still a member");
     }
 
     #[test]
-    fn a_leave_that_is_shown_as_one_is_fine() {
+    fn leave_reported_as_left_is_accepted() {
         let mut history = Fixture::new(3, "CM8");
         let bound = history.bounds().completeness;
-        history.acquainted().commanded(1, &LEAVE).tells(0, MemberChange::Left, 2, 0).tells(
-            2,
-            MemberChange::Left,
-            2,
-            0,
-        );
-        history.after(bound).ends().is_silent();
-        history.crashes(2).tells(0, MemberChange::Down, 3, 0).is_silent();
+        history
+            .all_members_up()
+            .receives_command(1, &LEAVE)
+            .reports_member(0, MemberChange::Left, 2, 0)
+            .reports_member(2, MemberChange::Left, 2, 0);
+        history.after(bound).ends().assert_passes();
+        history.crashes(2).reports_member(0, MemberChange::Down, 3, 0).assert_passes();
     }
 }

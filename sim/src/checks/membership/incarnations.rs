@@ -1,7 +1,8 @@
-//! CM4: an incarnation never falls; only its subject issues it; a restarted member is told apart from its former lives; and
-//! each rise has a reason: an accusation, another boot or process with the same id, or a changed record.
+//! CM4: an incarnation never decreases, only its own member issues it, and it distinguishes a restarted
+//! member from its previous boots. Each increase has a cause: an accusation, another boot or process with the
+//! same id, or a changed record.
 
-mod lives;
+mod boots;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,38 +12,39 @@ use bruit_core::wire::{Alive, Message, Swim, cluster_tag, open};
 use bruit_core::{Command, ElectionMode, Incarnation, MemberState, Node, NodeId, Notice};
 
 use crate::base::Index;
-use crate::checks::scene::{CheckContext, change};
+use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Memory, Violation};
-use lives::Lives;
+use boots::BootHistory;
 
 /// CM4: checks each node's own incarnation after each event, the accusations that arrive, and the incarnation
 /// in each notice.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Incarnations {
-    /// The present incarnation of each node.
-    own: BTreeMap<Index, Incarnation>,
+    /// The current incarnation of each node.
+    current: BTreeMap<Index, Incarnation>,
     /// The incarnations that each id has issued: the greatest counter of each epoch.
     issued: BTreeMap<NodeId, BTreeMap<u64, u32>>,
     /// The incarnation in the last notice of each observer about each member.
-    told: BTreeMap<(Index, NodeId), Incarnation>,
-    /// The rises of each node, and the reasons for them.
-    accounts: BTreeMap<Index, Account>,
-    lives: Lives,
+    reported: BTreeMap<(Index, NodeId), Incarnation>,
+    /// The incarnation increases of each node, and their causes.
+    budgets: BTreeMap<Index, IncreaseBudget>,
+    boots: BootHistory,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Account {
+struct IncreaseBudget {
     accusations: BTreeSet<(Incarnation, MemberState)>,
-    /// Whether the application was told last that its node leads.
+    /// Whether the latest leadership notice was `Leading`.
     leads: bool,
-    /// Whether its roster slept when it last handled something. The record says when it wakes.
-    sleeps: bool,
-    /// Whether it gave up its vote then, which the record says, too.
+    /// Whether the roster was unverified after the latest event. Verification changes the member's record.
+    is_unverified: bool,
+    /// Whether the node was giving up its vote after the latest event. This flag is part of its record.
     gives_up_vote: bool,
-    /// Whether it did not stand then, because it was not in the quorum. The record says that as well.
+    /// Whether the node had withdrawn its candidacy for lack of a quorum. The candidacy is part of its
+    /// record.
     lacks_quorum: bool,
     reasons: u64,
-    rises: u64,
+    increases: u64,
 }
 
 impl Incarnations {
@@ -51,104 +53,112 @@ impl Incarnations {
         *counter = incarnation.counter.max(*counter);
     }
 
-    fn handled(&mut self, index: Index, node: &Node, scene: &CheckContext<'_>) -> Result<(), Violation> {
+    fn on_handled(&mut self, index: Index, node: &Node, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let now = node.incarnation();
-        let account = self.accounts.entry(index).or_default();
-        let slept = core::mem::replace(&mut account.sleeps, node.quorum().sleeps());
-        account.reasons += u64::from(slept && !account.sleeps);
-        let gave_up = core::mem::replace(&mut account.gives_up_vote, node.quorum().gives_up_vote());
-        account.reasons += u64::from(gave_up != account.gives_up_vote);
-        let election = &scene.config.election;
+        let budget = self.budgets.entry(index).or_default();
+
+        // Each of these state changes alters the member's record, and so justifies one increase.
+        let was_unverified = core::mem::replace(&mut budget.is_unverified, node.quorum().sleeps());
+        budget.reasons += u64::from(was_unverified && !budget.is_unverified);
+        let gave_up = core::mem::replace(&mut budget.gives_up_vote, node.quorum().gives_up_vote());
+        budget.reasons += u64::from(gave_up != budget.gives_up_vote);
+        let election = &cx.config.election;
         let needs_quorum = election.mode == ElectionMode::Bully && election.needs_quorum;
         let lacks_quorum = needs_quorum && node.quorum().quorum_state() != QuorumState::Up;
-        let lacked = core::mem::replace(&mut account.lacks_quorum, lacks_quorum);
-        account.reasons += u64::from(lacked != account.lacks_quorum);
-        let before = self.own.insert(index, now);
+        let lacked = core::mem::replace(&mut budget.lacks_quorum, lacks_quorum);
+        budget.reasons += u64::from(lacked != budget.lacks_quorum);
+
+        let before = self.current.insert(index, now);
         if before == Some(now) {
             return Ok(());
         }
+
         self.issue(node.id(), now);
-        self.lives.issue(index, now);
+        self.boots.issue(index, now);
         let Some(before) = before else { return Ok(()) };
         if now < before {
             let text = format!("its own incarnation fell from {before} to {now}");
-            return Err(scene.violation(index, text));
+            return Err(cx.violation(index, text));
         }
-        let account = self.accounts.entry(index).or_default();
-        account.rises += rises(before, now);
-        let reasons = account.reasons + account.accusations.len() as u64;
-        // Digests tell the copy of a node that another life of it went on, which is a reason that is not counted.
-        if account.rises > reasons && !scene.world.is_copied(node.id()) {
+
+        let budget = self.budgets.entry(index).or_default();
+        budget.increases += increases(before, now);
+        let reasons = budget.reasons + budget.accusations.len() as u64;
+        // A node that resumed from a snapshot learns from digests that its original kept running. That cause
+        // is not counted.
+        if budget.increases > reasons && !cx.world.has_resumed_snapshot(node.id()) {
             let text =
-                format!("raised its incarnation {} times, but had only {reasons} reasons", account.rises);
-            return Err(scene.violation(index, text));
+                format!("raised its incarnation {} times, but had only {reasons} reasons", budget.increases);
+            return Err(cx.violation(index, text));
         }
         Ok(())
     }
 
-    fn delivered(&mut self, to: Index, bytes: &[u8], scene: &CheckContext<'_>) {
-        let Ok(datagram) = open(bytes, cluster_tag(&scene.config.cluster)) else { return };
-        let me = scene.world.id(to);
-        let account = self.accounts.entry(to).or_default();
-        if datagram.header.sender == me {
-            account.reasons += 1;
+    fn on_datagram(&mut self, to: Index, bytes: &[u8], cx: &CheckContext<'_>) {
+        let Ok(datagram) = open(bytes, cluster_tag(&cx.config.cluster)) else { return };
+        let local_id = cx.world.id(to);
+        let budget = self.budgets.entry(to).or_default();
+        if datagram.header.sender == local_id {
+            budget.reasons += 1;
         }
+
         for message in datagram.messages.map_while(Result::ok) {
             let Message::Swim(message) = message else { continue };
             match message {
-                Swim::Verdict(verdict) if verdict.id == me => {
-                    account.accusations.insert((verdict.incarnation, verdict.state));
+                Swim::Verdict(verdict) if verdict.id == local_id => {
+                    budget.accusations.insert((verdict.incarnation, verdict.state));
                 }
                 Swim::Accused(accused) => {
-                    account.accusations.insert((accused.incarnation, accused.state));
+                    budget.accusations.insert((accused.incarnation, accused.state));
                 }
                 // A record of another boot or process with the same id.
-                Swim::Alive(Alive(record)) if record.id() == me => {
-                    account.accusations.insert((record.incarnation(), MemberState::Alive));
+                Swim::Alive(Alive(record)) if record.id() == local_id => {
+                    budget.accusations.insert((record.incarnation(), MemberState::Alive));
                 }
-                // The answer may contain the address of the joiner, which then changes its record (rule A6).
-                Swim::JoinAnswer(_) => account.reasons += 1,
+                // The response may contain the joiner's address, which changes the joiner's record (rule A6).
+                Swim::JoinAnswer(_) => budget.reasons += 1,
                 _ => {}
             }
         }
     }
 
-    fn told(
+    fn check_reported(
         &mut self,
         observer: Index,
         id: NodeId,
         incarnation: Incarnation,
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         // A node that has not handled any event yet has issued the incarnation that it started with.
-        for subject in scene.world.processes(id) {
-            if let Some(node) = scene.node(*subject) {
+        for subject in cx.world.processes(id) {
+            if let Some(node) = cx.node(*subject) {
                 self.issue(id, node.incarnation());
             }
         }
-        scene.judges();
+
+        cx.count_evaluation();
         let issued = self.issued.get(&id).and_then(|epochs| epochs.get(&incarnation.epoch));
-        if !scene.world.processes(id).is_empty()
-            && issued.is_none_or(|counter| *counter < incarnation.counter)
-        {
+        if !cx.world.processes(id).is_empty() && issued.is_none_or(|counter| *counter < incarnation.counter) {
             let text = format!("shows {id} at {incarnation}, which {id} never had");
-            return Err(scene.violation(observer, text));
+            return Err(cx.violation(observer, text));
         }
-        let told = self.told.entry((observer, id)).or_insert(incarnation);
-        if incarnation < *told {
-            let text = format!("the incarnation it shows for {id} fell from {told} to {incarnation}");
-            return Err(scene.violation(observer, text));
+
+        let reported = self.reported.entry((observer, id)).or_insert(incarnation);
+        if incarnation < *reported {
+            let text = format!("the incarnation it shows for {id} fell from {reported} to {incarnation}");
+            return Err(cx.violation(observer, text));
         }
-        *told = incarnation;
-        if scene.world.id(observer) != id {
-            self.lives.report(observer, id, incarnation, scene);
+        *reported = incarnation;
+
+        if cx.world.id(observer) != id {
+            self.boots.report(observer, id, incarnation, cx);
         }
         Ok(())
     }
 }
 
-/// How often an incarnation was raised from one to another.
-fn rises(before: Incarnation, now: Incarnation) -> u64 {
+/// Returns the number of increases between two incarnations.
+fn increases(before: Incarnation, now: Incarnation) -> u64 {
     if now.epoch != before.epoch {
         1
     } else if now.record() == before.record() {
@@ -159,22 +169,23 @@ fn rises(before: Incarnation, now: Incarnation) -> u64 {
 }
 
 impl Check<CheckContext<'_>> for Incarnations {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Some((observer, change, member)) = change(happening) {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Some((observer, change, member)) = change(event) {
             if change == bruit_core::MemberChange::Forgotten {
-                self.told.remove(&(observer, member.id));
-                self.lives.forget(observer, member.id);
+                self.reported.remove(&(observer, member.id));
+                self.boots.forget(observer, member.id);
                 return Ok(());
             }
-            return self.told(observer, member.id, member.incarnation, scene);
+            return self.check_reported(observer, member.id, member.incarnation, cx);
         }
-        match *happening {
-            Happening::Handled { node } => match scene.node(node) {
-                Some(inside) => self.handled(node, inside, scene),
+
+        match *event {
+            Happening::Handled { node } => match cx.node(node) {
+                Some(node_state) => self.on_handled(node, node_state, cx),
                 None => Ok(()),
             },
             Happening::Delivered { to, bytes, .. } => {
-                self.delivered(to, bytes, scene);
+                self.on_datagram(to, bytes, cx);
                 Ok(())
             }
             Happening::Command {
@@ -197,29 +208,29 @@ impl Check<CheckContext<'_>> for Incarnations {
                     | Notice::Roster { .. }
                     | Notice::LeftAside { .. },
             } => {
-                self.accounts.entry(node).or_default().reasons += 1;
+                self.budgets.entry(node).or_default().reasons += 1;
                 Ok(())
             }
-            // The record of a member says whether it leads.
+            // A member's record shows whether it is the leader.
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
-                let account = self.accounts.entry(node).or_default();
+                let budget = self.budgets.entry(node).or_default();
                 let leads = matches!(leadership, Leadership::Leading { .. });
-                account.reasons += u64::from(leads || account.leads);
-                account.leads = leads;
+                budget.reasons += u64::from(leads || budget.leads);
+                budget.leads = leads;
                 Ok(())
             }
             Happening::Crashed { node } => {
-                self.told.retain(|(observer, _), _| *observer != node);
-                self.accounts.remove(&node);
-                self.own.remove(&node);
-                self.lives.crash(node, scene);
+                self.reported.retain(|(observer, _), _| *observer != node);
+                self.budgets.remove(&node);
+                self.current.remove(&node);
+                self.boots.crash(node, cx);
                 Ok(())
             }
             Happening::Restarted { node, memory } => {
                 if memory == Memory::Snapshot {
-                    self.lives.resume(node, scene);
+                    self.boots.resume(node, cx);
                 } else {
-                    self.lives.restart(node, memory);
+                    self.boots.restart(node, memory);
                 }
                 Ok(())
             }
@@ -227,9 +238,10 @@ impl Check<CheckContext<'_>> for Incarnations {
         }
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let settled = scene.world.calm().is_some_and(|calm| calm + scene.bounds.agreement <= scene.at);
-        if settled { self.lives.judge(scene) } else { Ok(()) }
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let has_converged =
+            cx.world.stable_since().is_some_and(|stable_since| stable_since + cx.bounds.agreement <= cx.at);
+        if has_converged { self.boots.check(cx) } else { Ok(()) }
     }
 }
 
@@ -241,75 +253,82 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn an_own_incarnation_that_falls_is_found() {
+    fn decrease_of_the_local_incarnation_is_detected() {
         let mut history = Fixture::new(2, "CM4");
         history
-            .becomes(0, node(1, 5, config()))
-            .becomes(0, node(1, 4, config()))
-            .fires("fell from 5.0 to 4.0");
+            .sets_node(0, node(1, 5, config()))
+            .sets_node(0, node(1, 4, config()))
+            .assert_violation("fell from 5.0 to 4.0");
     }
 
     #[test]
-    fn a_rise_without_a_reason_is_found() {
+    fn incarnation_increase_without_a_cause_is_detected() {
         let mut history = Fixture::new(2, "CM4");
-        history.becomes(0, node(1, 5, config()));
+        history.sets_node(0, node(1, 5, config()));
         for epoch in 6..9 {
-            history.becomes(0, node(1, epoch, config()));
+            history.sets_node(0, node(1, epoch, config()));
         }
-        history.fires("reasons");
+        history.assert_violation("reasons");
     }
 
     #[test]
-    fn an_incarnation_that_its_subject_never_issued_is_found() {
+    fn incarnation_that_was_never_issued_is_detected() {
         let mut history = Fixture::new(2, "CM4");
-        history.tells(0, MemberChange::Suspected, 2, 3).fires("n2 never had");
+        history.reports_member(0, MemberChange::Suspected, 2, 3).assert_violation("n2 never had");
     }
 
     #[test]
-    fn an_incarnation_of_another_member_that_falls_is_found() {
+    fn decrease_of_a_peer_incarnation_is_detected() {
         let mut history = Fixture::new(2, "CM4");
-        history.becomes(1, node(2, 1, config())).tells(0, MemberChange::Up, 2, 0).is_silent();
+        history.sets_node(1, node(2, 1, config())).reports_member(0, MemberChange::Up, 2, 0).assert_passes();
         let mut lower = crate::checks::fixture::member(2, 0, bruit_core::MemberState::Alive);
-        history.becomes(1, node(2, 2, config()));
+        history.sets_node(1, node(2, 2, config()));
         lower.incarnation.epoch = 2;
         history
             .notices(0, &bruit_core::Notice::Member { change: MemberChange::Updated, member: lower })
-            .is_silent();
-        history.tells(0, MemberChange::Updated, 2, 0).fires("fell from 2.0 to 1.0");
+            .assert_passes();
+        history.reports_member(0, MemberChange::Updated, 2, 0).assert_violation("fell from 2.0 to 1.0");
     }
 
-    /// Member 2 is held at 1.0 by the others, crashes, and comes back in this epoch.
-    fn comes_back(epoch: u64) -> Fixture {
+    /// Returns a history in which member 2 is known at incarnation 1.0, crashes, and restarts in this epoch.
+    fn restarted(epoch: u64) -> Fixture {
         let mut history = Fixture::new(3, "CM4");
-        history.becomes(1, node(2, 1, config())).tells(0, MemberChange::Up, 2, 0);
-        history.after(Duration::from_secs(1)).crashes(1).tells(0, MemberChange::Down, 2, 0);
-        history.restarts(1, node(2, epoch, config())).joins(1).becomes(1, node(2, epoch, config()));
+        history.sets_node(1, node(2, 1, config())).reports_member(0, MemberChange::Up, 2, 0);
+        history.after(Duration::from_secs(1)).crashes(1).reports_member(0, MemberChange::Down, 2, 0);
+        history.restarts(1, node(2, epoch, config())).joins(1).sets_node(1, node(2, epoch, config()));
         history
     }
 
     #[test]
-    fn a_restarted_member_that_is_not_above_a_life_that_is_still_held_is_found() {
-        let mut history = comes_back(1);
+    fn restart_at_an_incarnation_known_to_a_running_peer_is_detected() {
+        let mut history = restarted(1);
         let bound = history.bounds().agreement;
-        history.ends().is_silent();
-        history.after(bound).ends().fires("at incarnation 1.0, but n1 knew an earlier boot at 1.0");
+        history.ends().assert_passes();
+        history
+            .after(bound)
+            .ends()
+            .assert_violation("at incarnation 1.0, but n1 knew an earlier boot at 1.0");
     }
 
     #[test]
-    fn a_restarted_member_that_repeats_a_life_that_a_crashed_member_held_is_found() {
-        let mut history = comes_back(1);
+    fn restart_at_an_incarnation_known_to_a_crashed_peer_is_detected() {
+        let mut history = restarted(1);
         let bound = history.bounds().agreement;
-        history.crashes(0).after(bound).ends().fires("an earlier boot was known at the same incarnation");
+        history
+            .crashes(0)
+            .after(bound)
+            .ends()
+            .assert_violation("an earlier boot was known at the same incarnation");
     }
 
     #[test]
-    fn a_clock_that_repeats_is_found_only_by_who_remembers() {
-        let comes_back = |holder_runs: bool| {
+    fn incarnation_may_repeat_after_a_clock_reset_unless_a_peer_remembers_it() {
+        let restarted = |holder_runs: bool| {
             let mut history = Fixture::new(3, "CM4");
-            history.becomes(1, node(2, 1, config())).tells(0, MemberChange::Up, 2, 0);
-            history.after(Duration::from_secs(1)).crashes(1).tells(0, MemberChange::Down, 2, 0);
+            history.sets_node(1, node(2, 1, config())).reports_member(0, MemberChange::Up, 2, 0);
+            history.after(Duration::from_secs(1)).crashes(1).reports_member(0, MemberChange::Down, 2, 0);
             history.restarts_with(1, node(2, 1, config()), Memory::AmnesiaClockBack).joins(1);
-            history.becomes(1, node(2, 1, config()));
+            history.sets_node(1, node(2, 1, config()));
             if !holder_runs {
                 history.crashes(0);
             }
@@ -317,25 +336,30 @@ mod tests {
             history.after(bound).ends();
             history
         };
-        comes_back(true).fires("n1 knew an earlier boot at 1.0");
-        comes_back(false).is_silent();
+
+        restarted(true).assert_violation("n1 knew an earlier boot at 1.0");
+        restarted(false).assert_passes();
     }
 
     #[test]
-    fn a_life_above_and_one_after_a_life_that_nobody_heard_of_are_fine() {
-        let mut history = comes_back(2);
+    fn restart_at_a_higher_or_unobserved_incarnation_is_accepted() {
+        let mut history = restarted(2);
         let bound = history.bounds().agreement;
-        history.after(bound).ends().is_silent();
+        history.after(bound).ends().assert_passes();
+
         let mut history = Fixture::new(3, "CM4");
-        history.becomes(1, node(2, 1, config())).crashes(1).restarts(1, node(2, 1, config())).joins(1);
-        history.becomes(1, node(2, 1, config())).tells(0, MemberChange::Up, 2, 0);
-        history.after(bound).ends().is_silent();
+        history.sets_node(1, node(2, 1, config())).crashes(1).restarts(1, node(2, 1, config())).joins(1);
+        history.sets_node(1, node(2, 1, config())).reports_member(0, MemberChange::Up, 2, 0);
+        history.after(bound).ends().assert_passes();
     }
 
     #[test]
-    fn a_rise_after_a_join_and_an_issued_incarnation_are_fine() {
+    fn increase_after_a_join_is_accepted() {
         let mut history = Fixture::new(2, "CM4");
-        history.becomes(0, node(1, 1, config())).becomes(0, node(1, 2, config()));
-        history.tells(1, MemberChange::Up, 1, 0).tells(0, MemberChange::Up, 2, 0).is_silent();
+        history.sets_node(0, node(1, 1, config())).sets_node(0, node(1, 2, config()));
+        history
+            .reports_member(1, MemberChange::Up, 1, 0)
+            .reports_member(0, MemberChange::Up, 2, 0)
+            .assert_passes();
     }
 }

@@ -1,6 +1,6 @@
-//! CM10: within the bound every member knows a joiner and the joiner knows every member, provided that one of its seeds is
-//! a member; and clusters of different names never merge. (That the sides of a healed cut merge is part of CM7.) A node
-//! reports an address as silent, or as one of another cluster, only if that is so.
+//! CM10: if one of a joiner's seeds is a member, the joiner and all members know each other within the bound.
+//! Clusters with different names never merge. A node reports an address as silent, or as part of another
+//! cluster, only if that is true. CM7 checks that the sides of a healed partition merge.
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -8,183 +8,209 @@ use std::collections::BTreeMap;
 use bruit_core::{Command, MemberChange, MemberState, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{CheckContext, change};
+use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM10: judges each join once the bound has passed without a new disturbance.
+/// CM10: checks each join once the bound has passed without a new disturbance.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Joining {
-    /// The joins that are not judged yet.
-    waiting: BTreeMap<Index, Waiting>,
-    /// When each process was last told of each member as up.
-    told: BTreeMap<(Index, NodeId), Time>,
-    /// The time at which the check looks at the waiting joins again.
-    next: Option<Time>,
+    /// The joins that have not been checked yet.
+    pending: BTreeMap<Index, PendingJoin>,
+    /// When each process last reported each member as Up.
+    reported_up: BTreeMap<(Index, NodeId), Time>,
+    /// When the pending joins are next examined.
+    next_poll: Option<Time>,
 }
 
-/// A join that is not judged yet.
+/// A join that has not been checked yet.
 #[derive(Clone, Debug)]
-struct Waiting {
+struct PendingJoin {
     since: Time,
     seeds: Vec<SocketAddr>,
-    /// The time until which two sides that have just met tell each other of their members.
-    meets: Time,
+    /// The time by which two sides that have just met must have exchanged their members.
+    merged_by: Time,
 }
 
 impl Joining {
-    fn judge(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let again = scene.at + scene.bounds.period;
-        let quiet =
-            scene.world.calm().filter(|_| scene.world.indices().all(|node| self.is_reachable(node, scene)));
-        let Some(calm) = quiet else {
-            self.next = Some(again);
-            return Ok(());
+    fn check_due_joins(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let retry_at = cx.at + cx.bounds.period;
+        let all_reachable = || cx.world.indices().all(|node| self.is_reachable(node, cx));
+        let stable_since = match cx.world.stable_since() {
+            Some(stable_since) if all_reachable() => stable_since,
+            _ => {
+                self.next_poll = Some(retry_at);
+                return Ok(());
+            }
         };
-        let due = |join: &Waiting| (join.since.max(calm) + scene.bounds.join).max(join.meets);
-        let is_due = |(_, join): &(&Index, &Waiting)| due(join) <= scene.at;
-        let joiners: Vec<Index> = self.waiting.iter().filter(is_due).map(|(node, _)| *node).collect();
+
+        let due = |join: &PendingJoin| (join.since.max(stable_since) + cx.bounds.join).max(join.merged_by);
+        let is_due = |(_, join): &(&Index, &PendingJoin)| due(join) <= cx.at;
+        let joiners: Vec<Index> = self.pending.iter().filter(is_due).map(|(node, _)| *node).collect();
         for node in joiners {
-            let Some(Waiting { since, seeds, .. }) = self.waiting.remove(&node) else { continue };
+            let Some(PendingJoin { since, seeds, .. }) = self.pending.remove(&node) else { continue };
             let is_seed = |other: &Index| {
-                let addr = scene.node(*other).map(Node::addr);
-                *other != node
-                    && scene.nodes.is_member(*other)
-                    && addr.is_some_and(|addr| seeds.contains(&addr))
+                let addr = cx.node(*other).map(Node::addr);
+                *other != node && cx.nodes.is_member(*other) && addr.is_some_and(|addr| seeds.contains(&addr))
             };
-            if scene.world.indices().any(|other| is_seed(&other))
-                && let Some(meets) = self.judge_one(node, scene)?
+            if cx.world.indices().any(|other| is_seed(&other))
+                && let Some(merged_by) = self.check_join(node, cx)?
             {
-                self.waiting.insert(node, Waiting { since, seeds, meets });
+                self.pending.insert(node, PendingJoin { since, seeds, merged_by });
             }
         }
-        self.next = self.waiting.values().map(|join| due(join).max(again)).min();
+
+        self.next_poll = self.pending.values().map(|join| due(join).max(retry_at)).min();
         Ok(())
     }
 
-    /// Judges what a node reports of an address through which it cannot join.
-    fn judge_failure(node: Index, notice: &Notice<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
+    /// Checks a notice that a seed is silent or belongs to another cluster.
+    fn check_seed_notice(node: Index, notice: &Notice<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let (addr, silent) = match notice {
             Notice::SeedSilent { addr, .. } => (*addr, true),
             Notice::SeedOfOtherCluster { addr } => (*addr, false),
             _ => return Ok(()),
         };
-        let Some(owner) = scene.nodes.owner(addr) else { return Ok(()) };
-        let cluster = |index: Index| scene.node(index).map(|node| &node.config().cluster);
+        let Some(owner) = cx.nodes.owner(addr) else { return Ok(()) };
+        let cluster = |index: Index| cx.node(index).map(|node| &node.config().cluster);
         let (Some(ours), Some(theirs)) = (cluster(node), cluster(owner)) else { return Ok(()) };
-        scene.judges();
+
+        cx.count_evaluation();
         if !silent && ours == theirs {
             let text =
                 format!("reported {addr} as part of a different cluster, but {owner} is in the same cluster");
-            return Err(scene.violation(node, text));
+            return Err(cx.violation(node, text));
         }
-        let both = [node, owner].map(|index| scene.world.joined(index));
-        let (Some(calm), [Some(since), Some(theirs)]) = (scene.world.calm(), both) else { return Ok(()) };
-        let due = calm.max(since).max(theirs) + scene.bounds.join;
-        let reachable = scene.world.is_connected(node, owner) && scene.nodes.loss_ppm() == 0;
-        if silent && reachable && scene.nodes.is_member(owner) && due <= scene.at {
+
+        let both = [node, owner].map(|index| cx.world.joined(index));
+        let (Some(stable_since), [Some(since), Some(theirs)]) = (cx.world.stable_since(), both) else {
+            return Ok(());
+        };
+        let due = stable_since.max(since).max(theirs) + cx.bounds.join;
+        let reachable = cx.world.is_connected(node, owner) && cx.nodes.loss_ppm() == 0;
+        if silent && reachable && cx.nodes.is_member(owner) && due <= cx.at {
             let text =
                 format!("reported {addr} as silent, but {owner} has been reachable there since {since}");
-            return Err(scene.violation(node, text));
+            return Err(cx.violation(node, text));
         }
         Ok(())
     }
 
-    fn is_reachable(&self, node: Index, scene: &CheckContext<'_>) -> bool {
-        self.waiting.keys().all(|joiner| scene.world.is_connected(*joiner, node))
+    fn is_reachable(&self, node: Index, cx: &CheckContext<'_>) -> bool {
+        self.pending.keys().all(|joiner| cx.world.is_connected(*joiner, node))
     }
 
-    /// Judges a join. Returns the time at which it is judged again, if two sides have met just now.
-    fn judge_one(&self, joiner: Index, scene: &CheckContext<'_>) -> Result<Option<Time>, Violation> {
-        let (Some(_), Some(node)) = (scene.world.joined(joiner), scene.node(joiner)) else { return Ok(None) };
+    /// Checks one join. If two sides have only just met, returns the time at which to check it again.
+    fn check_join(&self, joiner: Index, cx: &CheckContext<'_>) -> Result<Option<Time>, Violation> {
+        let (Some(_), Some(node)) = (cx.world.joined(joiner), cx.node(joiner)) else { return Ok(None) };
         let id = node.id();
-        if scene.world.only(id).is_none() || !scene.nodes.is_member(joiner) {
+        if cx.world.sole_process(id).is_none() || !cx.nodes.is_member(joiner) {
             return Ok(None);
         }
-        // A member that was cut off from all others after its join is a cluster of one: CM7 judges that it merges.
-        if node.is_joined() && scene.nodes.live(joiner).len() < 2 {
+
+        // A member that was isolated after its join forms a cluster of one. CM7 checks that it merges.
+        if node.is_joined() && cx.nodes.live(joiner).len() < 2 {
             return Ok(None);
         }
-        for other in
-            scene.world.indices().filter(|other| *other != joiner && scene.world.joined(*other).is_some())
+
+        for other in cx.world.indices().filter(|other| *other != joiner && cx.world.joined(*other).is_some())
         {
-            let Some(theirs) = scene.node(other) else { continue };
-            if scene.world.only(theirs.id()).is_none() || theirs.config().cluster != node.config().cluster {
+            let Some(theirs) = cx.node(other) else { continue };
+            if cx.world.sole_process(theirs.id()).is_none()
+                || theirs.config().cluster != node.config().cluster
+            {
                 continue;
             }
-            let lives = |observer: Index, id: NodeId| {
-                matches!(scene.nodes.view(observer, id), Some(MemberState::Alive | MemberState::Suspect))
+
+            let considers_alive = |observer: Index, id: NodeId| {
+                matches!(cx.nodes.view(observer, id), Some(MemberState::Alive | MemberState::Suspect))
             };
-            let misses = |at: Index, whom: NodeId| !lives(at, whom) && !scene.world.has_vetoed(at, whom);
-            scene.judges();
+            let misses = |observer: Index, subject: NodeId| {
+                !considers_alive(observer, subject) && !cx.world.has_vetoed(observer, subject)
+            };
+            cx.count_evaluation();
             if !misses(other, id) && !misses(joiner, theirs.id()) {
                 continue;
             }
-            // Where no member knows both, they are on two sides that have not met yet, as is a process that was started alone:
-            // that sides merge is judged by CM7.
+
+            // If no member knows both, they are on two sides that have not met yet, like a process that
+            // started alone. CM7 checks that sides merge.
             let knows_both = |observer: Index| {
-                // A former process of a member is none of those that run.
-                let is_it = |of: &Node| {
-                    scene.nodes.member(observer, of.id()).is_some_and(|member| member.boot == of.boot())
+                // A record of the member's previous process does not count.
+                let is_same_boot = |peer: &Node| {
+                    cx.nodes.member(observer, peer.id()).is_some_and(|member| member.boot == peer.boot())
                 };
-                let knows =
-                    |of: &Node| scene.world.id(observer) == of.id() || lives(observer, of.id()) && is_it(of);
-                scene.nodes.is_member(observer) && knows(node) && knows(theirs)
+                let knows = |peer: &Node| {
+                    cx.world.id(observer) == peer.id()
+                        || considers_alive(observer, peer.id()) && is_same_boot(peer)
+                };
+                cx.nodes.is_member(observer) && knows(node) && knows(theirs)
             };
-            if scene.nodes.live(other).len() < 2 {
+            if cx.nodes.live(other).len() < 2 {
                 continue;
             }
-            // Who has known both for a while has told others of them.
+
+            // An observer that has known both members for one `spread` must have gossiped them.
             let since = |observer: Index| {
-                let told = [id, theirs.id()].map(|id| self.told.get(&(observer, id)).copied());
-                told.into_iter().flatten().max().unwrap_or(Time::ZERO)
+                let reported_up = [id, theirs.id()].map(|id| self.reported_up.get(&(observer, id)).copied());
+                reported_up.into_iter().flatten().max().unwrap_or(Time::ZERO)
             };
-            let Some(met) = scene.world.indices().filter(|at| knows_both(*at)).map(since).min() else {
+            let Some(met) = cx.world.indices().filter(|observer| knows_both(*observer)).map(since).min()
+            else {
                 continue;
             };
-            if met + scene.bounds.spread > scene.at {
-                return Ok(Some(met + scene.bounds.spread));
+            if met + cx.bounds.spread > cx.at {
+                return Ok(Some(met + cx.bounds.spread));
             }
-            let bound = scene.bounds.join;
+
+            let bound = cx.bounds.join;
             if misses(other, id) {
                 let text = format!("does not know {id} {bound:.1?} after {id} joined");
-                return Err(scene.violation(other, text));
+                return Err(cx.violation(other, text));
             }
             let text = format!("does not know {} {bound:.1?} after its own join", theirs.id());
-            return Err(scene.violation(joiner, text));
+            return Err(cx.violation(joiner, text));
         }
         Ok(None)
     }
 }
 
 impl Check<CheckContext<'_>> for Joining {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Command { node, command: Command::Join { seeds } } = *happening {
-            let (since, seeds) = (scene.at, seeds.clone());
-            self.waiting.insert(node, Waiting { since, seeds, meets: Time::ZERO });
-            self.next.get_or_insert(scene.at + scene.bounds.join);
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Happening::Command { node, command: Command::Join { seeds } } = *event {
+            let since = cx.at;
+            let seeds = seeds.clone();
+            self.pending.insert(node, PendingJoin { since, seeds, merged_by: Time::ZERO });
+            self.next_poll.get_or_insert(cx.at + cx.bounds.join);
         }
-        if let Happening::Crashed { node } = *happening {
-            self.waiting.remove(&node);
+        if let Happening::Crashed { node } = *event {
+            self.pending.remove(&node);
         }
-        if let Happening::Notice { node, notice } = *happening {
-            Self::judge_failure(node, notice, scene)?;
+
+        if let Happening::Notice { node, notice } = *event {
+            Self::check_seed_notice(node, notice, cx)?;
         }
-        if let Some((observer, MemberChange::Up, member)) = change(happening) {
-            self.told.insert((observer, member.id), scene.at);
-            let cluster = |index: Index| scene.node(index).map(|node| &node.config().cluster);
-            let theirs = scene.world.only(member.id).and_then(cluster);
+
+        if let Some((observer, MemberChange::Up, member)) = change(event) {
+            self.reported_up.insert((observer, member.id), cx.at);
+            let cluster = |index: Index| cx.node(index).map(|node| &node.config().cluster);
+            let theirs = cx.world.sole_process(member.id).and_then(cluster);
             if let (Some(ours), Some(theirs)) = (cluster(observer), theirs)
                 && ours != theirs
             {
                 let text = format!("{} of cluster {theirs} is a member of its cluster {ours}", member.id);
-                return Err(scene.violation(observer, text));
+                return Err(cx.violation(observer, text));
             }
         }
-        if self.next.is_some_and(|next| next <= scene.at) { self.judge(scene) } else { Ok(()) }
+
+        if self.next_poll.is_some_and(|next_poll| next_poll <= cx.at) {
+            self.check_due_joins(cx)
+        } else {
+            Ok(())
+        }
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        self.judge(scene)
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        self.check_due_joins(cx)
     }
 }
 
@@ -194,32 +220,40 @@ mod tests {
     use bruit_core::{Config, MemberChange, Notice, virtual_addr};
 
     #[test]
-    fn a_joiner_that_one_member_does_not_know_is_found() {
+    fn joiner_unknown_to_one_member_is_detected() {
         let mut history = Fixture::new(3, "CM10");
-        history.acquainted();
+        history.all_members_up();
         let bound = history.bounds().join;
-        history.after(bound).ends().is_silent();
-        history.starts(node(4, 1, config())).acquainted().tells(1, MemberChange::Forgotten, 4, 0);
+        history.after(bound).ends().assert_passes();
+        history.starts(node(4, 1, config())).all_members_up().reports_member(
+            1,
+            MemberChange::Forgotten,
+            4,
+            0,
+        );
         let bound = history.bounds().join;
-        history.after(bound).ends().fires("does not know n4");
+        history.after(bound).ends().assert_violation("does not know n4");
     }
 
     #[test]
-    fn a_joiner_that_does_not_know_all_members_is_found() {
+    fn joiner_with_an_incomplete_view_is_detected() {
         let mut history = Fixture::new(3, "CM10");
-        history.acquainted().tells(2, MemberChange::Forgotten, 1, 0);
+        history.all_members_up().reports_member(2, MemberChange::Forgotten, 1, 0);
         let bound = history.bounds().join;
-        history.after(bound).ends().fires("does not know n1");
+        history.after(bound).ends().assert_violation("does not know n1");
     }
 
     #[test]
-    fn clusters_of_different_names_that_merge_are_found() {
+    fn merge_of_differently_named_clusters_is_detected() {
         let mut history = Fixture::new(2, "CM10");
-        history.starts(node(3, 1, Config::lan("another"))).tells(0, MemberChange::Up, 2, 0).is_silent();
-        history.tells(0, MemberChange::Up, 3, 0).fires("n3 of cluster another");
+        history
+            .starts(node(3, 1, Config::lan("another")))
+            .reports_member(0, MemberChange::Up, 2, 0)
+            .assert_passes();
+        history.reports_member(0, MemberChange::Up, 3, 0).assert_violation("n3 of cluster another");
     }
 
-    /// Two processes of one cluster, and a third of another one.
+    /// Returns a history with two processes in one cluster, and a third process in another cluster.
     fn two_clusters() -> Fixture {
         let mut history = Fixture::new(2, "CM10");
         history.starts(node(3, 1, Config::lan("another")));
@@ -227,26 +261,26 @@ mod tests {
     }
 
     #[test]
-    fn an_address_of_the_own_cluster_that_is_reported_as_one_of_another_is_found() {
-        let of = |id| Notice::SeedOfOtherCluster { addr: virtual_addr(id) };
-        two_clusters().notices(0, &of(3)).is_silent();
-        two_clusters().notices(0, &of(2)).fires("as part of a different cluster");
+    fn seed_wrongly_reported_as_foreign_is_detected() {
+        let notice = |id| Notice::SeedOfOtherCluster { addr: virtual_addr(id) };
+        two_clusters().notices(0, &notice(3)).assert_passes();
+        two_clusters().notices(0, &notice(2)).assert_violation("as part of a different cluster");
     }
 
     #[test]
-    fn an_address_in_reach_that_is_reported_as_silent_is_found() {
+    fn reachable_seed_reported_as_silent_is_detected() {
         let notice = Notice::SeedSilent { addr: virtual_addr(2), tries: 3 };
         let mut history = two_clusters();
-        history.notices(0, &notice).is_silent();
+        history.notices(0, &notice).assert_passes();
         let bound = history.bounds().join;
-        history.after(bound).notices(0, &notice).fires("as silent, but");
+        history.after(bound).notices(0, &notice).assert_violation("as silent, but");
     }
 
     #[test]
-    fn a_join_is_not_judged_before_the_bound_nor_across_a_cut() {
+    fn join_is_not_checked_before_the_bound_or_during_a_partition() {
         let mut history = Fixture::new(3, "CM10");
-        history.ends().cut(0, 1);
+        history.ends().partitions(0, 1);
         let bound = history.bounds().join;
-        history.after(bound).ends().is_silent();
+        history.after(bound).ends().assert_passes();
     }
 }

@@ -1,9 +1,12 @@
-//! CM5: the table is the lattice join of the updates that were delivered, in whatever order and however often.
+//! CM5: the member table is the lattice join of the delivered updates, regardless of their order and of
+//! duplicates.
 //!
-//! The updates that one member received are given to fresh nodes in several shuffled orders, each order twice and each
-//! verdict with age 0. The roots must then be equal. A Down about a member that is alive at that incarnation is left out at
-//! first, because its effect depends on the time for which the member was suspected (rule B1). With these Downs, the fresh
-//! nodes run on without an answer from anybody until all suspicions have expired; then their roots must be equal as well.
+//! The check replays one member's updates into fresh nodes in several shuffled orders, each order twice and
+//! each verdict with age 0. The resulting root hashes must be equal.
+//!
+//! The effect of a Down verdict about a live member depends on how long that member was suspected (rule B1).
+//! One pass therefore omits such verdicts. Another pass includes them, and compares the root hashes after the
+//! fresh nodes have run in isolation until all suspicions have expired.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -13,7 +16,7 @@ use bruit_core::{Boot, Command, ElectionMode, Event, MemberState, Node, NodeId, 
 
 use crate::base::{Index, Random};
 use crate::checks::Bounds;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::forge;
 
@@ -21,14 +24,15 @@ use crate::network::forge;
 const UPDATES_MAX: usize = 512;
 /// The number of shuffled orders.
 const ORDERS: u64 = 4;
-/// The number of shuffled orders after which the fresh nodes run on. They are fewer, because each is a long run.
-const SETTLED_ORDERS: u64 = 2;
+/// The number of shuffled orders in the pass that waits for suspicions to expire. It is lower because each
+/// order needs a long run.
+const EXPIRY_ORDERS: u64 = 2;
 /// The id of the fresh nodes. No member has it.
 const FRESH: NodeId = NodeId(u64::MAX);
 /// The id of the sender of the updates. No member has it.
 const SENDER: NodeId = NodeId(u64::MAX - 1);
 
-/// CM5: keeps the first updates that the first process received, and judges them at the end.
+/// CM5: records the first updates that process 0 receives, and checks them at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lattice {
     updates: Vec<Update>,
@@ -43,14 +47,14 @@ enum Update {
 impl Update {
     fn id(&self) -> NodeId {
         match self {
-            Self::Alive(bytes) => Record::read(bytes).expect("it was read before").id(),
+            Self::Alive(bytes) => Record::read(bytes).expect("the record was decoded on arrival").id(),
             Self::Verdict(verdict) => verdict.id,
         }
     }
 }
 
 impl Lattice {
-    fn take(&mut self, bytes: &[u8], cluster: &str) {
+    fn record_updates(&mut self, bytes: &[u8], cluster: &str) {
         let Ok(datagram) = open(bytes, cluster_tag(cluster)) else { return };
         for message in datagram.messages.map_while(Result::ok) {
             let update = match message {
@@ -64,14 +68,15 @@ impl Lattice {
         }
     }
 
-    /// The verdict in an update, if it is a Down about a member that another update shows alive or suspected at the same
-    /// incarnation or a lower one. Whether such a Down is accepted depends on the order and the times (rule B1).
-    fn hearsay(&self, update: &Update) -> Option<Verdict> {
+    /// Returns the verdict in an update, if it is a Down about a member that another update shows alive or
+    /// suspected at the same incarnation or a lower one. Whether such a Down is accepted depends on the order
+    /// and the times (rule B1).
+    fn second_hand_down(&self, update: &Update) -> Option<Verdict> {
         let Update::Verdict(verdict) = update else { return None };
-        let lives = |other: &Update| {
+        let shows_alive = |other: &Update| {
             let (id, incarnation) = match other {
                 Update::Alive(bytes) => {
-                    let record = Record::read(bytes).expect("it was read before");
+                    let record = Record::read(bytes).expect("the record was decoded on arrival");
                     (record.id(), record.incarnation())
                 }
                 Update::Verdict(other)
@@ -83,30 +88,37 @@ impl Lattice {
             };
             id == verdict.id && incarnation <= verdict.incarnation
         };
-        let is = verdict.state == MemberState::Down && self.updates.iter().any(lives);
-        is.then_some(*verdict)
+
+        let is_second_hand = verdict.state == MemberState::Down && self.updates.iter().any(shows_alive);
+        is_second_hand.then_some(*verdict)
     }
 
-    /// A fresh node that got the updates in this order, twice.
-    fn fed(&self, order: &[usize], scene: &CheckContext<'_>) -> Node {
+    /// Returns a fresh node that has received the updates twice in this order.
+    fn replay(&self, order: &[usize], cx: &CheckContext<'_>) -> Node {
         let boot = Boot::new(FRESH, "fresh", virtual_addr(FRESH.0), 1, [5; 32]);
-        let mut config = scene.config.clone();
-        // The fresh node and the sender take places in its table that the original does not need.
+        let mut config = cx.config.clone();
+        // The fresh node and the sender need two additional rows in the member table.
         config.membership.members_max += 2;
-        // As a candidate it would change its own record.
+        // A candidate would change its own record.
         config.election.mode = ElectionMode::Off;
-        // Of verdicts on strangers that do not fit, the first ones win, so their order would matter.
-        let updates = u32::try_from(UPDATES_MAX).expect("few");
+        // If verdicts about unknown members exceeded the limit, the first verdicts would win and order would
+        // matter.
+        let updates = u32::try_from(UPDATES_MAX).expect("the limit fits in a u32");
         config.membership.tombstones_max = config.membership.tombstones_max.max(updates);
-        // Tombstones that are held back are in no root, and their time begins with the verdict, which orders change.
+        // Tombstones that are held back are excluded from the root hash. Their timer starts with the verdict,
+        // whose time depends on the order.
         config.membership.forget_after = Duration::from_secs(24 * 3_600);
-        let mut node = Node::new(boot, config, Time::ZERO).expect("the cluster's own configuration");
+
+        let mut node = Node::new(boot, config, Time::ZERO).expect("the cluster's configuration is valid");
         node.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
-        forge::introduce(&mut node, &scene.config.cluster, SENDER, Time::ZERO);
-        let mut header = forge::header(&scene.config.cluster, SENDER, FRESH);
+        forge::introduce(&mut node, &cx.config.cluster, SENDER, Time::ZERO);
+
+        let mut header = forge::header(&cx.config.cluster, SENDER, FRESH);
         for i in order.iter().chain(order) {
             let message = match &self.updates[*i] {
-                Update::Alive(bytes) => Alive(Record::read(bytes).expect("it was read before")).into(),
+                Update::Alive(bytes) => {
+                    Alive(Record::read(bytes).expect("the record was decoded on arrival")).into()
+                }
                 Update::Verdict(verdict) => (*verdict).into(),
             };
             header.sequence += 1;
@@ -116,43 +128,47 @@ impl Lattice {
         node
     }
 
-    /// The roots of a fresh node that got the updates in this order and then heard nothing until every member that was
-    /// alive had been probed, suspected and called Down.
-    fn settled(&self, order: &[usize], scene: &CheckContext<'_>) -> [u64; 3] {
-        let mut node = self.fed(order, scene);
+    /// Returns the root hashes of a fresh node that received the updates in this order, and then ran in
+    /// isolation until it had marked every live member Down.
+    fn roots_after_expiry(&self, order: &[usize], cx: &CheckContext<'_>) -> [u64; 3] {
+        let mut node = self.replay(order, cx);
+
         // Members that wait for admission are not counted by the node.
         let ids: BTreeSet<NodeId> = self.updates.iter().map(Update::id).collect();
         let members = 3 + u32::try_from(ids.len()).unwrap_or(u32::MAX);
-        let bounds = Bounds::new(scene.config, members, Duration::ZERO, 0);
-        // Nobody else probes, so each member may have to wait for its turn among the probes that are not on the ring.
-        let turns = 2 * members * (u32::from(scene.config.membership.ring_probes) + 1);
+        let bounds = Bounds::new(cx.config, members, Duration::ZERO, 0);
+        // No other member probes, so each member may have to wait for its turn among the probes outside the
+        // ring.
+        let turns = 2 * members * (u32::from(cx.config.membership.ring_probes) + 1);
         let end = Time::ZERO + bounds.period * turns + bounds.completeness + bounds.freeze;
+
         while let Some(wake) = node.next_wake().filter(|wake| *wake <= end) {
             node.handle(Event::Tick, wake);
         }
         node.roots()
     }
 
-    /// Whether all orders of these updates give the same roots.
-    fn judge(
+    /// Checks that shuffled orders of the updates give the same root hashes as the order of arrival.
+    fn check_orders(
         &self,
         roots: impl Fn(&[usize]) -> [u64; 3],
         orders: u64,
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let mut order: Vec<usize> = (0..self.updates.len()).collect();
         let first = roots(&order);
+
         let mut random = Random::new(self.updates.len() as u64, 0x4d35, 0);
         for _ in 0..orders {
             random.shuffle(&mut order);
-            scene.judges();
+            cx.count_evaluation();
             if roots(&order) != first {
                 let text = format!(
                     "applying {} updates in the order {order:?} gives a different table than the \
                      order of arrival",
                     order.len()
                 );
-                return Err(scene.violation_of_cluster(text));
+                return Err(cx.cluster_violation(text));
             }
         }
         Ok(())
@@ -160,25 +176,27 @@ impl Lattice {
 }
 
 impl Check<CheckContext<'_>> for Lattice {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Delivered { to, bytes, .. } = *happening
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Happening::Delivered { to, bytes, .. } = *event
             && to == Index::new(0)
             && self.updates.len() < UPDATES_MAX
         {
-            self.take(bytes, &scene.config.cluster);
+            self.record_updates(bytes, &cx.config.cluster);
         }
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         if self.updates.is_empty() {
             return Ok(());
         }
-        self.judge(|order| self.settled(order, scene), SETTLED_ORDERS, scene)?;
-        let hearsay: Vec<Verdict> = self.updates.iter().filter_map(|update| self.hearsay(update)).collect();
+        self.check_orders(|order| self.roots_after_expiry(order, cx), EXPIRY_ORDERS, cx)?;
+
+        let second_hand: Vec<Verdict> =
+            self.updates.iter().filter_map(|update| self.second_hand_down(update)).collect();
         self.updates
-            .retain(|update| !matches!(update, Update::Verdict(verdict) if hearsay.contains(verdict)));
-        self.judge(|order| self.fed(order, scene).roots(), ORDERS, scene)
+            .retain(|update| !matches!(update, Update::Verdict(verdict) if second_hand.contains(verdict)));
+        self.check_orders(|order| self.replay(order, cx).roots(), ORDERS, cx)
     }
 }
 
@@ -192,21 +210,27 @@ mod tests {
         RecordFields { meta, ..forge::record(id, incarnation(1, counter)) }.encode()
     }
 
-    fn hears(history: &mut Fixture, message: Message<'_>) {
+    fn receive(history: &mut Fixture, message: Message<'_>) {
         let header = forge::header("fixture", NodeId(2), NodeId(1));
         let bytes = forge::datagram(&header, &[message]);
         history.delivers(1, 0, &bytes);
     }
 
     #[test]
-    fn updates_of_all_kinds_in_any_order_are_fine() {
+    fn updates_of_all_kinds_commute() {
         let mut history = Fixture::new(2, "CM5");
         for counter in 0..4 {
             for id in 3..9 {
                 let bytes = record(id, counter, &[counter.to_le_bytes()[0]]);
-                hears(&mut history, Alive(Record::read(&bytes).expect("well made")).into());
+                receive(
+                    &mut history,
+                    Alive(Record::read(&bytes).expect("the record was just encoded")).into(),
+                );
+
                 let state = [MemberState::Suspect, MemberState::Down, MemberState::Left][(id % 3) as usize];
-                let (removed, age, author) = (false, 0, NodeId(2));
+                let removed = false;
+                let age = 0;
+                let author = NodeId(2);
                 let verdict = Verdict {
                     id: NodeId(id),
                     incarnation: incarnation(1, counter),
@@ -215,10 +239,11 @@ mod tests {
                     age,
                     author,
                 };
-                hears(&mut history, verdict.into());
+                receive(&mut history, verdict.into());
             }
         }
-        history.ends().is_silent();
+
+        history.ends().assert_passes();
     }
 
     fn verdict(id: u64, state: MemberState, removed: bool) -> Verdict {
@@ -226,27 +251,27 @@ mod tests {
     }
 
     #[test]
-    fn downs_about_live_members_and_removals_in_any_order_are_fine() {
+    fn second_hand_downs_and_removals_commute() {
         let mut history = Fixture::new(2, "CM5");
         for id in 3..7 {
             let bytes = record(id, 0, &[]);
-            hears(&mut history, Alive(Record::read(&bytes).expect("well made")).into());
-            hears(&mut history, verdict(id, MemberState::Suspect, false).into());
-            hears(&mut history, verdict(id, MemberState::Down, id == 3).into());
+            receive(&mut history, Alive(Record::read(&bytes).expect("the record was just encoded")).into());
+            receive(&mut history, verdict(id, MemberState::Suspect, false).into());
+            receive(&mut history, verdict(id, MemberState::Down, id == 3).into());
         }
-        history.ends().is_silent();
+        history.ends().assert_passes();
     }
 
     #[test]
-    fn a_table_that_depends_on_the_order_is_found() {
-        // There are more members than the table holds; those that come first win, so the order matters.
+    fn order_dependent_member_table_is_detected() {
+        // The members exceed the table's capacity. The first arrivals win, so the order matters.
         let mut config = config();
         config.membership.members_max = 4;
         let mut history = Fixture::configured(2, "CM5", config);
         for id in 3..13 {
             let bytes = record(id, 0, &[]);
-            hears(&mut history, Alive(Record::read(&bytes).expect("well made")).into());
+            receive(&mut history, Alive(Record::read(&bytes).expect("the record was just encoded")).into());
         }
-        history.ends().fires("a different table");
+        history.ends().assert_violation("a different table");
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Incarnation, MemberChange, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{CheckContext, change};
+use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
 /// CM16: if indirect probes are enabled and nothing has changed for 20 probes, no member starts to suspect a
@@ -13,61 +13,68 @@ use crate::kernel::{Check, Happening, Violation};
 /// again, counts as a change. Receiving an earlier suspicion does not count as starting one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NoFalseSuspicion {
-    /// When somebody first suspected each member at each incarnation. A refutation raises it.
-    began: BTreeMap<(NodeId, Incarnation), Time>,
-    /// When somebody last told each member as up.
+    /// When each member was first suspected at each incarnation. A refutation raises the incarnation.
+    suspected_at: BTreeMap<(NodeId, Incarnation), Time>,
+    /// When any observer last reported each member as Up.
     returned: BTreeMap<NodeId, Time>,
 }
 
-/// A member that runs and that another one besides `observer` reaches, as `observer` reaches that one.
-fn has_helper(observer: Index, subject: Index, scene: &CheckContext<'_>) -> bool {
-    let joins = |a: Index, b: Index| scene.world.undisturbed(a, b).is_some();
-    scene.world.indices().any(|helper| {
+/// Returns whether a third member can relay probes between `observer` and `subject`.
+fn has_helper(observer: Index, subject: Index, cx: &CheckContext<'_>) -> bool {
+    let is_linked = |a: Index, b: Index| cx.world.undisturbed(a, b).is_some();
+    cx.world.indices().any(|helper| {
         ![observer, subject].contains(&helper)
-            && scene.world.joined(helper).is_some()
-            && joins(observer, helper)
-            && joins(helper, subject)
+            && cx.world.joined(helper).is_some()
+            && is_linked(observer, helper)
+            && is_linked(helper, subject)
     })
 }
 
 impl Check<CheckContext<'_>> for NoFalseSuspicion {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Some((observer, change, member)) = change(happening) else { return Ok(()) };
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Some((observer, change, member)) = change(event) else { return Ok(()) };
         if change == MemberChange::Up {
-            self.returned.insert(member.id, scene.at);
+            self.returned.insert(member.id, cx.at);
         }
         if change != MemberChange::Suspected {
             return Ok(());
         }
-        let began = *self.began.entry((member.id, member.incarnation)).or_insert(scene.at);
-        let Some(subject) = scene.world.only(member.id) else { return Ok(()) };
-        let bound = scene.bounds.doubts;
-        let returned = [scene.world.id(observer), member.id].map(|id| self.returned.get(&id).copied());
-        let changed = scene.world.calm().map(|calm| returned.into_iter().flatten().fold(calm, Time::max));
-        let is_calm = changed.is_some_and(|changed| changed + bound < began);
-        let runs = scene.world.joined(subject).is_some() && scene.world.joined(observer).is_some();
-        // The observer may have heard of the suspicion from any member that does not reach the subject well.
+
+        let suspected_at = *self.suspected_at.entry((member.id, member.incarnation)).or_insert(cx.at);
+        let Some(subject) = cx.world.sole_process(member.id) else { return Ok(()) };
+        let bound = cx.bounds.doubts;
+        let returned = [cx.world.id(observer), member.id].map(|id| self.returned.get(&id).copied());
+        let changed = cx
+            .world
+            .stable_since()
+            .map(|stable_since| returned.into_iter().flatten().fold(stable_since, Time::max));
+        let is_stable = changed.is_some_and(|changed| changed + bound < suspected_at);
+        let runs = cx.world.joined(subject).is_some() && cx.world.joined(observer).is_some();
+
+        // The suspicion may originate from any member that cannot reach the subject reliably.
         let reaches = |other: Index| {
             other == subject
-                || scene.world.joined(other).is_none()
-                || scene.world.undisturbed(other, subject).is_some()
-                || has_helper(other, subject, scene)
+                || cx.world.joined(other).is_none()
+                || cx.world.undisturbed(other, subject).is_some()
+                || has_helper(other, subject, cx)
         };
-        let asks = scene.node(observer).is_some_and(|node| node.config().membership.indirect_probes > 0);
-        if !asks
-            || !is_calm
+        let probes_indirectly =
+            cx.node(observer).is_some_and(|node| node.config().membership.indirect_probes > 0);
+        if !probes_indirectly
+            || !is_stable
             || !runs
-            || !scene.world.indices().all(reaches)
-            || !has_helper(observer, subject, scene)
+            || !cx.world.indices().all(reaches)
+            || !has_helper(observer, subject, cx)
         {
             return Ok(());
         }
-        scene.judges();
+
+        cx.count_evaluation();
         let text = format!(
             "suspects {subject} {bound:.0?} after the last change, although it is running and others \
              reach it"
         );
-        Err(scene.violation(observer, text))
+        Err(cx.violation(observer, text))
     }
 }
 
@@ -80,45 +87,67 @@ mod tests {
     use crate::checks::fixture::Fixture;
 
     #[test]
-    fn a_suspicion_of_a_member_that_a_third_one_reaches_is_found() {
+    fn suspicion_of_an_indirectly_reachable_member_is_detected() {
         let mut history = Fixture::new(3, "CM16");
-        history.acquainted().cut(0, 1).tells(0, MemberChange::Suspected, 2, 0).is_silent();
+        history
+            .all_members_up()
+            .partitions(0, 1)
+            .reports_member(0, MemberChange::Suspected, 2, 0)
+            .assert_passes();
         let bound = history.bounds().doubts;
-        history.tells(0, MemberChange::Refuted, 2, 1).after(bound + Duration::from_secs(1));
-        history.tells(0, MemberChange::Suspected, 2, 1).fires("although it is running and others reach it");
+        history.reports_member(0, MemberChange::Refuted, 2, 1).after(bound + Duration::from_secs(1));
+        history
+            .reports_member(0, MemberChange::Suspected, 2, 1)
+            .assert_violation("although it is running and others reach it");
     }
 
     #[test]
-    fn an_earlier_suspicion_may_be_told_until_it_is_refuted() {
+    fn earlier_suspicion_may_be_reported_until_it_is_refuted() {
         let mut history = Fixture::new(4, "CM16");
-        let bound = history.acquainted().bounds().doubts;
-        history.cut(0, 1).after(bound / 2).tells(2, MemberChange::Suspected, 2, 1);
-        history.after(bound).tells(0, MemberChange::Suspected, 2, 1).is_silent();
-        history.tells(0, MemberChange::Refuted, 2, 2).tells(0, MemberChange::Suspected, 2, 2);
-        history.fires("although it is running and others reach it");
+        let bound = history.all_members_up().bounds().doubts;
+        history.partitions(0, 1).after(bound / 2).reports_member(2, MemberChange::Suspected, 2, 1);
+        history.after(bound).reports_member(0, MemberChange::Suspected, 2, 1).assert_passes();
+        history.reports_member(0, MemberChange::Refuted, 2, 2).reports_member(
+            0,
+            MemberChange::Suspected,
+            2,
+            2,
+        );
+        history.assert_violation("although it is running and others reach it");
     }
 
     #[test]
-    fn a_member_that_came_back_may_be_suspected_for_20_probes() {
+    fn returning_member_may_be_suspected_for_20_probes() {
         let suspected = |returned: u64, late: bool| {
             let mut history = Fixture::new(4, "CM16");
-            let bound = history.acquainted().bounds().doubts;
-            history.cut(0, 1).after(bound * 2).tells(2, MemberChange::Up, returned, 1);
-            history.after(if late { bound * 2 } else { bound / 2 }).tells(0, MemberChange::Suspected, 2, 1);
+            let bound = history.all_members_up().bounds().doubts;
+            history.partitions(0, 1).after(bound * 2).reports_member(2, MemberChange::Up, returned, 1);
+            history.after(if late { bound * 2 } else { bound / 2 }).reports_member(
+                0,
+                MemberChange::Suspected,
+                2,
+                1,
+            );
             history
         };
-        suspected(2, false).is_silent();
-        suspected(1, false).is_silent();
-        suspected(2, true).fires("although it is running and others reach it");
-        suspected(4, false).fires("although it is running and others reach it");
+
+        suspected(2, false).assert_passes();
+        suspected(1, false).assert_passes();
+        suspected(2, true).assert_violation("although it is running and others reach it");
+        suspected(4, false).assert_violation("although it is running and others reach it");
     }
 
     #[test]
-    fn a_member_that_nobody_reaches_or_that_has_crashed_may_be_suspected() {
+    fn unreachable_or_crashed_member_may_be_suspected() {
         let mut history = Fixture::new(3, "CM16");
-        history.acquainted().cut(0, 1).cut(2, 1).crashes(2);
+        history.all_members_up().partitions(0, 1).partitions(2, 1).crashes(2);
         let long = history.bounds().doubts * 2;
-        history.after(long).tells(0, MemberChange::Suspected, 2, 0).tells(0, MemberChange::Suspected, 3, 0);
-        history.is_silent();
+        history.after(long).reports_member(0, MemberChange::Suspected, 2, 0).reports_member(
+            0,
+            MemberChange::Suspected,
+            3,
+            0,
+        );
+        history.assert_passes();
     }
 }

@@ -7,7 +7,7 @@ use bruit_core::wire::{Kind, describe};
 use bruit_core::{Route, Time};
 
 use crate::base::{Index, Lookup};
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
@@ -15,12 +15,12 @@ use crate::network::BRUIT_PORT;
 /// two became reachable to each other.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NoHijack {
-    thieves: BTreeMap<SocketAddr, Spoofer>,
-    /// What they have said.
+    spoofers: BTreeMap<SocketAddr, Spoofer>,
+    /// The datagrams that spoofers have sent.
     forged: BTreeSet<Vec<u8>>,
     /// When a datagram of the first process last arrived at the second one.
-    heard: Lookup<(u32, u32), Time>,
-    /// Where each process is that has moved.
+    last_received: Lookup<(u32, u32), Time>,
+    /// The current address of each process that has moved.
     moved: BTreeMap<Index, SocketAddr>,
 }
 
@@ -29,43 +29,47 @@ pub(crate) struct NoHijack {
 struct Spoofer {
     victim: Index,
     since: Time,
-    /// The processes that did not know where the victim is. Who speaks first for a member that has moved without
-    /// a word cannot be told from it.
-    strangers: BTreeSet<Index>,
+    /// The processes that did not know the victim's address. After a silent address change, they cannot
+    /// distinguish the victim from a spoofer that contacts them first.
+    uninformed: BTreeSet<Index>,
 }
 
 impl NoHijack {
-    fn meet(&self, victim: Index, scene: &CheckContext<'_>) -> Spoofer {
-        let knows = |by: &Index| {
-            let held = scene.node(*by).and_then(|node| node.member(scene.world.id(victim)));
-            let is_at = |addr| held.is_some_and(|held| held.addr == addr || held.route == Route::At(addr));
+    fn new_spoofer(&self, victim: Index, cx: &CheckContext<'_>) -> Spoofer {
+        let knows = |observer: &Index| {
+            let member = cx.node(*observer).and_then(|node| node.member(cx.world.id(victim)));
+            let is_at =
+                |addr| member.is_some_and(|member| member.addr == addr || member.route == Route::At(addr));
             self.moved.get(&victim).is_none_or(|addr| is_at(*addr))
         };
         Spoofer {
             victim,
-            since: scene.at,
-            strangers: scene.world.indices().filter(|by| !knows(by)).collect(),
+            since: cx.at,
+            uninformed: cx.world.indices().filter(|observer| !knows(observer)).collect(),
         }
     }
 
-    /// Whether a process must know that the victim is not at the address of the thief.
-    fn is_judged(&self, by: Index, thief: &Spoofer, scene: &CheckContext<'_>) -> bool {
-        let Spoofer { victim, since, ref strangers } = *thief;
-        let Some(free) = scene.world.undisturbed(by, victim) else { return false };
-        // While it is heard from nowhere else, the member may be looked for there.
-        let is_recent = free > Time::ZERO && scene.at <= free + scene.bounds.doubt;
-        let is_heard = self.heard.get(&(victim.0, by.0)).is_some_and(|heard| *heard >= free);
-        let was_silent = self.moved.contains_key(&victim) && free > since;
-        !is_recent && is_heard && !was_silent && !strangers.contains(&by)
+    /// Returns whether a process must know that the victim is not at the spoofer's address.
+    fn must_know_victim(&self, observer: Index, spoofer: &Spoofer, cx: &CheckContext<'_>) -> bool {
+        let Spoofer { victim, since, ref uninformed } = *spoofer;
+        let Some(reachable_since) = cx.world.undisturbed(observer, victim) else { return false };
+        // Until a datagram arrives from the victim's real address, a process may probe the spoofer's address.
+        let is_recent = reachable_since > Time::ZERO && cx.at <= reachable_since + cx.bounds.doubt;
+        let has_received = self
+            .last_received
+            .get(&(victim.0, observer.0))
+            .is_some_and(|last_received| *last_received >= reachable_since);
+        let was_silent = self.moved.contains_key(&victim) && reachable_since > since;
+        !is_recent && has_received && !was_silent && !uninformed.contains(&observer)
     }
 }
 
 impl Check<CheckContext<'_>> for NoHijack {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Forged { name, from, bytes, .. } => {
-                if !self.thieves.contains_key(&from) {
-                    self.thieves.insert(from, self.meet(name, scene));
+                if !self.spoofers.contains_key(&from) {
+                    self.spoofers.insert(from, self.new_spoofer(name, cx));
                 }
                 self.forged.insert(bytes.to_vec());
             }
@@ -75,21 +79,22 @@ impl Check<CheckContext<'_>> for NoHijack {
             Happening::Delivered { from, to, port: BRUIT_PORT, damaged: false, bytes, .. }
                 if self.forged.is_empty() || !self.forged.contains(bytes) =>
             {
-                self.heard.insert((from.0, to.0), scene.at);
+                self.last_received.insert((from.0, to.0), cx.at);
             }
             Happening::Sent { from, to, bytes, .. } => {
-                let Some(thief) = self.thieves.get(&to).filter(|thief| thief.victim != from) else {
+                let Some(spoofer) = self.spoofers.get(&to).filter(|spoofer| spoofer.victim != from) else {
                     return Ok(());
                 };
-                if !self.is_judged(from, thief, scene) {
+                if !self.must_know_victim(from, spoofer, cx) {
                     return Ok(());
                 }
-                scene.judges();
-                if describe(bytes).is_ok_and(|it| it.kinds().any(|kind| kind == Kind::Ping)) {
-                    let victim = thief.victim;
+
+                cx.count_evaluation();
+                if describe(bytes).is_ok_and(|datagram| datagram.kinds().any(|kind| kind == Kind::Ping)) {
+                    let victim = spoofer.victim;
                     let text =
                         format!("sends the traffic for {victim} to {to}, which is a spoofer's address");
-                    return Err(scene.violation(from, text));
+                    return Err(cx.violation(from, text));
                 }
             }
             _ => {}
@@ -109,24 +114,25 @@ mod tests {
     use crate::network::forge;
 
     #[test]
-    fn a_ping_to_who_speaks_for_a_member_that_answers_is_found() {
+    fn ping_to_the_spoofer_of_a_reachable_member_is_detected() {
         let header = forge::header("fixture", NodeId(2), NodeId(1));
         let ping = forge::datagram(&header, &[Ping { seq: 1, roots: [0; 3], kv: None }.into()]);
-        let answer = forge::datagram(&header, &[Nack { seq: 1 }.into()]);
+        let response = forge::datagram(&header, &[Nack { seq: 1 }.into()]);
+
         let mut history = Fixture::new(2, "CM18");
-        history.after(Duration::from_secs(1)).is_spoken_for(0, b"?").sends(1, &ping).is_silent();
-        history.delivers(0, 1, b"?").sends(1, &ping).is_silent();
-        history.delivers(0, 1, &answer).sends(1, &answer).is_silent();
-        history.sends(1, &ping).fires("sends the traffic for n1 to");
+        history.after(Duration::from_secs(1)).is_spoofed(0, b"?").sends(1, &ping).assert_passes();
+        history.delivers(0, 1, b"?").sends(1, &ping).assert_passes();
+        history.delivers(0, 1, &response).sends(1, &response).assert_passes();
+        history.sends(1, &ping).assert_violation("sends the traffic for n1 to");
     }
 
     #[test]
-    fn who_speaks_first_for_a_member_that_has_moved_cannot_be_told_from_it() {
+    fn spoofer_of_a_silently_moved_member_may_be_pinged() {
         let header = forge::header("fixture", NodeId(2), NodeId(1));
         let ping = forge::datagram(&header, &[Ping { seq: 1, roots: [0; 3], kv: None }.into()]);
         let mut history = Fixture::new(2, "CM18");
         let bound = history.bounds().doubt;
-        history.after(Duration::from_secs(1)).moves(0).is_spoken_for(0, b"?");
-        history.after(bound + Duration::from_secs(1)).delivers(0, 1, b"!").sends(1, &ping).is_silent();
+        history.after(Duration::from_secs(1)).moves(0).is_spoofed(0, b"?");
+        history.after(bound + Duration::from_secs(1)).delivers(0, 1, b"!").sends(1, &ping).assert_passes();
     }
 }

@@ -9,13 +9,13 @@ use bruit_core::wire::{Kind, describe};
 use bruit_core::{MemberChange, Notice, Time};
 
 use super::Budget;
+use crate::checks::context::CheckContext;
 use crate::checks::nodes::rests;
-use crate::checks::scene::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
-/// How often the backlog is inspected, which takes a look at all members.
-const POLL: Duration = Duration::from_secs(1);
+/// How often the backlog is inspected. Each inspection visits all members.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Recovery {
@@ -37,37 +37,39 @@ enum Phase {
 
 impl Recovery {
     fn restart(&mut self, now: Time) {
-        self.phase = Phase::Draining { next_poll: now + POLL };
+        self.phase = Phase::Draining { next_poll: now + POLL_INTERVAL };
         self.budget.discard_window();
     }
 
     /// Advances the phase, and returns whether the budget applies now.
-    fn advance(&mut self, scene: &CheckContext<'_>) -> bool {
+    fn advance(&mut self, cx: &CheckContext<'_>) -> bool {
         match self.phase {
             Phase::NeverLimited => {}
-            Phase::Draining { next_poll } if scene.at < next_poll => {}
-            Phase::Draining { .. } if is_drained(scene) => self.phase = Phase::Drained { since: scene.at },
-            Phase::Drained { since } if scene.world.calm().is_some_and(|calm| calm < since) => {
+            Phase::Draining { next_poll } if cx.at < next_poll => {}
+            Phase::Draining { .. } if is_drained(cx) => self.phase = Phase::Drained { since: cx.at },
+            Phase::Drained { since }
+                if cx.world.stable_since().is_some_and(|stable_since| stable_since < since) =>
+            {
                 // The members need one round of anti-entropy to learn that they agree.
-                return scene.at >= since + scene.bounds.broadcast.hop;
+                return cx.at >= since + cx.bounds.broadcast.hop;
             }
-            Phase::Draining { .. } | Phase::Drained { .. } => self.restart(scene.at),
+            Phase::Draining { .. } | Phase::Drained { .. } => self.restart(cx.at),
         }
         false
     }
 }
 
 /// Returns whether no fault or limit is active, all members have the same data, and none waits for any.
-fn is_drained(scene: &CheckContext<'_>) -> bool {
-    let Some(steady) = scene.steady_since(scene.at) else { return false };
+fn is_drained(cx: &CheckContext<'_>) -> bool {
+    let Some(steady) = cx.steady_since(cx.at) else { return false };
 
-    scene.world.is_whole() && !steady.has_broken_link && rests(scene.nodes)
+    cx.world.is_fully_connected() && !steady.has_broken_link && rests(cx.nodes)
 }
 
 /// Returns whether an event gives the members new work.
-const fn is_load(happening: &Happening<'_>) -> bool {
+const fn is_load(event: &Happening<'_>) -> bool {
     matches!(
-        happening,
+        event,
         Happening::Command { .. }
             | Happening::Requested { .. }
             | Happening::Forged { .. }
@@ -76,16 +78,14 @@ const fn is_load(happening: &Happening<'_>) -> bool {
 }
 
 impl Check<CheckContext<'_>> for Recovery {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        self.budget.track_joins(happening);
-        if matches!(happening, Happening::Limited { .. })
-            || self.phase != Phase::NeverLimited && is_load(happening)
-        {
-            self.restart(scene.at);
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        self.budget.track_joins(event);
+        if matches!(event, Happening::Limited { .. }) || self.phase != Phase::NeverLimited && is_load(event) {
+            self.restart(cx.at);
         }
 
-        let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *happening else { return Ok(()) };
-        if !self.advance(scene) || self.budget.is_repeated(from, bytes) {
+        let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *event else { return Ok(()) };
+        if !self.advance(cx) || self.budget.is_repeated(from, bytes) {
             return Ok(());
         }
 
@@ -95,8 +95,8 @@ impl Check<CheckContext<'_>> for Recovery {
             return Ok(());
         }
 
-        scene.judges();
-        self.budget.count(from, bytes, scene)
+        cx.count_evaluation();
+        self.budget.count(from, bytes, cx)
     }
 }
 
@@ -108,20 +108,20 @@ mod tests {
 
     fn keep_sending(history: &mut Fixture, bytes: usize) -> &mut Fixture {
         for _ in 0..history.bounds().broadcast.hop.as_secs() + 30 {
-            history.after(POLL).sends(0, &vec![0; bytes]);
+            history.after(POLL_INTERVAL).sends(0, &vec![0; bytes]);
         }
         history
     }
 
     #[test]
-    fn traffic_that_outlasts_the_overload_and_its_backlog_is_found() {
+    fn excess_traffic_after_the_backlog_drains_is_detected() {
         let limited = |is_limited| Happening::Limited { node: Index(1), is_limited };
         let mut history = Fixture::new(2, "CM19");
-        history.without_timers().acquainted();
+        history.without_timers().all_members_up();
 
-        keep_sending(history.sees(&limited(true)), 10_000).is_silent();
-        keep_sending(history.root(1, 7).sees(&limited(false)), 10_000).is_silent();
-        keep_sending(history.root(0, 7), 10).is_silent();
-        keep_sending(&mut history, 10_000).fires("steady state");
+        keep_sending(history.observes(&limited(true)), 10_000).assert_passes();
+        keep_sending(history.has_root_hash(1, 7).observes(&limited(false)), 10_000).assert_passes();
+        keep_sending(history.has_root_hash(0, 7), 10).assert_passes();
+        keep_sending(&mut history, 10_000).assert_violation("steady state");
     }
 }

@@ -5,46 +5,52 @@ use std::collections::BTreeMap;
 
 use bruit_core::wire::{Kind, describe};
 
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::Fate;
 
-/// CM17: an address that somebody only claims gets at most as many bytes as came in its name, and a datagram that
-/// the network copies comes twice.
+/// CM17: a spoofed source address receives no more bytes than arrived from it. A datagram that the network
+/// duplicates counts twice.
 ///
-/// Once a Join came from there, somebody has read what was sent there, and the address is a real one.
+/// A Join from the address lifts the limit, because it proves that the sender receives traffic there.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reflection {
-    /// For each claimed address the bytes that came in its name, less those that went there.
-    left: BTreeMap<SocketAddr, u64>,
+    /// For each spoofed address, the bytes received from it minus the bytes sent to it.
+    allowance: BTreeMap<SocketAddr, u64>,
 }
 
 impl Check<CheckContext<'_>> for Reflection {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Forged { from, bytes, fate, .. } => {
                 let copies = if let Fate::Carried { copies, .. } = fate { u64::from(copies) } else { 0 };
-                let is_join =
-                    |bytes| describe(bytes).is_ok_and(|it| it.kinds().any(|kind| kind == Kind::Join));
-                let left = self.left.entry(from).or_default();
-                *left =
-                    if is_join(bytes) { u64::MAX } else { left.saturating_add(bytes.len() as u64 * copies) };
+                let is_join = |bytes| {
+                    describe(bytes).is_ok_and(|datagram| datagram.kinds().any(|kind| kind == Kind::Join))
+                };
+                let allowance = self.allowance.entry(from).or_default();
+                *allowance = if is_join(bytes) {
+                    u64::MAX
+                } else {
+                    allowance.saturating_add(bytes.len() as u64 * copies)
+                };
                 Ok(())
             }
             Happening::Sent { from, to, bytes, .. } => {
-                let Some(left) = self.left.get_mut(&to).filter(|left| **left < u64::MAX) else {
+                let Some(allowance) = self.allowance.get_mut(&to).filter(|allowance| **allowance < u64::MAX)
+                else {
                     return Ok(());
                 };
-                scene.judges();
-                let Some(rest) = left.checked_sub(bytes.len() as u64) else {
+
+                cx.count_evaluation();
+                let Some(remaining) = allowance.checked_sub(bytes.len() as u64) else {
                     let text = format!(
                         "traffic amplification: sent {} bytes to {to}, whose remaining allowance is \
-                         {left}",
+                         {allowance}",
                         bytes.len()
                     );
-                    return Err(scene.violation(from, text));
+                    return Err(cx.violation(from, text));
                 };
-                *left = rest;
+                *allowance = remaining;
                 Ok(())
             }
             _ => Ok(()),
@@ -57,10 +63,10 @@ mod tests {
     use crate::checks::fixture::Fixture;
 
     #[test]
-    fn more_bytes_to_a_claimed_address_than_came_from_it_are_found() {
+    fn traffic_amplification_is_detected() {
         let mut history = Fixture::new(2, "CM17");
-        history.sends(1, &[0; 500]).is_silent();
-        history.is_spoken_for(0, &[0; 100]).sends(1, &[0; 60]).sends(1, &[0; 40]).is_silent();
-        history.sends(1, b"?").fires("sent 1 bytes to");
+        history.sends(1, &[0; 500]).assert_passes();
+        history.is_spoofed(0, &[0; 100]).sends(1, &[0; 60]).sends(1, &[0; 40]).assert_passes();
+        history.sends(1, b"?").assert_violation("sent 1 bytes to");
     }
 }

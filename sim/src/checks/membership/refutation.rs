@@ -1,6 +1,6 @@
-//! CM6: the suspicion of a live member is refuted before its time is up, at every observer that could reach the member for
-//! all of that time; and no suspicion lasts forever. If a Down that is heard is believed (`Hearsay::Believe`), the suspicion
-//! must have begun when the doubts of all members were over.
+//! CM6: a suspicion of a live member is refuted before it times out, at every observer that could reach the
+//! member throughout. No suspicion lasts forever. With `Hearsay::Believe`, a suspicion is checked only if it
+//! began at least `Bounds::doubt` after the last disturbance of any member.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -8,54 +8,65 @@ use std::collections::BTreeMap;
 use bruit_core::{Hearsay, MemberChange, MemberState, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{CheckContext, change};
+use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM6: the time since which each observer suspects a member.
+/// CM6: tracks since when each observer has suspected each member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refutation {
     suspected: BTreeMap<(Index, NodeId), Time>,
-    /// The member that was told as up last, by whom, and when.
-    shown: Option<((Index, NodeId), Time)>,
+    /// The observer, the subject and the time of the latest Up notice.
+    last_up: Option<((Index, NodeId), Time)>,
 }
 
 impl Check<CheckContext<'_>> for Refutation {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Crashed { node } = *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Happening::Crashed { node } = *event {
             self.suspected.retain(|(observer, _), _| *observer != node);
         }
-        let Some((observer, change, member)) = change(happening) else { return Ok(()) };
+
+        let Some((observer, change, member)) = change(event) else { return Ok(()) };
         let key = (observer, member.id);
         if change == MemberChange::Up {
-            self.shown = Some((key, scene.at));
+            self.last_up = Some((key, cx.at));
         }
         if change == MemberChange::Suspected {
-            // A member that is suspected when its application admits it has been suspected for some time.
-            if self.shown != Some((key, scene.at)) {
-                self.suspected.insert(key, scene.at);
+            // A suspicion that is reported together with the member's admission began earlier, so it is not
+            // checked.
+            if self.last_up != Some((key, cx.at)) {
+                self.suspected.insert(key, cx.at);
             }
             return Ok(());
         }
         if change == MemberChange::Updated {
             return Ok(());
         }
+
         let Some(since) = self.suspected.remove(&key) else { return Ok(()) };
-        let Some(subject) = scene.world.only(member.id).filter(|node| scene.world.joined(*node).is_some())
+        let Some(subject) = cx.world.sole_process(member.id).filter(|node| cx.world.joined(*node).is_some())
         else {
             return Ok(());
         };
-        // The observer suspects another process of the id, or one that has moved, and does not know where to.
-        let heard_of = |node: &bruit_core::Node| (node.boot(), node.addr()) == (member.boot, member.addr);
-        if scene.node(subject).is_some_and(|node| !heard_of(node)) || !scene.finds(observer, subject) {
+
+        // The observer may suspect a different process with this id, or a process whose new address it does
+        // not know.
+        let matches_record =
+            |node: &bruit_core::Node| (node.boot(), node.addr()) == (member.boot, member.addr);
+        if cx.node(subject).is_some_and(|node| !matches_record(node)) || !cx.knows_address(observer, subject)
+        {
             return Ok(());
         }
-        let believes = scene.config.membership.hearsay == Hearsay::Believe;
-        let doubt = if believes { scene.bounds.doubt } else { Duration::ZERO };
-        let free = scene.in_reach(observer, subject);
-        if free.is_none_or(|free| free > Time::ZERO && free + doubt >= since) {
+
+        let believes = cx.config.membership.hearsay == Hearsay::Believe;
+        let doubt = if believes { cx.bounds.doubt } else { Duration::ZERO };
+        let reachable_since = cx.in_reach(observer, subject);
+        if reachable_since
+            .is_none_or(|reachable_since| reachable_since > Time::ZERO && reachable_since + doubt >= since)
+        {
             return Ok(());
         }
-        scene.judges();
+
+        cx.count_evaluation();
         if change != MemberChange::Down {
             return Ok(());
         }
@@ -64,19 +75,22 @@ impl Check<CheckContext<'_>> for Refutation {
              since before {since}",
             member.id, member.id
         );
-        Err(scene.violation(observer, text))
+        Err(cx.violation(observer, text))
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         // A freeze postpones the end of a suspicion at most once.
-        let bound = scene.bounds.suspicion.1 + scene.bounds.freeze + scene.bounds.period;
-        let over = self.suspected.iter().filter(|(_, since)| **since + bound < scene.at);
-        for ((observer, id), since) in over {
-            let runs = scene.world.joined(*observer).is_some() && scene.nodes.is_member(*observer);
-            let free = scene.world.in_reach(*observer, *observer).is_some_and(|free| free <= *since);
-            if runs && free && scene.nodes.view(*observer, *id) == Some(MemberState::Suspect) {
+        let bound = cx.bounds.suspicion.1 + cx.bounds.freeze + cx.bounds.period;
+        let overdue = self.suspected.iter().filter(|(_, since)| **since + bound < cx.at);
+        for ((observer, id), since) in overdue {
+            let runs = cx.world.joined(*observer).is_some() && cx.nodes.is_member(*observer);
+            let is_undisturbed = cx
+                .world
+                .in_reach(*observer, *observer)
+                .is_some_and(|reachable_since| reachable_since <= *since);
+            if runs && is_undisturbed && cx.nodes.view(*observer, *id) == Some(MemberState::Suspect) {
                 let text = format!("has suspected {id} since {since}, longer than the bound of {bound:.1?}");
-                return Err(scene.violation(*observer, text));
+                return Err(cx.violation(*observer, text));
             }
         }
         Ok(())
@@ -90,96 +104,115 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn a_suspicion_of_a_live_member_that_is_not_refuted_is_found() {
+    fn unrefuted_suspicion_of_a_live_member_is_detected() {
         let mut history = Fixture::new(3, "CM6");
-        history.cut(0, 1).heals().after(Duration::from_secs(1)).tells(0, MemberChange::Suspected, 2, 0);
-        history.after(Duration::from_secs(9)).tells(0, MemberChange::Down, 2, 0).fires("n2 was not refuted");
+        history.partitions(0, 1).heals().after(Duration::from_secs(1)).reports_member(
+            0,
+            MemberChange::Suspected,
+            2,
+            0,
+        );
+        history
+            .after(Duration::from_secs(9))
+            .reports_member(0, MemberChange::Down, 2, 0)
+            .assert_violation("n2 was not refuted");
     }
 
     #[test]
-    fn a_suspicion_from_before_an_admission_is_not_judged() {
+    fn suspicion_that_predates_admission_is_not_checked() {
         let mut history = Fixture::new(3, "CM6");
-        history.after(Duration::from_secs(1)).tells(0, MemberChange::Up, 2, 0);
-        history.tells(0, MemberChange::Suspected, 2, 0).after(Duration::from_millis(9));
-        history.tells(0, MemberChange::Down, 2, 0).is_silent();
+        history.after(Duration::from_secs(1)).reports_member(0, MemberChange::Up, 2, 0);
+        history.reports_member(0, MemberChange::Suspected, 2, 0).after(Duration::from_millis(9));
+        history.reports_member(0, MemberChange::Down, 2, 0).assert_passes();
     }
 
     #[test]
-    fn a_suspicion_that_ends_in_the_down_of_another_member_is_found() {
+    fn unrefuted_suspicion_after_an_address_change_is_detected() {
         let mut history = Fixture::new(3, "CM6");
-        history.moves(1).after(Duration::from_secs(1)).tells(0, MemberChange::Suspected, 2, 0);
-        history.after(Duration::from_secs(9)).tells(0, MemberChange::Down, 2, 0).fires("n2 was not refuted");
+        history.moves(1).after(Duration::from_secs(1)).reports_member(0, MemberChange::Suspected, 2, 0);
+        history
+            .after(Duration::from_secs(9))
+            .reports_member(0, MemberChange::Down, 2, 0)
+            .assert_violation("n2 was not refuted");
     }
 
     #[test]
-    fn a_member_that_has_moved_without_a_word_is_judged_once_the_observer_has_reached_it() {
-        let ended = |found: bool| {
+    fn silently_moved_member_is_checked_once_the_observer_reaches_it() {
+        let marked_down = |found: bool| {
             let mut history = Fixture::new(3, "CM6");
-            history.after(Duration::from_secs(1)).slips(1);
+            history.after(Duration::from_secs(1)).moves_silently(1);
             if found {
                 history.delivers(0, 1, b"?");
             }
-            history.delivers(2, 1, b"?").after(Duration::from_secs(1)).tells(
+            history.delivers(2, 1, b"?").after(Duration::from_secs(1)).reports_member(
                 0,
                 MemberChange::Suspected,
                 2,
                 0,
             );
-            history.after(Duration::from_secs(9)).tells(0, MemberChange::Down, 2, 0);
+            history.after(Duration::from_secs(9)).reports_member(0, MemberChange::Down, 2, 0);
             history
         };
-        ended(false).is_silent();
-        ended(true).fires("n2 was not refuted");
+
+        marked_down(false).assert_passes();
+        marked_down(true).assert_violation("n2 was not refuted");
     }
 
     #[test]
-    fn an_observer_that_moves_as_well_must_reach_the_member_again() {
+    fn observer_that_also_moves_must_reach_the_member_again() {
         let mut history = Fixture::new(3, "CM6");
-        history.after(Duration::from_secs(1)).slips(1).delivers(0, 1, b"?").slips(0);
-        history.after(Duration::from_secs(1)).tells(0, MemberChange::Suspected, 2, 0);
-        history.after(Duration::from_secs(9)).tells(0, MemberChange::Down, 2, 0).is_silent();
+        history.after(Duration::from_secs(1)).moves_silently(1).delivers(0, 1, b"?").moves_silently(0);
+        history.after(Duration::from_secs(1)).reports_member(0, MemberChange::Suspected, 2, 0);
+        history.after(Duration::from_secs(9)).reports_member(0, MemberChange::Down, 2, 0).assert_passes();
     }
 
     #[test]
-    fn a_suspicion_that_the_doubt_of_a_third_member_ends_is_found_unless_hearsay_is_believed() {
-        let ended = |hearsay, late: bool| {
+    fn pause_of_a_third_member_excuses_a_suspicion_only_if_hearsay_is_believed() {
+        let marked_down = |hearsay, late: bool| {
             let mut config = Config::lan("fixture");
             config.membership.hearsay = hearsay;
             let mut history = Fixture::configured(3, "CM6", config);
             let doubt = history.bounds().doubt;
             history.after(Duration::from_secs(1)).pauses(2).after(Duration::from_secs(1)).resumes(2);
-            history.after(if late { doubt * 2 } else { doubt / 2 }).tells(0, MemberChange::Suspected, 2, 0);
-            history.after(Duration::from_secs(1)).tells(0, MemberChange::Down, 2, 0);
+            history.after(if late { doubt * 2 } else { doubt / 2 }).reports_member(
+                0,
+                MemberChange::Suspected,
+                2,
+                0,
+            );
+            history.after(Duration::from_secs(1)).reports_member(0, MemberChange::Down, 2, 0);
             history
         };
-        ended(Hearsay::Doubt, false).fires("n2 was not refuted");
-        ended(Hearsay::Believe, false).is_silent();
-        ended(Hearsay::Believe, true).fires("n2 was not refuted");
+
+        marked_down(Hearsay::Doubt, false).assert_violation("n2 was not refuted");
+        marked_down(Hearsay::Believe, false).assert_passes();
+        marked_down(Hearsay::Believe, true).assert_violation("n2 was not refuted");
     }
 
     #[test]
-    fn a_suspicion_without_end_is_found() {
+    fn endless_suspicion_is_detected() {
         let mut history = Fixture::new(3, "CM6");
         history
-            .tells(0, MemberChange::Suspected, 2, 0)
+            .reports_member(0, MemberChange::Suspected, 2, 0)
             .after(Duration::from_secs(600))
             .ends()
-            .fires("has suspected n2");
+            .assert_violation("has suspected n2");
     }
 
     #[test]
-    fn a_refuted_suspicion_and_one_from_a_cut_are_fine() {
+    fn refuted_or_partition_induced_suspicion_is_accepted() {
         let mut history = Fixture::new(3, "CM6");
         history
-            .tells(0, MemberChange::Suspected, 2, 0)
-            .tells(0, MemberChange::Refuted, 2, 1)
+            .reports_member(0, MemberChange::Suspected, 2, 0)
+            .reports_member(0, MemberChange::Refuted, 2, 1)
             .after(Duration::from_secs(600));
+
         history
-            .cut(0, 1)
-            .tells(0, MemberChange::Suspected, 2, 1)
+            .partitions(0, 1)
+            .reports_member(0, MemberChange::Suspected, 2, 1)
             .heals()
-            .tells(0, MemberChange::Down, 2, 1)
+            .reports_member(0, MemberChange::Down, 2, 1)
             .ends()
-            .is_silent();
+            .assert_passes();
     }
 }

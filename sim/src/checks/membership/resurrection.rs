@@ -1,50 +1,57 @@
-//! CM3: no member is Alive again at or below an incarnation at which the same observer held it Down or Left, within
-//! `forget_after` of that verdict (rule B3). This also holds if the tombstone was forgotten early.
+//! CM3: within `forget_after` of a Down or Left verdict, an observer never considers the member alive again
+//! at the same or a lower incarnation (rule B3). This holds even if the tombstone was dropped early.
 
 use std::collections::HashMap;
 
 use bruit_core::{Incarnation, MemberChange, MemberState, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::scene::{CheckContext, change};
+use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
-/// CM3: the highest incarnation at which each observer held each member Down or Left, and the time at which the first
-/// observer reported that verdict.
+/// CM3: tracks the highest incarnation at which each observer marked each member Down or Left, and when each
+/// verdict was first reported.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NoResurrection {
-    held: HashMap<(Index, NodeId), Incarnation>,
-    declared: HashMap<(NodeId, Incarnation), Time>,
+    dead_incarnation: HashMap<(Index, NodeId), Incarnation>,
+    declared_at: HashMap<(NodeId, Incarnation), Time>,
 }
 
 impl Check<CheckContext<'_>> for NoResurrection {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Crashed { node } = *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Happening::Crashed { node } = *event {
             // The next boot of the observer remembers nothing.
-            self.held.retain(|(observer, _), _| *observer != node);
+            self.dead_incarnation.retain(|(observer, _), _| *observer != node);
         }
-        let Some((observer, change, member)) = change(happening) else { return Ok(()) };
+
+        let Some((observer, change, member)) = change(event) else { return Ok(()) };
         let key = (observer, member.id);
         match change {
-            // The application has refused the member, and may admit it later.
+            // The application has vetoed the member, and may admit it later.
             MemberChange::Left if matches!(member.state, MemberState::Alive | MemberState::Suspect) => {}
             MemberChange::Down | MemberChange::Left => {
-                self.declared.entry((member.id, member.incarnation)).or_insert(scene.at);
-                let held = self.held.entry(key).or_insert(member.incarnation);
-                *held = member.incarnation.max(*held);
+                self.declared_at.entry((member.id, member.incarnation)).or_insert(cx.at);
+                let dead_incarnation = self.dead_incarnation.entry(key).or_insert(member.incarnation);
+                *dead_incarnation = member.incarnation.max(*dead_incarnation);
             }
             MemberChange::Up | MemberChange::Refuted | MemberChange::Updated => {
-                scene.judges();
-                let Some(held) = self.held.get(&key).filter(|held| member.incarnation <= **held) else {
+                cx.count_evaluation();
+                let Some(dead_incarnation) = self
+                    .dead_incarnation
+                    .get(&key)
+                    .filter(|dead_incarnation| member.incarnation <= **dead_incarnation)
+                else {
                     return Ok(());
                 };
-                let declared = self.declared.get(&(member.id, *held)).copied().unwrap_or(Time::ZERO);
-                if scene.at < declared + scene.config.membership.forget_after {
+
+                let declared_at =
+                    self.declared_at.get(&(member.id, *dead_incarnation)).copied().unwrap_or(Time::ZERO);
+                if cx.at < declared_at + cx.config.membership.forget_after {
                     let text = format!(
-                        "{} is {change:?} at {}, and was Down or Left at {held}",
+                        "{} is {change:?} at {}, and was Down or Left at {dead_incarnation}",
                         member.id, member.incarnation
                     );
-                    return Err(scene.violation(observer, text));
+                    return Err(cx.violation(observer, text));
                 }
             }
             _ => {}
@@ -60,37 +67,40 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn a_member_that_is_up_again_at_the_same_incarnation_is_found() {
+    fn return_at_the_same_incarnation_is_detected() {
         let mut history = Fixture::new(3, "CM3");
         history
-            .tells(0, MemberChange::Down, 2, 4)
-            .tells(0, MemberChange::Up, 2, 4)
-            .fires("n2 is Up at 1.0+4");
+            .reports_member(0, MemberChange::Down, 2, 4)
+            .reports_member(0, MemberChange::Up, 2, 4)
+            .assert_violation("n2 is Up at 1.0+4");
     }
 
     #[test]
-    fn a_member_that_is_up_again_below_a_forgotten_verdict_is_found() {
+    fn return_below_a_forgotten_verdict_is_detected() {
         let mut history = Fixture::new(3, "CM3");
-        history.tells(0, MemberChange::Left, 2, 4).tells(0, MemberChange::Forgotten, 2, 4);
-        history.after(Duration::from_secs(60)).tells(0, MemberChange::Up, 2, 3).fires("n2 is Up at 1.0+3");
+        history.reports_member(0, MemberChange::Left, 2, 4).reports_member(0, MemberChange::Forgotten, 2, 4);
+        history
+            .after(Duration::from_secs(60))
+            .reports_member(0, MemberChange::Up, 2, 3)
+            .assert_violation("n2 is Up at 1.0+3");
     }
 
     #[test]
-    fn a_higher_incarnation_a_late_return_and_another_observer_are_fine() {
+    fn return_is_accepted_if_the_verdict_is_superseded_expired_or_unknown() {
         let mut history = Fixture::new(3, "CM3");
-        history.tells(0, MemberChange::Down, 2, 4).tells(0, MemberChange::Up, 2, 5).tells(
-            1,
-            MemberChange::Up,
-            2,
-            4,
-        );
-        history.tells(0, MemberChange::Down, 3, 0).after(config().membership.forget_after);
-        history.tells(0, MemberChange::Up, 3, 0).is_silent();
         history
-            .tells(2, MemberChange::Down, 2, 9)
+            .reports_member(0, MemberChange::Down, 2, 4)
+            .reports_member(0, MemberChange::Up, 2, 5)
+            .reports_member(1, MemberChange::Up, 2, 4);
+
+        history.reports_member(0, MemberChange::Down, 3, 0).after(config().membership.forget_after);
+        history.reports_member(0, MemberChange::Up, 3, 0).assert_passes();
+
+        history
+            .reports_member(2, MemberChange::Down, 2, 9)
             .crashes(2)
             .restarts(2, node(3, 2, config()))
-            .tells(2, MemberChange::Up, 2, 9)
-            .is_silent();
+            .reports_member(2, MemberChange::Up, 2, 9)
+            .assert_passes();
     }
 }

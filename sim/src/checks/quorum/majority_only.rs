@@ -7,67 +7,80 @@ use bruit_core::quorum::{QuorumState, RosterVersion, Tally};
 use bruit_core::{Life, Time};
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The time between two judgements.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The time between two evaluations.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// CQ2: checked once per second after the time bound, and at the end of the run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MajorityOnly {
-    next: Time,
+    next_poll: Time,
 }
 
 impl MajorityOnly {
-    fn judge(scene: &CheckContext<'_>, is_end: bool) -> Result<(), Violation> {
-        let Some(calm) = scene.world.calm() else { return Ok(()) };
-        let bound =
-            if is_end { scene.bounds.agreement } else { scene.bounds.completeness + scene.bounds.freeze };
-        let Some(sides) = scene.world.sides().filter(|_| calm + bound <= scene.at) else { return Ok(()) };
+    fn check_sides(cx: &CheckContext<'_>, is_end: bool) -> Result<(), Violation> {
+        let Some(stable_since) = cx.world.stable_since() else { return Ok(()) };
+        let bound = if is_end { cx.bounds.agreement } else { cx.bounds.completeness + cx.bounds.freeze };
+        if stable_since + bound > cx.at {
+            return Ok(());
+        }
+        let Some(sides) = cx.world.sides() else { return Ok(()) };
+
         for side in sides {
-            let members: Vec<Index> = side.into_iter().filter(|node| scene.nodes.is_member(*node)).collect();
-            members.iter().try_for_each(|node| Self::judge_one(*node, &members, scene, is_end))?;
+            let members: Vec<Index> = side.into_iter().filter(|node| cx.nodes.is_member(*node)).collect();
+            for node in &members {
+                Self::check_member(*node, &members, cx, is_end)?;
+            }
         }
         Ok(())
     }
 
-    fn judge_one(
+    fn check_member(
         index: Index,
         members: &[Index],
-        scene: &CheckContext<'_>,
+        cx: &CheckContext<'_>,
         is_end: bool,
     ) -> Result<(), Violation> {
         let version =
-            |node: &Index| scene.node(*node).map_or(RosterVersion::NONE, |node| node.quorum().version());
-        // Rosters that sleep wait for their voters, or for an operator, and are no reason to agree (rule E17).
+            |node: &Index| cx.node(*node).map_or(RosterVersion::NONE, |node| node.quorum().version());
+        // Unverified rosters need not agree, because they wait for their voters or for an operator (rule
+        // E17).
         let follows = |node: &Index| {
-            let quorum = scene.node(*node).map(bruit_core::Node::quorum);
+            let quorum = cx.node(*node).map(bruit_core::Node::quorum);
             quorum.is_some_and(|quorum| quorum.roster().is_some() && !quorum.sleeps())
         };
         let other = members.iter().find(|other| version(other) != version(&index));
-        if is_end && let Some(other) = other.filter(|_| members.iter().any(follows)) {
+        if is_end
+            && let Some(other) = other
+            && members.iter().any(follows)
+        {
             let text = format!("has the roster {}, but {other} has {}", version(&index), version(other));
-            return Err(scene.violation(index, text));
+            return Err(cx.violation(index, text));
         }
-        let Some(quorum) = scene.node(index).map(bruit_core::Node::quorum) else { return Ok(()) };
+
+        let Some(quorum) = cx.node(index).map(bruit_core::Node::quorum) else { return Ok(()) };
         let Some(roster) = quorum.roster() else { return Ok(()) };
-        scene.judges();
-        let life = |node: &Index| scene.node(*node).map_or(Life::UNKNOWN, |node| node.quorum().life());
+        cx.count_evaluation();
+
+        let life = |node: &Index| cx.node(*node).map_or(Life::UNKNOWN, |node| node.quorum().life());
         let has_lost_disk = |node: &Index| life(node).is_unknown();
         let is_undisputed =
             members.iter().all(|member| life(member) == quorum.life() || has_lost_disk(member));
-        // A roster that sleeps waits for voters that hold it, too, or have lost theirs.
+        // For an unverified roster, only voters that have the same generation or have lost their disks count.
         let counts = |member: &Index| {
             !quorum.sleeps() || life(member) == quorum.life() || is_undisputed && has_lost_disk(member)
         };
-        let runs = |id| members.iter().any(|member| scene.world.id(*member) == id && counts(member));
+        let runs = |id| members.iter().any(|member| cx.world.id(*member) == id && counts(member));
+
         let mut tally = Tally::default();
         for (id, seat) in roster.nodes.iter().filter(|(_, seat)| seat.voter && roster.is_active(&seat.domain))
         {
             tally.voters += 1;
             tally.up += u32::from(!seat.removed && runs(*id));
         }
+
         let is_up = quorum.quorum_state() == QuorumState::Up;
         if is_up && !tally.has_quorum() || is_end && !is_up && tally.has_quorum() {
             let text = format!(
@@ -76,23 +89,23 @@ impl MajorityOnly {
                 tally.up,
                 tally.voters
             );
-            return Err(scene.violation(index, text));
+            return Err(cx.violation(index, text));
         }
         Ok(())
     }
 }
 
 impl Check<CheckContext<'_>> for MajorityOnly {
-    fn observe(&mut self, _: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if scene.at < self.next {
+    fn observe(&mut self, _: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if cx.at < self.next_poll {
             return Ok(());
         }
-        self.next = scene.at + PAUSE;
-        Self::judge(scene, false)
+        self.next_poll = cx.at + POLL_INTERVAL;
+        Self::check_sides(cx, false)
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        Self::judge(scene, true)
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        Self::check_sides(cx, true)
     }
 }
 
@@ -102,23 +115,23 @@ mod tests {
     use crate::checks::fixture::Fixture;
 
     #[test]
-    fn a_side_that_is_up_without_a_majority_is_found() {
+    fn quorum_without_a_majority_is_detected() {
         for up in [1, 2] {
             let mut history = Fixture::new(3, "CQ2");
             let bound = history.bounds().completeness + history.bounds().freeze;
-            history.crashes(1).crashes(2).becomes(0, voter(1, 3, up)).after(bound).handles(0);
+            history.crashes(1).crashes(2).sets_node(0, voter(1, 3, up)).after(bound).handles(0);
             if up == 2 {
-                history.fires("1 of 3 voters run on its side");
+                history.assert_violation("1 of 3 voters run on its side");
             } else {
-                history.is_silent();
+                history.assert_passes();
             }
         }
     }
 
     #[test]
-    fn two_rosters_in_one_group_are_found() {
+    fn different_rosters_on_one_side_are_detected() {
         let mut history = Fixture::new(2, "CQ2");
         let bound = history.bounds().agreement;
-        history.becomes(0, voter(1, 1, 1)).after(bound).ends().fires("has the roster");
+        history.sets_node(0, voter(1, 1, 1)).after(bound).ends().assert_violation("has the roster");
     }
 }

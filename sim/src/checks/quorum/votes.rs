@@ -1,4 +1,5 @@
-//! CQ1: a standing follows from the votes that the local view shows, and each change of it is told once (rules E9 and E13).
+//! CQ1: the quorum state follows from the live voters in the local view, and each change is reported once
+//! (rules E9 and E13).
 
 use std::collections::BTreeMap;
 
@@ -6,66 +7,71 @@ use bruit_core::quorum::{NodeStatus, QuorumState, Reason, Tally};
 use bruit_core::{Node, Notice};
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CQ1: counts the votes of each node itself, after each event.
+/// CQ1: recounts the votes of each node after each event.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Votes {
-    /// The standing that each process was told last.
-    told: BTreeMap<Index, QuorumState>,
+    /// The quorum state in each process's latest notice.
+    notified: BTreeMap<Index, QuorumState>,
 }
 
 impl Votes {
-    fn judge(index: Index, node: &Node, scene: &CheckContext<'_>) -> Result<(), Violation> {
+    fn check(index: Index, node: &Node, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let quorum = node.quorum();
         let Some(roster) = quorum.roster() else { return Ok(()) };
-        scene.judges();
-        let is_live = |id| scene.nodes.shown(index, id).is_some_and(bruit_core::MemberState::is_live);
+        cx.count_evaluation();
+
+        let is_live = |id| cx.nodes.shown(index, id).is_some_and(bruit_core::MemberState::is_live);
         for listed in quorum.nodes().filter(|listed| listed.id != node.id()) {
             if (listed.status == NodeStatus::Up) != is_live(listed.id) {
                 let text = format!("counts {} as {}, which contradicts its view", listed.id, listed.status);
-                return Err(scene.violation(index, text));
+                return Err(cx.violation(index, text));
             }
         }
+
         let mut tally = Tally::default();
         for (id, seat) in roster.nodes.iter().filter(|(_, seat)| seat.voter && roster.is_active(&seat.domain))
         {
             tally.voters += 1;
             tally.up += u32::from(!seat.removed && (*id == node.id() || is_live(*id)));
         }
-        let (standing, reason) = (quorum.quorum_state(), quorum.reason());
-        let is_right = match reason {
-            Reason::Votes(counted) => counted == tally && (standing == QuorumState::Up) == tally.has_quorum(),
-            _ => standing != QuorumState::Up,
+
+        let state = quorum.quorum_state();
+        let reason = quorum.reason();
+        let is_consistent = match reason {
+            Reason::Votes(counted) => counted == tally && (state == QuorumState::Up) == tally.has_quorum(),
+            _ => state != QuorumState::Up,
         };
-        if is_right {
+        if is_consistent {
             return Ok(());
         }
+
         let text = format!(
-            "quorum state is {standing} because {reason}, but {} of {} voters are up",
+            "quorum state is {state} because {reason}, but {} of {} voters are up",
             tally.up, tally.voters
         );
-        Err(scene.violation(index, text))
+        Err(cx.violation(index, text))
     }
 }
 
 impl Check<CheckContext<'_>> for Votes {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
-            Happening::Handled { node } if scene.nodes.is_member(node) => {
-                scene.node(node).map_or(Ok(()), |inside| Self::judge(node, inside, scene))
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
+            Happening::Handled { node } if cx.nodes.is_member(node) => {
+                cx.node(node).map_or(Ok(()), |node_state| Self::check(node, node_state, cx))
             }
             Happening::Notice { node, notice: Notice::Standing { standing, .. } } => {
-                if self.told.insert(node, *standing) == Some(*standing) {
+                if self.notified.insert(node, *standing) == Some(*standing) {
                     return Err(
-                        scene.violation(node, format!("duplicate notice of the quorum state {standing}"))
+                        cx.violation(node, format!("duplicate notice of the quorum state {standing}"))
                     );
                 }
                 Ok(())
             }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
-                self.told.remove(&node);
+                self.notified.remove(&node);
                 Ok(())
             }
             _ => Ok(()),
@@ -81,17 +87,20 @@ mod tests {
     use bruit_core::quorum::{QuorumState, Reason};
 
     #[test]
-    fn a_vote_that_the_view_does_not_show_is_found() {
-        Fixture::new(1, "CQ1").becomes(0, voter(1, 3, 1)).is_silent();
-        Fixture::new(1, "CQ1").becomes(0, voter(1, 3, 2)).fires("counts n2 as up");
-        Fixture::new(3, "CQ1").acquainted().becomes(0, voter(1, 3, 1)).fires("counts n2 as never-seen");
+    fn vote_count_that_contradicts_the_view_is_detected() {
+        Fixture::new(1, "CQ1").sets_node(0, voter(1, 3, 1)).assert_passes();
+        Fixture::new(1, "CQ1").sets_node(0, voter(1, 3, 2)).assert_violation("counts n2 as up");
+        Fixture::new(3, "CQ1")
+            .all_members_up()
+            .sets_node(0, voter(1, 3, 1))
+            .assert_violation("counts n2 as never-seen");
     }
 
     #[test]
-    fn a_standing_that_is_told_twice_is_found() {
+    fn duplicate_quorum_state_notice_is_detected() {
         let up = Notice::Standing { standing: QuorumState::Up, reason: Reason::Open };
         let mut history = Fixture::new(1, "CQ1");
-        history.notices(0, &up).is_silent();
-        history.notices(0, &up).fires("duplicate notice");
+        history.notices(0, &up).assert_passes();
+        history.notices(0, &up).assert_violation("duplicate notice");
     }
 }

@@ -5,13 +5,15 @@ use bruit_core::limits::ENDS_KEYS_AFTER;
 use core::time::Duration;
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation, calendar};
 
-/// A new key needs at most so long in a group that nothing disturbs: the members that have it double in two seconds.
+/// The time for a new key to reach all members of an undisturbed cluster. The number of members with the key
+/// doubles every two seconds.
 const SPREADS_WITHIN: Duration = Duration::from_secs(60);
-/// A member looks every ten seconds whether a key ends.
-const ENDS_WITHIN: Duration = Duration::from_secs(ENDS_KEYS_AFTER.as_secs() + 30);
+/// The time for a replaced key to be retired. It includes a margin, because members check for expired keys
+/// every ten seconds.
+const RETIRES_WITHIN: Duration = Duration::from_secs(ENDS_KEYS_AFTER.as_secs() + 30);
 
 /// CF3: checked at the end of the run, for members that have been undisturbed for a minute.
 #[derive(Clone, Debug, Default)]
@@ -22,28 +24,34 @@ impl Check<CheckContext<'_>> for KeyringConvergence {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Some(calm) = scene.world.calm().filter(|_| scene.world.is_whole()) else { return Ok(()) };
-        let since = |index: Index| scene.world.joined(index).map(|joined| joined.max(calm));
-        let is_settled = |index: &Index| since(*index).is_some_and(|since| since + SPREADS_WITHIN < scene.at);
-        let members: Vec<Index> = scene.world.indices().filter(is_settled).collect();
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if !cx.world.is_fully_connected() {
+            return Ok(());
+        }
+        let Some(stable_since) = cx.world.stable_since() else { return Ok(()) };
+
+        let since = |index: Index| cx.world.joined(index).map(|joined| joined.max(stable_since));
+        let is_stable = |index: &Index| since(*index).is_some_and(|since| since + SPREADS_WITHIN < cx.at);
+        let members: Vec<Index> = cx.world.indices().filter(is_stable).collect();
+
         for index in &members {
-            let keyring = scene.node(*index).and_then(|node| node.keyring());
+            let keyring = cx.node(*index).and_then(|node| node.keyring());
             for (new, rotation) in keyring.into_iter().flat_map(|keyring| keyring.rotations()) {
-                scene.judges();
-                if let Some(other) = members.iter().find(|other| lacks(scene, **other, new)) {
-                    return Err(scene.violation(*other, format!("is missing the new key {new} of {index}")));
+                cx.count_evaluation();
+                if let Some(other) = members.iter().find(|other| is_missing_key(cx, **other, new)) {
+                    return Err(cx.violation(*other, format!("is missing the new key {new} of {index}")));
                 }
-                let age = Duration::from_secs(calendar(scene.at).saturating_sub(rotation.since));
-                let is_over = age > scene.config.membership.forget_after + ENDS_WITHIN
+
+                let age = Duration::from_secs(calendar(cx.at).saturating_sub(rotation.since));
+                let must_be_retired = age > cx.config.membership.forget_after + RETIRES_WITHIN
                     && members.len() > 1
                     && members.iter().all(|member| {
-                        since(*member).is_some_and(|since| since + SPREADS_WITHIN + ENDS_WITHIN < scene.at)
+                        since(*member).is_some_and(|since| since + SPREADS_WITHIN + RETIRES_WITHIN < cx.at)
                     });
-                let stays = |old: &KeyId| is_over && reads(scene, *index, *old) == Some(true);
-                if let Some(old) = rotation.replaces.iter().find(stays) {
+                let is_overdue = |old: &KeyId| must_be_retired && can_decrypt(cx, *index, *old) == Some(true);
+                if let Some(old) = rotation.replaces.iter().find(is_overdue) {
                     return Err(
-                        scene.violation(*index, format!("the key {old} was replaced, but is still accepted"))
+                        cx.violation(*index, format!("the key {old} was replaced, but is still accepted"))
                     );
                 }
             }
@@ -52,16 +60,16 @@ impl Check<CheckContext<'_>> for KeyringConvergence {
     }
 }
 
-/// Whether a member has neither a key nor a later one that has replaced it. It may have missed the one between.
-fn lacks(scene: &CheckContext<'_>, index: Index, key: KeyId) -> bool {
-    let keyring = scene.node(index).and_then(|node| node.keyring());
+/// Returns whether a member has neither this key nor its replacement. A member may skip an intermediate key.
+fn is_missing_key(cx: &CheckContext<'_>, index: Index, key: KeyId) -> bool {
+    let keyring = cx.node(index).and_then(|node| node.keyring());
     let has_later = || keyring?.rotations().find(|(_, rotation)| rotation.replaces.contains(key));
-    reads(scene, index, key) == Some(false) && has_later().is_none()
+    can_decrypt(cx, index, key) == Some(false) && has_later().is_none()
 }
 
-/// Whether a member reads what is encrypted under a key; `None` if it has no keys.
-fn reads(scene: &CheckContext<'_>, index: Index, key: KeyId) -> Option<bool> {
-    scene.node(index)?.keyring().map(|keyring| keyring.ids().any(|id| id == key))
+/// Returns whether a member can decrypt with this key, or `None` if it has no keyring.
+fn can_decrypt(cx: &CheckContext<'_>, index: Index, key: KeyId) -> Option<bool> {
+    cx.node(index)?.keyring().map(|keyring| keyring.ids().any(|id| id == key))
 }
 
 #[cfg(test)]
@@ -73,35 +81,38 @@ mod tests {
     use crate::checks::fixture::{Fixture, config, node};
 
     fn key(byte: u8) -> Key {
-        Key::new([byte; 32]).expect("a key")
+        Key::new([byte; 32]).expect("the key is valid")
     }
 
-    /// Two members: the first one has a key that replaces the first one, the other one has it or not.
-    fn ends(has_both: bool, after: Duration) -> Fixture {
+    /// Runs a history in which the first of two members has rotated its key. `has_both` selects whether the
+    /// second member also has the new key.
+    fn after_rotation(has_both: bool, after: Duration) -> Fixture {
         let old = key(1).reveal();
         let replaces = KeyIds::new([key(1).id()]);
         let new = KeyChange::Add { key: key(2), replaces, age: Duration::ZERO }
             .apply_to(&old, calendar(Time::ZERO));
+
         let mut fixture = Fixture::new(2, "CF3");
         for (index, text) in [&new, if has_both { &new } else { &old }].into_iter().enumerate() {
-            let mut inside = node(index as u64 + 1, 1, config());
-            let keyring: Keyring = text.parse().expect("a keyring");
-            inside.handle(Event::Command(Command::SetKeyring(keyring)), Time::ZERO);
-            inside.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
-            fixture.becomes(index, inside);
+            let mut node_state = node(index as u64 + 1, 1, config());
+            let keyring: Keyring = text.parse().expect("the key file is valid");
+            node_state.handle(Event::Command(Command::SetKeyring(keyring)), Time::ZERO);
+            node_state.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
+            fixture.sets_node(index, node_state);
         }
         fixture.joins(0).joins(1).after(after).ends();
         fixture
     }
 
     #[test]
-    fn a_member_that_never_gets_a_new_key_is_found() {
-        ends(false, Duration::from_secs(61)).fires("is missing the new key");
+    fn member_without_the_new_key_is_detected() {
+        after_rotation(false, Duration::from_secs(61)).assert_violation("is missing the new key");
     }
 
     #[test]
-    fn a_replaced_key_that_never_ends_is_found() {
-        ends(true, config().membership.forget_after + Duration::from_secs(800)).fires("is still accepted");
-        ends(true, Duration::from_secs(800)).is_silent();
+    fn replaced_key_that_is_never_retired_is_detected() {
+        after_rotation(true, config().membership.forget_after + Duration::from_secs(800))
+            .assert_violation("is still accepted");
+        after_rotation(true, Duration::from_secs(800)).assert_passes();
     }
 }

@@ -1,5 +1,5 @@
-//! CH4 and CH5: in a steady cluster all shards are owned in exact shares, and a change moves the minimum (rules H3 to
-//! H8).
+//! CH4 and CH5: in a steady cluster, all shards have owners and each member owns exactly its quota. A change
+//! moves as few shards as possible (rules H3 to H8).
 
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,24 +8,30 @@ use bruit_core::shards::{ShardChange, ShardSet, ShardsState, View};
 use bruit_core::{Command, NodeId, Notice, Placement, Time};
 
 use crate::base::Index;
-use crate::checks::election::{are_judged, token};
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
+use crate::checks::election::{lease_guarantees_apply, token};
 use crate::kernel::{Check, Happening, Violation};
 
-/// The leases after a change until a set is balanced: eight until locks are granted, two until a member takes
-/// shards from healthy owners, and two for the moves.
-const SETTLE: u32 = 12;
-/// The leases after the end of a backoff until the shares are exact: the last four of [`SETTLE`].
-const REBALANCE: u32 = 4;
+/// The number of lease durations after a change until a set is balanced: eight until locks are granted, two
+/// until a member takes shards from healthy owners, and two for the moves.
+const SETTLE_LEASES: u32 = 12;
+/// The number of lease durations after a backoff until the shares are exact: the last four of
+/// [`SETTLE_LEASES`].
+const REBALANCE_LEASES: u32 = 4;
 
-/// The participants of a set, if the cluster has been steady since `since` and can serve the set. With tiny limits
-/// the leader has no room for all shards.
-fn participants<'a>(set: &str, since: Time, scene: &'a CheckContext<'_>) -> Option<Vec<(Index, View<'a>)>> {
-    let members = scene.steady_since(since).filter(|_| are_judged(scene))?.members;
-    members.iter().find_map(|index| token(*index, scene))?;
-    let is_tiny = |index: &Index| scene.node(*index).is_some_and(|node| node.locks().has_tiny_limits());
+/// Returns the participants of a set, if the cluster has been steady since `since` and can serve the set.
+/// With tiny limits the leader has no room for all shards.
+fn participants<'a>(set: &str, since: Time, cx: &'a CheckContext<'_>) -> Option<Vec<(Index, View<'a>)>> {
+    if !lease_guarantees_apply(cx) {
+        return None;
+    }
+    let members = cx.steady_since(since)?.members;
+    // The cluster must have a leader.
+    members.iter().find_map(|index| token(*index, cx))?;
+
+    let is_tiny = |index: &Index| cx.node(*index).is_some_and(|node| node.locks().has_tiny_limits());
     let views: Vec<_> =
-        members.iter().filter_map(|index| Some((*index, scene.node(*index)?.shards(set)?))).collect();
+        members.iter().filter_map(|index| Some((*index, cx.node(*index)?.shards(set)?))).collect();
     let is_blocked = |(_, view): &(Index, View<'_>)| {
         matches!(view.state(), ShardsState::OverQuota | ShardsState::TooFewMembers { .. })
     };
@@ -41,9 +47,9 @@ struct Share {
     owned: usize,
 }
 
-fn shares(views: &[(Index, View<'_>)], scene: &CheckContext<'_>) -> Vec<Share> {
+fn shares(views: &[(Index, View<'_>)], cx: &CheckContext<'_>) -> Vec<Share> {
     let share = |(index, view): &(Index, View<'_>)| Share {
-        id: scene.world.id(*index),
+        id: cx.world.id(*index),
         weight: view.options().weight.into(),
         owned: view.owned().count(),
     };
@@ -65,9 +71,9 @@ fn quotas(set: &ShardSet, shares: &[Share]) -> BTreeMap<NodeId, usize> {
 }
 
 /// Returns the first process that finds no owner for a shard, or the wrong one.
-fn wrong_route(views: &[(Index, View<'_>)], scene: &CheckContext<'_>) -> Option<(Index, String)> {
+fn wrong_route(views: &[(Index, View<'_>)], cx: &CheckContext<'_>) -> Option<(Index, String)> {
     let owned =
-        views.iter().flat_map(|(index, view)| view.owned().map(|(shard, _)| (shard, scene.world.id(*index))));
+        views.iter().flat_map(|(index, view)| view.owned().map(|(shard, _)| (shard, cx.world.id(*index))));
     let owners: BTreeMap<_, _> = owned.collect();
 
     views.iter().find_map(|(index, view)| {
@@ -83,9 +89,9 @@ fn wrong_route(views: &[(Index, View<'_>)], scene: &CheckContext<'_>) -> Option<
 }
 
 /// Returns the first process that does not own exactly its quota.
-fn wrong_share(views: &[(Index, View<'_>)], scene: &CheckContext<'_>) -> Option<(Index, String)> {
+fn wrong_share(views: &[(Index, View<'_>)], cx: &CheckContext<'_>) -> Option<(Index, String)> {
     let set = views.first()?.1.options();
-    let shares = shares(views, scene);
+    let shares = shares(views, cx);
     let quotas = quotas(set, &shares);
 
     let ((index, _), share) = views.iter().zip(shares).find(|(_, share)| share.owned != quotas[&share.id])?;
@@ -99,8 +105,8 @@ fn has_backoff(views: &[(Index, View<'_>)]) -> bool {
     views.iter().any(|(_, view)| matches!(view.state(), ShardsState::BackingOff { .. }))
 }
 
-/// Returns the most leases that a backoff may last (rule H8): four until the locks of a crashed process
-/// expire, the backoff itself, and one until the next review.
+/// Returns the maximum length of a backoff in lease durations (rule H8): four until the locks of a crashed
+/// process expire, the backoff itself, and one until the next review.
 fn backoff_leases(failures: u8) -> u32 {
     4 + (1 << failures.clamp(1, 6)) + 1
 }
@@ -118,22 +124,22 @@ pub(crate) struct Balance {
 }
 
 impl Balance {
-    fn overdue_backoff(&self, scene: &CheckContext<'_>) -> Option<(Index, String)> {
-        let steady = scene.steady_since(scene.at)?;
+    fn overdue_backoff(&self, cx: &CheckContext<'_>) -> Option<(Index, String)> {
+        let steady = cx.steady_since(cx.at)?;
         self.backoffs.iter().find_map(|((node, set), (since, failures))| {
-            let due = steady.since.max(*since) + scene.config.election.grant() * backoff_leases(*failures);
-            (due < scene.at && steady.members.contains(node))
+            let due = steady.since.max(*since) + cx.config.election.grant() * backoff_leases(*failures);
+            (due < cx.at && steady.members.contains(node))
                 .then(|| (*node, format!("still backs off in {set} after {failures} failures")))
         })
     }
 }
 
 impl Check<CheckContext<'_>> for Balance {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Command { command: Command::OpenShards(set), .. } => {
                 self.sets.insert(set.name.clone());
-                self.changed = scene.at;
+                self.changed = cx.at;
             }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.backoffs.retain(|(process, _), _| *process != node);
@@ -141,9 +147,9 @@ impl Check<CheckContext<'_>> for Balance {
             Happening::Notice { node, notice: Notice::Shards { set, state } } => {
                 let key = (node, set.to_string());
                 if let ShardsState::BackingOff { failures } = state {
-                    self.backoffs.insert(key, (scene.at, *failures));
+                    self.backoffs.insert(key, (cx.at, *failures));
                 } else if self.backoffs.remove(&key).is_some() {
-                    self.rebalanced_by = scene.at + scene.config.election.grant() * REBALANCE;
+                    self.rebalanced_by = cx.at + cx.config.election.grant() * REBALANCE_LEASES;
                 }
             }
             _ => {}
@@ -151,22 +157,21 @@ impl Check<CheckContext<'_>> for Balance {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let before = scene.at.since(Time::ZERO).checked_sub(scene.config.election.grant() * SETTLE);
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let before = cx.at.since(Time::ZERO).checked_sub(cx.config.election.grant() * SETTLE_LEASES);
         let since = before.map(|before| Time::ZERO + before);
-        let Some(since) = since.filter(|since| self.changed <= *since && self.rebalanced_by <= scene.at)
-        else {
+        let Some(since) = since.filter(|since| self.changed <= *since && self.rebalanced_by <= cx.at) else {
             return Ok(());
         };
 
-        for views in self.sets.iter().filter_map(|set| participants(set, since, scene)) {
-            scene.judges();
+        for views in self.sets.iter().filter_map(|set| participants(set, since, cx)) {
+            cx.count_evaluation();
 
             // A backoff suspends only the shares, and only for its documented time.
-            let wrong_share = wrong_share(&views, scene).filter(|_| !has_backoff(&views));
-            let fault = wrong_route(&views, scene).or(wrong_share).or_else(|| self.overdue_backoff(scene));
+            let wrong_share = if has_backoff(&views) { None } else { wrong_share(&views, cx) };
+            let fault = wrong_route(&views, cx).or(wrong_share).or_else(|| self.overdue_backoff(cx));
             if let Some((node, text)) = fault {
-                return Err(scene.violation(node, format!("long after the last change, {text}")));
+                return Err(cx.violation(node, format!("long after the last change, {text}")));
             }
         }
         Ok(())
@@ -184,30 +189,29 @@ struct Moves {
     made: usize,
 }
 
-/// The fewest moves that give each member its quota.
+/// Returns the minimum number of moves that give each member its quota.
 fn minimum(set: &ShardSet, shares: &[Share]) -> usize {
     let quotas = quotas(set, shares);
     usize::from(set.count) - shares.iter().map(|share| share.owned.min(quotas[&share.id])).sum::<usize>()
 }
 
 impl Check<CheckContext<'_>> for FewMoves {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Command { node, command: Command::OpenShards(set) } => {
                 self.0.remove(&set.name);
-                let Some(views) = participants(&set.name, scene.at, scene) else { return Ok(()) };
-                if has_backoff(&views) || wrong_route(&views, scene).or(wrong_share(&views, scene)).is_some()
-                {
+                let Some(views) = participants(&set.name, cx.at, cx) else { return Ok(()) };
+                if has_backoff(&views) || wrong_route(&views, cx).or(wrong_share(&views, cx)).is_some() {
                     return Ok(());
                 }
 
-                let mut shares = shares(&views, scene);
-                let id = scene.world.id(node);
+                let mut shares = shares(&views, cx);
+                let id = cx.world.id(node);
                 match shares.iter_mut().find(|share| share.id == id) {
                     Some(share) => share.weight = set.weight.into(),
                     None => shares.push(Share { id, weight: set.weight.into(), owned: 0 }),
                 }
-                let moves = Moves { since: scene.at, minimum: minimum(set, &shares), made: 0 };
+                let moves = Moves { since: cx.at, minimum: minimum(set, &shares), made: 0 };
                 self.0.insert(set.name.clone(), moves);
             }
             // The quotas change at the start and at the end of a backoff.
@@ -222,12 +226,12 @@ impl Check<CheckContext<'_>> for FewMoves {
                 notice: Notice::Shard { set, change: ShardChange::Gained { .. }, .. },
             } => {
                 let Some(moves) = self.0.get_mut(&**set) else { return Ok(()) };
-                scene.judges();
+                cx.count_evaluation();
                 moves.made += 1;
-                if moves.made > moves.minimum && scene.steady_since(moves.since).is_some() {
+                if moves.made > moves.minimum && cx.steady_since(moves.since).is_some() {
                     let text =
                         format!("{} shards of {set} have moved, but {} suffice", moves.made, moves.minimum);
-                    return Err(scene.violation(node, text));
+                    return Err(cx.violation(node, text));
                 }
             }
             _ => {}
@@ -242,7 +246,7 @@ mod tests {
 
     use bruit_core::Event;
 
-    use super::super::fixture::{leased, notice, open, participant};
+    use super::super::fixture::{lease_config, notice, open, participant};
     use super::*;
     use crate::checks::election::fixture::leader;
     use crate::checks::fixture::Fixture;
@@ -250,36 +254,37 @@ mod tests {
     const LONG: Duration = Duration::from_secs(100);
 
     #[test]
-    fn a_shard_without_an_owner_long_after_the_last_change_is_found() {
+    fn unowned_shard_in_a_steady_cluster_is_detected() {
         let history = |node| {
-            let mut history = Fixture::configured(1, "CH4", leased());
-            history.commanded(0, &open()).after(LONG).becomes(0, node).ends();
+            let mut history = Fixture::configured(1, "CH4", lease_config());
+            history.receives_command(0, &open()).after(LONG).sets_node(0, node).ends();
             history
         };
-        history(participant(1, LONG)).is_silent();
+        history(participant(1, LONG)).assert_passes();
+
         let (mut unstarted, at) = leader(1, LONG - Duration::from_secs(1));
         unstarted.handle(Event::Command(open()), Time::ZERO + at);
         while let Some(now) = unstarted.next_wake().filter(|now| *now <= Time::ZERO + LONG) {
             unstarted.handle(Event::Tick, now);
         }
-        history(unstarted).fires("shard 0 of s has no owner");
+        history(unstarted).assert_violation("shard 0 of s has no owner");
     }
 
     #[test]
-    fn a_backoff_that_exceeds_its_time_is_found() {
+    fn overdue_backoff_is_detected() {
         let history = |failures| {
             let notice = Notice::Shards { set: "s".into(), state: ShardsState::BackingOff { failures } };
-            let mut history = Fixture::configured(1, "CH4", leased());
-            history.commanded(0, &open()).notices(0, &notice);
-            history.after(LONG).becomes(0, participant(1, LONG)).ends();
+            let mut history = Fixture::configured(1, "CH4", lease_config());
+            history.receives_command(0, &open()).notices(0, &notice);
+            history.after(LONG).sets_node(0, participant(1, LONG)).ends();
             history
         };
-        history(4).is_silent();
-        history(3).fires("still backs off");
+        history(4).assert_passes();
+        history(3).assert_violation("still backs off");
     }
 
     #[test]
-    fn the_minimum_includes_remainders_that_must_move() {
+    fn minimum_move_count_includes_quota_remainders() {
         let minimum = |count, members: &[(usize, usize)]| {
             let share = |(id, &(weight, owned))| Share { id: NodeId(id), weight, owned };
             minimum(&ShardSet::new("s", count), &(1..).zip(members).map(share).collect::<Vec<_>>())
@@ -291,11 +296,11 @@ mod tests {
     }
 
     #[test]
-    fn a_move_beyond_the_minimum_is_found() {
-        let mut history = Fixture::configured(1, "CH5", leased());
-        history.after(LONG).becomes(0, participant(1, LONG)).commanded(0, &open()).is_silent();
+    fn unnecessary_shard_move_is_detected() {
+        let mut history = Fixture::configured(1, "CH5", lease_config());
+        history.after(LONG).sets_node(0, participant(1, LONG)).receives_command(0, &open()).assert_passes();
         history
             .notices(0, &notice(ShardChange::Gained { token: 9 }))
-            .fires("1 shards of s have moved, but 0 suffice");
+            .assert_violation("1 shards of s have moved, but 0 suffice");
     }
 }

@@ -1,51 +1,53 @@
-//! CS3: no datagram arrives sooner than its link allows, and none is carried across a cut.
+//! CS3: no datagram arrives sooner than its link allows, and no datagram crosses a partition.
 
 use std::collections::BTreeMap;
 
 use bruit_core::Time;
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::Fate;
 
-/// CS3: a datagram takes at least the shortest delay of its link, and is dropped if a cut blocks the link when it is sent.
+/// CS3: a datagram takes at least the minimum delay of its link, and is dropped if a partition blocks the
+/// link at send time.
 ///
-/// The delay of a datagram that was sent before the settings of the network last changed is not judged, because its link
-/// may have been faster then. One that was sent before the receiver had its address was on the link to another process. A
-/// datagram that is in flight when a cut is made follows the setting of the cut; tests of the kernel judge that.
+/// The delay is not checked if the network settings changed after the send, because the link may have been
+/// faster before. Nor is it checked if the receiver got its address after the send, because the datagram used
+/// the link to another process. The kernel's tests cover datagrams that are in flight when a partition
+/// starts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Causality {
     network_changed: Option<Time>,
     /// The time at which each process got its address.
-    addressed: BTreeMap<Index, Time>,
+    address_assigned_at: BTreeMap<Index, Time>,
 }
 
 impl Check<CheckContext<'_>> for Causality {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
-            Happening::NetworkChanged => self.network_changed = Some(scene.at),
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
+            Happening::NetworkChanged => self.network_changed = Some(cx.at),
             Happening::Started { node } | Happening::Cloned { node, .. } | Happening::Moved { node, .. } => {
-                self.addressed.insert(node, scene.at);
+                self.address_assigned_at.insert(node, cx.at);
             }
             Happening::Sent { from, to, fate: Fate::Carried { .. }, .. } => {
-                let Some(owner) = scene.nodes.owner(to) else { return Ok(()) };
-                scene.judges();
-                if !scene.nodes.passes(from, owner) {
+                let Some(owner) = cx.nodes.owner(to) else { return Ok(()) };
+                cx.count_evaluation();
+                if !cx.nodes.passes(from, owner) {
                     let text = format!("its datagram to {owner} crossed a partition");
-                    return Err(scene.violation(from, text));
+                    return Err(cx.violation(from, text));
                 }
             }
             Happening::Delivered { from, to, sent, damaged: false, .. } => {
-                let changed = self.network_changed.max(self.addressed.get(&to).copied());
+                let changed = self.network_changed.max(self.address_assigned_at.get(&to).copied());
                 let comparable = changed.is_none_or(|changed| sent > changed);
-                let least = scene.nodes.delay_min(from, to);
-                if comparable && scene.at.since(sent) < least {
+                let delay_min = cx.nodes.delay_min(from, to);
+                if comparable && cx.at.since(sent) < delay_min {
                     let text = format!(
-                        "received a datagram that {from} sent at {sent}, sooner than the {least:?} \
+                        "received a datagram that {from} sent at {sent}, sooner than the {delay_min:?} \
                          minimum delay of the link"
                     );
-                    return Err(scene.violation(to, text));
+                    return Err(cx.violation(to, text));
                 }
             }
             _ => {}
@@ -61,23 +63,27 @@ mod tests {
     use crate::checks::fixture::Fixture;
 
     #[test]
-    fn a_datagram_that_arrives_too_early_is_found() {
+    fn early_arrival_is_detected() {
         let mut history = Fixture::new(2, "CS3");
-        history.after(Duration::from_secs(1)).link_takes(Duration::from_millis(1));
-        history.delivers(0, 1, b"?").fires("sooner than the 1ms");
+        history.after(Duration::from_secs(1)).has_link_delay(Duration::from_millis(1));
+        history.delivers(0, 1, b"?").assert_violation("sooner than the 1ms");
     }
 
     #[test]
-    fn a_datagram_that_is_carried_across_a_cut_is_found() {
+    fn datagram_that_crosses_a_partition_is_detected() {
         let mut history = Fixture::new(2, "CS3");
-        history.sends(1, b"?").is_silent();
-        history.cut(0, 1).sends(1, b"?").fires("to n1 crossed a partition");
+        history.sends(1, b"?").assert_passes();
+        history.partitions(0, 1).sends(1, b"?").assert_violation("to n1 crossed a partition");
     }
 
     #[test]
-    fn a_datagram_sent_before_the_network_changed_is_not_judged() {
+    fn delay_is_not_checked_across_a_network_change() {
         let mut history = Fixture::new(2, "CS3");
-        history.link_takes(Duration::ZERO).delivers(0, 1, b"?").is_silent();
-        history.link_takes(Duration::from_millis(1)).network_changes().delivers(0, 1, b"?").is_silent();
+        history.has_link_delay(Duration::ZERO).delivers(0, 1, b"?").assert_passes();
+        history
+            .has_link_delay(Duration::from_millis(1))
+            .network_changes()
+            .delivers(0, 1, b"?")
+            .assert_passes();
     }
 }

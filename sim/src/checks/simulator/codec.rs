@@ -1,8 +1,8 @@
-//! CS8: a datagram of a node can be decoded, is in canonical form, and is not longer than the mtu.
+//! CS8: every datagram from a node can be decoded, is in canonical form, and fits the MTU.
 
 use bruit_core::wire::{self, Message};
 
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
@@ -16,6 +16,7 @@ impl Codec {
     fn round_trip(&mut self, bytes: &[u8]) -> Result<(), String> {
         let header = wire::describe(bytes).map_err(|error| error.to_string())?.header;
         let mut datagram = wire::open(bytes, header.cluster).map_err(|error| error.to_string())?;
+
         self.messages.clear();
         while let Some(message) = datagram.messages.next_whole() {
             match message {
@@ -26,6 +27,7 @@ impl Codec {
                 Err(error) => return Err(format!("sent a message that cannot be decoded: {error}")),
             }
         }
+
         if wire::compose(&header, &self.messages) == bytes {
             return Ok(());
         }
@@ -34,16 +36,17 @@ impl Codec {
 }
 
 impl Check<CheckContext<'_>> for Codec {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Happening::Sent { from, port: BRUIT_PORT, bytes, .. } = happening else { return Ok(()) };
-        let Some(node) = scene.node(*from) else { return Ok(()) };
-        scene.judges();
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Happening::Sent { from, port: BRUIT_PORT, bytes, .. } = event else { return Ok(()) };
+        let Some(node) = cx.node(*from) else { return Ok(()) };
+        cx.count_evaluation();
+
         let mtu = usize::from(node.config().mtu);
         if bytes.len() > mtu {
             let text = format!("sent a datagram of {} bytes, above its mtu of {mtu}", bytes.len());
-            return Err(scene.violation(*from, text));
+            return Err(cx.violation(*from, text));
         }
-        self.round_trip(bytes).map_err(|text| scene.violation(*from, text))
+        self.round_trip(bytes).map_err(|text| cx.violation(*from, text))
     }
 }
 
@@ -56,17 +59,17 @@ mod tests {
     use crate::network::forge;
 
     #[test]
-    fn bytes_that_are_no_datagram_and_unknown_messages_are_found() {
-        Fixture::new(2, "CS8").sends(0, b"no datagram").fires("");
+    fn malformed_unknown_or_oversized_datagram_is_detected() {
+        Fixture::new(2, "CS8").sends(0, b"no datagram").assert_violation("");
         let header = forge::header("fixture", NodeId(1), NodeId(2));
-        Fixture::new(2, "CS8").sends(0, &forge::raw(&header, &[99, 0, 0])).fires("unknown tag 99");
-        Fixture::new(2, "CS8").sends(0, &[0; 1_401]).fires("above its mtu");
+        Fixture::new(2, "CS8").sends(0, &forge::raw(&header, &[99, 0, 0])).assert_violation("unknown tag 99");
+        Fixture::new(2, "CS8").sends(0, &[0; 1_401]).assert_violation("above its mtu");
     }
 
     #[test]
-    fn a_good_datagram_is_fine() {
+    fn valid_datagram_is_accepted() {
         let header = forge::header("fixture", NodeId(1), NodeId(2));
         let nack = forge::datagram(&header, &[Nack { seq: 7 }.into()]);
-        Fixture::new(2, "CS8").sends(0, &nack).is_silent();
+        Fixture::new(2, "CS8").sends(0, &nack).assert_passes();
     }
 }

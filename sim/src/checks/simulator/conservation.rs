@@ -1,42 +1,42 @@
-//! CS2: every datagram is counted by what happened to it, and each sender's datagrams arrive as often as they were sent.
+//! CS2: every datagram is accounted for, both in total and per sender.
 
 use std::collections::BTreeMap;
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::Fate;
 
-/// CS2: after every input, `sent + fanned out + duplicated` equals `delivered + dropped + under way`. The copies that
-/// arrive from a sender, or are lost on their way, are never more than those that it has under way, and at the end those
-/// of all senders together are what the network still carries.
+/// CS2: after every input, `sent + fanned out + duplicated` equals `delivered + dropped + in flight`. A
+/// sender never has more copies delivered or lost than it had in flight. At the end, the counts of all
+/// senders add up to the datagrams that the network still carries.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Conservation {
-    /// The copies of each sender that are under way.
-    under_way: BTreeMap<Index, u64>,
-    /// Whether the first happening of the run was observed, with no datagram under way before it. Otherwise only the
-    /// counters are judged.
-    complete: Option<bool>,
+    /// The number of copies in flight from each sender.
+    in_flight: BTreeMap<Index, u64>,
+    /// Whether the check has observed the run from before its first datagram. Otherwise only the network's
+    /// counters are checked.
+    observed_from_start: Option<bool>,
 }
 
 impl Conservation {
-    fn carried(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn track_in_flight(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Sent { from, fate, .. } | Happening::Forged { name: from, fate, .. } => {
                 let copies = match fate {
                     Fate::Dropped(_) => 0,
                     Fate::Group { carried, .. } => u64::from(carried),
                     Fate::Carried { copies, .. } => u64::from(copies),
                 };
-                *self.under_way.entry(from).or_insert(0) += copies;
+                *self.in_flight.entry(from).or_insert(0) += copies;
             }
             Happening::Delivered { from, .. } | Happening::Lost { from, .. } => {
-                let under_way = self.under_way.entry(from).or_insert(0);
-                let Some(rest) = under_way.checked_sub(1) else {
+                let in_flight = self.in_flight.entry(from).or_insert(0);
+                let Some(remaining) = in_flight.checked_sub(1) else {
                     let text = format!("a datagram from {from} arrived or was lost, but none is in flight");
-                    return Err(scene.violation(from, text));
+                    return Err(cx.violation(from, text));
                 };
-                *under_way = rest;
+                *in_flight = remaining;
             }
             _ => {}
         }
@@ -45,36 +45,41 @@ impl Conservation {
 }
 
 impl Check<CheckContext<'_>> for Conservation {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Some(traffic) = scene.nodes.traffic() else { return Ok(()) };
-        if *self.complete.get_or_insert(traffic.counters.sent == 0) {
-            self.carried(happening, scene)?;
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Some(traffic) = cx.nodes.traffic() else { return Ok(()) };
+        if *self.observed_from_start.get_or_insert(traffic.counters.sent == 0) {
+            self.track_in_flight(event, cx)?;
         }
-        if !matches!(happening, Happening::Handled { .. } | Happening::Lost { .. }) {
+
+        if !matches!(event, Happening::Handled { .. } | Happening::Lost { .. }) {
             return Ok(());
         }
-        scene.judges();
+
+        cx.count_evaluation();
         let counters = traffic.counters;
-        let came = counters.sent + counters.fanned_out + counters.duplicated;
-        let went = counters.delivered + counters.dropped_all() + traffic.under_way as u64;
-        if came == went {
+        let entered = counters.sent + counters.fanned_out + counters.duplicated;
+        let accounted = counters.delivered + counters.dropped_all() + traffic.under_way as u64;
+        if entered == accounted {
             return Ok(());
         }
-        let text = format!("{came} datagrams entered the network, but {went} are accounted for");
-        Err(scene.violation_of_cluster(text))
+
+        let text = format!("{entered} datagrams entered the network, but {accounted} are accounted for");
+        Err(cx.cluster_violation(text))
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Some(traffic) = scene.nodes.traffic().filter(|_| self.complete == Some(true)) else {
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if self.observed_from_start != Some(true) {
             return Ok(());
-        };
-        let of_all: u64 = self.under_way.values().sum();
-        if of_all == traffic.under_way as u64 {
+        }
+        let Some(traffic) = cx.nodes.traffic() else { return Ok(()) };
+
+        let expected: u64 = self.in_flight.values().sum();
+        if expected == traffic.under_way as u64 {
             return Ok(());
         }
         let text =
-            format!("{of_all} datagrams should be in flight, but the network has {}", traffic.under_way);
-        Err(scene.violation_of_cluster(text))
+            format!("{expected} datagrams should be in flight, but the network has {}", traffic.under_way);
+        Err(cx.cluster_violation(text))
     }
 }
 
@@ -86,40 +91,46 @@ mod tests {
 
     fn traffic(sent: u64, delivered: u64, under_way: usize) -> Traffic {
         let mut counters = Counters::default();
-        (counters.sent, counters.delivered) = (sent, delivered);
+        counters.sent = sent;
+        counters.delivered = delivered;
         Traffic { counters, under_way }
     }
 
     #[test]
-    fn a_datagram_that_disappears_is_found() {
+    fn vanished_datagram_is_detected() {
         let mut history = Fixture::new(1, "CS2");
-        history.carries(traffic(2, 1, 1)).becomes(0, node(1, 1, config())).is_silent();
-        history.carries(traffic(2, 1, 0)).becomes(0, node(1, 1, config()));
-        history.fires("2 datagrams entered the network, but 1 are accounted for");
+        history.has_traffic(traffic(2, 1, 1)).sets_node(0, node(1, 1, config())).assert_passes();
+        history.has_traffic(traffic(2, 1, 0)).sets_node(0, node(1, 1, config()));
+        history.assert_violation("2 datagrams entered the network, but 1 are accounted for");
     }
 
     #[test]
-    fn a_datagram_of_another_sender_than_the_one_that_sent_is_found() {
+    fn delivery_attributed_to_the_wrong_sender_is_detected() {
         let mut history = Fixture::new(3, "CS2");
         history
-            .carries(traffic(0, 0, 0))
+            .has_traffic(traffic(0, 0, 0))
             .sends(1, b"?")
-            .carries(traffic(1, 1, 0))
+            .has_traffic(traffic(1, 1, 0))
             .delivers(1, 0, b"?")
-            .is_silent();
+            .assert_passes();
         history
             .sends(1, b"?")
             .delivers(2, 0, b"?")
-            .fires("a datagram from n3 arrived or was lost, but none is in flight");
+            .assert_violation("a datagram from n3 arrived or was lost, but none is in flight");
     }
 
     #[test]
-    fn a_datagram_that_neither_arrives_nor_is_under_way_at_the_end_is_found() {
+    fn datagram_unaccounted_for_at_the_end_is_detected() {
         let mut history = Fixture::new(2, "CS2");
-        history.carries(traffic(0, 0, 0)).sends(1, b"?").carries(traffic(1, 0, 1)).ends().is_silent();
         history
-            .carries(traffic(1, 1, 0))
+            .has_traffic(traffic(0, 0, 0))
+            .sends(1, b"?")
+            .has_traffic(traffic(1, 0, 1))
             .ends()
-            .fires("1 datagrams should be in flight, but the network has 0");
+            .assert_passes();
+        history
+            .has_traffic(traffic(1, 1, 0))
+            .ends()
+            .assert_violation("1 datagrams should be in flight, but the network has 0");
     }
 }

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use bruit_core::wire::describe;
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// The most datagrams that one process may send in a simulated second. A payload of the greatest length to a thousand members
-/// takes 72 000.
+/// The maximum number of datagrams per process and simulated second. Sending the largest payload to a
+/// thousand members takes 72,000.
 const DATAGRAMS_MAX: u32 = 100_000;
 
 /// CS11: counts the datagrams that each process has sent in the current second.
@@ -21,20 +21,23 @@ pub(crate) struct SendRate {
 }
 
 impl Check<CheckContext<'_>> for SendRate {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Happening::Sent { from, bytes, .. } = *happening else { return Ok(()) };
-        let second = scene.at.as_millis() / 1_000;
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Happening::Sent { from, bytes, .. } = *event else { return Ok(()) };
+        let second = cx.at.as_millis() / 1_000;
         if self.second != second {
-            (self.second, self.sent) = (second, BTreeMap::new());
+            self.second = second;
+            self.sent = BTreeMap::new();
         }
-        scene.judges();
+
+        cx.count_evaluation();
         let sent = self.sent.entry(from).or_insert(0);
         *sent += 1;
         if *sent <= DATAGRAMS_MAX {
             return Ok(());
         }
+
         let last = describe(bytes).map_or("undecodable".to_owned(), |datagram| datagram.to_string());
-        Err(scene.violation(from, format!("sent {sent} datagrams in this second; the last was {last}")))
+        Err(cx.violation(from, format!("sent {sent} datagrams in this second; the last was {last}")))
     }
 }
 
@@ -45,12 +48,17 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn a_process_that_sends_without_end_is_found() {
+    fn excessive_send_rate_is_detected() {
         let mut history = Fixture::new(2, "CS11");
-        (0..DATAGRAMS_MAX).for_each(|_| _ = history.sends(0, b"?"));
-        history.is_silent();
-        history.after(Duration::from_secs(1)).sends(0, b"?").is_silent();
-        (0..DATAGRAMS_MAX).for_each(|_| _ = history.sends(0, b"?"));
-        history.fires("in this second");
+        for _ in 0..DATAGRAMS_MAX {
+            history.sends(0, b"?");
+        }
+        history.assert_passes();
+
+        history.after(Duration::from_secs(1)).sends(0, b"?").assert_passes();
+        for _ in 0..DATAGRAMS_MAX {
+            history.sends(0, b"?");
+        }
+        history.assert_violation("in this second");
     }
 }

@@ -1,50 +1,54 @@
-//! CK1: all copies of a map at one version are equal, and after the bound, members that can reach each other show the same values
-//! for each other (rules D1 to D5).
+//! CK1: all replicas of a member map at one version are equal. After the bound, connected members have the
+//! same values for each other's maps (rules D1 to D5).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::{NodeId, Notice, Version};
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Memory, Violation};
 
-/// CK1: judged whenever a map changes, and once at the end, if nothing has changed for the agreement bound.
+/// CK1: checked whenever a map changes, and at the end if nothing has changed for the agreement bound.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Copies {
-    /// The fingerprint of each version of each map, and the process that has shown it first.
+    /// The fingerprint of each version of each map, and the first process that had that version.
     known: BTreeMap<(NodeId, Version), (u64, Index)>,
-    /// The owners that have gone on from a snapshot, and the epoch of that. They write some of its versions twice, until they hear
-    /// of it and take another epoch (rule D7).
-    repeated: BTreeSet<(NodeId, u64)>,
+    /// The owners that resumed from a snapshot, with the snapshot's epoch. Such an owner reuses versions of
+    /// that epoch until it detects the conflict and starts a new epoch (rule D7).
+    resumed_epochs: BTreeSet<(NodeId, u64)>,
 }
 
-/// The values of one owner as a reader shows them.
-fn read(reader: Index, owner: NodeId, scene: &CheckContext<'_>) -> Vec<(String, Vec<u8>, Version)> {
-    let Some(node) = scene.nodes.node(reader) else { return Vec::new() };
+/// Returns the values in a reader's replica of one member map.
+fn read(reader: Index, owner: NodeId, cx: &CheckContext<'_>) -> Vec<(String, Vec<u8>, Version)> {
+    let Some(node) = cx.nodes.node(reader) else { return Vec::new() };
     let values = node.store().map(owner, "");
     values.map(|value| (value.key.into_owned(), value.bytes.into_owned(), value.version)).collect()
 }
 
 impl Check<CheckContext<'_>> for Copies {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Restarted { node, memory: Memory::Snapshot } = *happening {
-            let epoch = scene.node(node).map(|inside| inside.incarnation().epoch);
-            self.repeated.extend(epoch.map(|epoch| (scene.world.id(node), epoch)));
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Happening::Restarted { node, memory: Memory::Snapshot } = *event {
+            let epoch = cx.node(node).map(|node_state| node_state.incarnation().epoch);
+            self.resumed_epochs.extend(epoch.map(|epoch| (cx.world.id(node), epoch)));
         }
-        let Happening::Notice { node, notice: Notice::StoreChanged } = *happening else { return Ok(()) };
-        let Some(inside) = scene.node(node) else { return Ok(()) };
-        let store = inside.store();
-        for owner in inside.members().map(|member| member.id) {
-            // Two processes of one id may write the same version until they meet.
-            let is_one = scene.world.processes(owner).len() == 1;
-            let shown = store.version(owner).zip(store.fingerprint(owner)).filter(|_| is_one);
-            let shown = shown.filter(|(version, _)| !self.repeated.contains(&(owner, version.epoch)));
+
+        let Happening::Notice { node, notice: Notice::StoreChanged } = *event else { return Ok(()) };
+        let Some(node_state) = cx.node(node) else { return Ok(()) };
+        let store = node_state.store();
+        for owner in node_state.members().map(|member| member.id) {
+            // Two processes with the same id may write the same version until they meet.
+            if cx.world.processes(owner).len() != 1 {
+                continue;
+            }
+            let shown = store.version(owner).zip(store.fingerprint(owner));
+            let shown = shown.filter(|(version, _)| !self.resumed_epochs.contains(&(owner, version.epoch)));
             let Some((version, fingerprint)) = shown else { continue };
-            scene.judges();
+
+            cx.count_evaluation();
             let (known, first) = *self.known.entry((owner, version)).or_insert((fingerprint, node));
             if known != fingerprint {
-                return Err(scene.violation(
+                return Err(cx.violation(
                     node,
                     format!("its replica of {owner}'s map at {version} differs from that of {first}"),
                 ));
@@ -53,27 +57,31 @@ impl Check<CheckContext<'_>> for Copies {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let calm = scene.world.calm().is_some_and(|calm| calm + scene.bounds.agreement <= scene.at);
-        let Some(sides) = scene.world.sides().filter(|_| calm) else { return Ok(()) };
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if cx.world.stable_since().is_none_or(|stable_since| stable_since + cx.bounds.agreement > cx.at) {
+            return Ok(());
+        }
+        let Some(sides) = cx.world.sides() else { return Ok(()) };
+
         for side in sides {
-            let members: Vec<Index> = side.into_iter().filter(|node| scene.nodes.is_member(*node)).collect();
+            let members: Vec<Index> = side.into_iter().filter(|node| cx.nodes.is_member(*node)).collect();
             for owner in &members {
-                let id = scene.world.id(*owner);
-                let own = read(*owner, id, scene);
-                for reader in members.iter().filter(|reader| scene.nodes.shown(**reader, id).is_some()) {
-                    scene.judges();
-                    let copy = read(*reader, id, scene);
-                    if copy != own {
-                        let differs = own.iter().find(|value| !copy.contains(value));
-                        let differs = differs.or_else(|| copy.iter().find(|value| !own.contains(value)));
-                        let (key, _, version) = differs.expect("the two differ");
+                let id = cx.world.id(*owner);
+                let original = read(*owner, id, cx);
+                for reader in members.iter().filter(|reader| cx.nodes.shown(**reader, id).is_some()) {
+                    cx.count_evaluation();
+                    let replica = read(*reader, id, cx);
+                    if replica != original {
+                        let differs = original.iter().find(|value| !replica.contains(value));
+                        let differs =
+                            differs.or_else(|| replica.iter().find(|value| !original.contains(value)));
+                        let (key, _, version) = differs.expect("unequal maps differ in some entry");
                         let text = format!(
                             "{id} has {} keys, but this replica has {}: {key}@{version} differs",
-                            own.len(),
-                            copy.len()
+                            original.len(),
+                            replica.len()
                         );
-                        return Err(scene.violation(*reader, text));
+                        return Err(cx.violation(*reader, text));
                     }
                 }
             }
@@ -89,34 +97,37 @@ mod tests {
     use crate::checks::fixture::{Fixture, config, node};
 
     #[test]
-    fn two_copies_that_differ_at_one_version_are_found() {
-        let (mut history, mut inside) = (Fixture::new(2, "CK1"), node(1, 1, config()));
-        inside.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
+    fn replicas_that_differ_at_one_version_are_detected() {
+        let mut history = Fixture::new(2, "CK1");
+        let mut node_state = node(1, 1, config());
+        node_state.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
+
         for (process, value) in [(0, "v"), (1, "v"), (1, "w")] {
-            let mut copy = inside.clone();
-            copy.handle(Event::Command(Command::Write(vec![Write::put("k", value)])), Time::ZERO);
-            history.becomes(process, copy).notices(process, &Notice::StoreChanged);
+            let mut replica = node_state.clone();
+            replica.handle(Event::Command(Command::Write(vec![Write::put("k", value)])), Time::ZERO);
+            history.sets_node(process, replica).notices(process, &Notice::StoreChanged);
             if value == "v" {
-                history.is_silent();
+                history.assert_passes();
             } else {
-                history.fires("its replica of n1's map at");
+                history.assert_violation("its replica of n1's map at");
             }
         }
     }
 
     #[test]
-    fn a_copy_that_lacks_a_value_is_found() {
+    fn value_missing_from_a_replica_is_detected() {
         let mut history = Fixture::new(2, "CK1");
         let bound = history.bounds().agreement;
-        let mut inside = node(2, 1, config());
+        let mut node_state = node(2, 1, config());
         history
-            .acquainted()
-            .becomes(0, node(1, 1, config()))
-            .becomes(1, inside.clone())
+            .all_members_up()
+            .sets_node(0, node(1, 1, config()))
+            .sets_node(1, node_state.clone())
             .after(bound)
             .ends()
-            .is_silent();
-        inside.handle(Event::Command(Command::Write(vec![Write::put("k", "v")])), Time::ZERO);
-        history.becomes(1, inside).ends().fires("n2 has 1 keys, but this replica has 0");
+            .assert_passes();
+
+        node_state.handle(Event::Command(Command::Write(vec![Write::put("k", "v")])), Time::ZERO);
+        history.sets_node(1, node_state).ends().assert_violation("n2 has 1 keys, but this replica has 0");
     }
 }

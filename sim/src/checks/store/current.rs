@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::{NodeId, Notice};
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// CK9: records which process uses each epoch, and checks a member's map whenever a view of that member changes.
+/// CK9: records which process uses each epoch, and checks a member's map whenever a view of that member
+/// changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CurrentMaps {
     /// The boot numbers of the processes that have used each epoch of each member.
@@ -16,31 +17,35 @@ pub(crate) struct CurrentMaps {
 }
 
 impl CurrentMaps {
-    fn judge(&self, reader: Index, owner: NodeId, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Some(node) = scene.node(reader).filter(|node| node.id() != owner) else { return Ok(()) };
+    fn check(&self, reader: Index, owner: NodeId, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Some(node) = cx.node(reader).filter(|node| node.id() != owner) else { return Ok(()) };
         let (Some(member), Some(value)) = (node.member(owner), node.store().current(owner, "").next()) else {
             return Ok(());
         };
-        scene.judges();
-        let is_of_other =
+
+        cx.count_evaluation();
+        let belongs_to_other_boot =
             |epoch| self.boots.get(&(owner, epoch)).is_some_and(|boots| !boots.contains(&member.boot));
-        // A verdict can bring the epoch of a new process before its record brings the boot number.
-        if is_of_other(value.version.epoch) || is_of_other(member.incarnation.epoch) {
-            return Err(scene.violation(reader, format!("shows {owner} with the map of a different process")));
+        // A verdict can announce the epoch of a new process before the record with its boot number arrives.
+        if belongs_to_other_boot(value.version.epoch) || belongs_to_other_boot(member.incarnation.epoch) {
+            return Err(cx.violation(reader, format!("shows {owner} with the map of a different process")));
         }
         Ok(())
     }
 }
 
 impl Check<CheckContext<'_>> for CurrentMaps {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Happening::Notice { node, notice } = *happening else { return Ok(()) };
-        if let (Notice::Member { .. } | Notice::Reincarnated { .. }, Some(inside)) =
-            (notice, scene.node(node))
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Happening::Notice { node, notice } = *event else { return Ok(()) };
+        if let (Notice::Member { .. } | Notice::Reincarnated { .. }, Some(node_state)) =
+            (notice, cx.node(node))
         {
-            self.boots.entry((inside.id(), inside.incarnation().epoch)).or_default().insert(inside.boot());
+            self.boots
+                .entry((node_state.id(), node_state.incarnation().epoch))
+                .or_default()
+                .insert(node_state.boot());
         }
-        if let Notice::Member { member, .. } = notice { self.judge(node, member.id, scene) } else { Ok(()) }
+        if let Notice::Member { member, .. } = notice { self.check(node, member.id, cx) } else { Ok(()) }
     }
 }
 
@@ -55,15 +60,22 @@ mod tests {
     /// Two nodes, of which the first has replicated the map of the second.
     fn reader_and_owner() -> [Node; 2] {
         let boot = Boot::new(NodeId(2), "n2", virtual_addr(2), 1, [9; 32]);
-        let mut nodes = [node(1, 1, config()), Node::new(boot, config(), Time::ZERO).expect("valid")];
+        let mut nodes = [
+            node(1, 1, config()),
+            Node::new(boot, config(), Time::ZERO).expect("the boot and the configuration are valid"),
+        ];
         let mut events = vec![
             (1, Event::Command(Command::Write(vec![Write::put("k", "v")]))),
             (1, Event::Command(Command::Join { seeds: vec![virtual_addr(1)] })),
             (0, Event::Command(Command::Join { seeds: Vec::new() })),
         ];
+
         for now in (0..100).map(|tick| Time::from_millis(tick * 100)) {
-            let mut actions: Vec<_> =
-                events.drain(..).rev().map(|(at, it)| (at, nodes[at].handle(it, now))).collect();
+            let mut actions: Vec<_> = events
+                .drain(..)
+                .rev()
+                .map(|(index, event)| (index, nodes[index].handle(event, now)))
+                .collect();
             while let Some((from, list)) = actions.pop() {
                 for action in list {
                     if let Action::Send { bytes, .. } = action {
@@ -78,16 +90,18 @@ mod tests {
     }
 
     #[test]
-    fn a_map_from_the_epoch_of_another_process_is_found() {
+    fn map_from_a_different_process_is_detected() {
         let [reader, owner] = reader_and_owner();
         let started = Notice::Reincarnated { incarnation: owner.incarnation() };
         let history = |process: Node| {
             let mut history = Fixture::new(2, "CK9");
-            history.becomes(1, process).notices(1, &started);
-            history.becomes(0, reader.clone()).tells(0, MemberChange::Up, 2, 0);
+            history.sets_node(1, process).notices(1, &started);
+            history.sets_node(0, reader.clone()).reports_member(0, MemberChange::Up, 2, 0);
             history
         };
-        history(node(2, owner.incarnation().epoch, config())).fires("the map of a different process");
-        history(owner).is_silent();
+
+        history(node(2, owner.incarnation().epoch, config()))
+            .assert_violation("the map of a different process");
+        history(owner).assert_passes();
     }
 }

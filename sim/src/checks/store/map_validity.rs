@@ -7,14 +7,14 @@ use bruit_core::store::{Change, Cursor};
 use bruit_core::{Command, NodeId, Notice, Version, Write};
 
 use crate::base::{Index, of_bytes};
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
 /// CK2: checks each change that a node exposes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MapValidity {
-    /// The command that each process has not answered yet.
-    asked: BTreeMap<Index, Vec<Write>>,
+    /// The writes of the command that each process is handling.
+    pending_writes: BTreeMap<Index, Vec<Write>>,
     /// The hashes of all values that were written, by writer and key.
     written: BTreeSet<(NodeId, String, u64)>,
     readers: BTreeMap<Index, Reader>,
@@ -29,15 +29,19 @@ struct Reader {
 }
 
 impl MapValidity {
-    fn on_changes(&mut self, node: Index, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        let Some(inside) = scene.node(node) else { return Ok(()) };
-        let store = inside.store();
+    fn on_changes(&mut self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Some(node_state) = cx.node(node) else { return Ok(()) };
+        let store = node_state.store();
+
         // A shard set writes its record without a command.
-        let records = store.current(inside.id(), "bruit.shards/");
-        self.written
-            .extend(records.map(|it| (inside.id(), it.key.clone().into_owned(), of_bytes(&it.bytes))));
+        let records = store.current(node_state.id(), "bruit.shards/");
+        self.written.extend(
+            records.map(|record| (node_state.id(), record.key.clone().into_owned(), of_bytes(&record.bytes))),
+        );
+
         let new = || Reader { cursor: store.cursor(), seen: BTreeMap::new() };
         let reader = self.readers.entry(node).or_insert_with(new);
+        // If the cursor is no longer valid, every current value counts as a change.
         let changes = store.changes("", reader.cursor).unwrap_or_else(|_| {
             let maps = store.snapshot().into_iter();
             let values = maps.flat_map(|(owner, map)| map.into_values().map(move |value| (owner, value)));
@@ -46,27 +50,30 @@ impl MapValidity {
                 .collect()
         });
         reader.cursor = store.cursor();
+
         for Change { owner, key, value } in changes {
-            // Two processes of one id may write the same version until they meet.
-            if scene.world.processes(owner).len() > 1 {
+            // Two processes with the same id may write the same version until they meet.
+            if cx.world.processes(owner).len() > 1 {
                 continue;
             }
-            let Some(at) = store.version(owner) else {
+
+            let Some(map_version) = store.version(owner) else {
                 reader.seen.remove(&owner);
                 continue;
             };
             let seen = reader.seen.entry(owner).or_default().entry(key.clone().into_owned()).or_default();
             let Some(value) = value else {
-                *seen = at.max(*seen);
+                *seen = map_version.max(*seen);
                 continue;
             };
-            scene.judges();
+
+            cx.count_evaluation();
             if !self.written.contains(&(owner, key.clone().into_owned(), of_bytes(&value.bytes))) {
-                return Err(scene.violation(node, format!("{owner} never wrote the value of {key}")));
+                return Err(cx.violation(node, format!("{owner} never wrote the value of {key}")));
             }
             if value.version < *seen {
                 let text = format!("{key} of {owner} went back to version {}, after {seen}", value.version);
-                return Err(scene.violation(node, text));
+                return Err(cx.violation(node, text));
             }
             *seen = value.version;
         }
@@ -75,21 +82,25 @@ impl MapValidity {
 }
 
 impl Check<CheckContext<'_>> for MapValidity {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Command { node, command: Command::Write(writes) } => {
-                self.asked.insert(node, writes.clone());
+                self.pending_writes.insert(node, writes.clone());
             }
             Happening::Answered { node, answer } => {
-                let writes = self.asked.remove(&node).filter(|_| answer.is_ok()).unwrap_or_default();
-                let writer = scene.world.id(node);
+                let writes = self.pending_writes.remove(&node).unwrap_or_default();
+                if answer.is_err() {
+                    return Ok(());
+                }
+
+                let writer = cx.world.id(node);
                 let values = writes.into_iter().filter_map(|Write { key, value, .. }| Some((key, value?)));
                 self.written.extend(values.map(|(key, value)| (writer, key, of_bytes(&value))));
             }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.readers.remove(&node);
             }
-            Happening::Notice { node, notice: Notice::StoreChanged } => return self.on_changes(node, scene),
+            Happening::Notice { node, notice: Notice::StoreChanged } => return self.on_changes(node, cx),
             _ => {}
         }
         Ok(())
@@ -103,34 +114,38 @@ mod tests {
     use crate::checks::fixture::{Fixture, config, node};
     use crate::kernel::payload::payload;
 
-    /// A history in which process 1 has written a value for each of these keys.
+    /// Returns a history in which process 1 has written a value for each of these keys.
     fn written(keys: &[&str]) -> (Fixture, bruit_core::Node) {
-        let (mut history, mut inside) = (Fixture::new(2, "CK2"), node(1, 1, config()));
+        let mut history = Fixture::new(2, "CK2");
+        let mut node_state = node(1, 1, config());
         for (serial, key) in (1..).zip(keys) {
             let write = Command::Write(vec![Write::put(*key, payload(NodeId(1), serial, 30))]);
             history.writes(0, &write);
-            inside.handle(Event::Command(write), Time::ZERO);
+            node_state.handle(Event::Command(write), Time::ZERO);
         }
-        (history, inside)
+        (history, node_state)
     }
 
     #[test]
-    fn a_value_that_was_never_written_or_not_for_this_key_is_found() {
+    fn value_never_written_under_the_key_is_detected() {
         for value in [vec![7; 30], payload(NodeId(1), 1, 30)] {
-            let (mut history, mut inside) = written(&["k"]);
-            history.becomes(0, inside.clone()).notices(0, &Notice::StoreChanged).is_silent();
-            inside.handle(Event::Command(Command::Write(vec![Write::put("l", value)])), Time::ZERO);
-            history.becomes(0, inside).notices(0, &Notice::StoreChanged).fires("never wrote the value of l");
+            let (mut history, mut node_state) = written(&["k"]);
+            history.sets_node(0, node_state.clone()).notices(0, &Notice::StoreChanged).assert_passes();
+            node_state.handle(Event::Command(Command::Write(vec![Write::put("l", value)])), Time::ZERO);
+            history
+                .sets_node(0, node_state)
+                .notices(0, &Notice::StoreChanged)
+                .assert_violation("never wrote the value of l");
         }
     }
 
     #[test]
-    fn a_deleted_value_that_returns_is_found() {
-        let (mut history, mut inside) = written(&["k", "l"]);
-        let before = inside.clone();
-        history.becomes(0, inside.clone()).notices(0, &Notice::StoreChanged);
-        inside.handle(Event::Command(Command::Write(vec![Write::delete("k")])), Time::ZERO);
-        history.becomes(0, inside).notices(0, &Notice::StoreChanged).is_silent();
-        history.becomes(0, before).notices(0, &Notice::StoreChanged).fires("k of n1 went back");
+    fn reappearance_of_a_deleted_value_is_detected() {
+        let (mut history, mut node_state) = written(&["k", "l"]);
+        let before = node_state.clone();
+        history.sets_node(0, node_state.clone()).notices(0, &Notice::StoreChanged);
+        node_state.handle(Event::Command(Command::Write(vec![Write::delete("k")])), Time::ZERO);
+        history.sets_node(0, node_state).notices(0, &Notice::StoreChanged).assert_passes();
+        history.sets_node(0, before).notices(0, &Notice::StoreChanged).assert_violation("k of n1 went back");
     }
 }

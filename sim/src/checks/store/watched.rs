@@ -7,13 +7,14 @@ use bruit_core::store::{Change, Cursor, Maps};
 use bruit_core::{NodeId, Notice};
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-/// Values by owner and key. A new process of an owner that writes the same values again changes nothing (rule D4).
-type Known = BTreeMap<(NodeId, String), Vec<u8>>;
+/// Values by owner and key. Versions are omitted, because a restarted owner that writes the same values
+/// causes no change (rule D4).
+type Values = BTreeMap<(NodeId, String), Vec<u8>>;
 
-/// CK3: follows the changes at every process, and compares at the end.
+/// CK3: runs a watcher at every process, and compares it with the node at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watched {
     watchers: BTreeMap<Index, Watcher>,
@@ -22,11 +23,11 @@ pub(crate) struct Watched {
 #[derive(Clone, Debug)]
 struct Watcher {
     cursor: Cursor,
-    known: Known,
+    known: Values,
 }
 
-/// All values that a node shows, by owner and key.
-fn all(store: &Maps<'_>) -> Known {
+/// Returns all values that a node shows, by owner and key.
+fn all_values(store: &Maps<'_>) -> Values {
     let snapshot = store.snapshot().into_iter();
     let values = snapshot.flat_map(|(owner, map)| {
         map.into_iter().map(move |(key, value)| ((owner, key), value.bytes.into_owned()))
@@ -35,28 +36,30 @@ fn all(store: &Maps<'_>) -> Known {
 }
 
 impl Check<CheckContext<'_>> for Watched {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.watchers.remove(&node);
             }
             Happening::Notice { node, notice: Notice::StoreChanged } => {
-                let Some(inside) = scene.node(node) else { return Ok(()) };
-                let store = inside.store();
+                let Some(node_state) = cx.node(node) else { return Ok(()) };
+                let store = node_state.store();
                 let since = self.watchers.get(&node).map(|watcher| watcher.cursor);
                 let changes = since.and_then(|since| store.changes("", since).ok());
-                let begin = || Watcher { cursor: store.cursor(), known: all(&store) };
-                let watcher = self.watchers.entry(node).or_insert_with(begin);
+
+                let new_watcher = || Watcher { cursor: store.cursor(), known: all_values(&store) };
+                let watcher = self.watchers.entry(node).or_insert_with(new_watcher);
                 watcher.cursor = store.cursor();
                 let Some(changes) = changes else {
-                    watcher.known = all(&store);
+                    watcher.known = all_values(&store);
                     return Ok(());
                 };
+
                 for Change { owner, key, value } in changes {
-                    let place = (owner, key.into_owned());
+                    let map_key = (owner, key.into_owned());
                     match value {
-                        Some(value) => _ = watcher.known.insert(place, value.bytes.into_owned()),
-                        None => _ = watcher.known.remove(&place),
+                        Some(value) => _ = watcher.known.insert(map_key, value.bytes.into_owned()),
+                        None => _ = watcher.known.remove(&map_key),
                     }
                 }
             }
@@ -65,19 +68,20 @@ impl Check<CheckContext<'_>> for Watched {
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        // A node that has stopped tells nothing any more, and values end there as well.
-        for (node, watcher) in self.watchers.iter().filter(|(node, _)| scene.nodes.is_member(**node)) {
-            let Some(inside) = scene.node(*node) else { continue };
-            scene.judges();
-            let shown = all(&inside.store());
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        // A stopped node issues no more notices, although its values still expire.
+        for (node, watcher) in self.watchers.iter().filter(|(node, _)| cx.nodes.is_member(**node)) {
+            let Some(node_state) = cx.node(*node) else { continue };
+            cx.count_evaluation();
+
+            let shown = all_values(&node_state.store());
             if shown != watcher.known {
-                let differs = shown.iter().find(|(place, value)| watcher.known.get(place) != Some(value));
-                let missed =
-                    differs.or_else(|| watcher.known.iter().find(|(place, _)| !shown.contains_key(place)));
-                let ((owner, key), _) = missed.expect("the two differ");
+                let differs = shown.iter().find(|(map_key, value)| watcher.known.get(map_key) != Some(value));
+                let missed = differs
+                    .or_else(|| watcher.known.iter().find(|(map_key, _)| !shown.contains_key(map_key)));
+                let ((owner, key), _) = missed.expect("unequal maps differ in some entry");
                 let text = format!("no change notice for {key} of {owner}");
-                return Err(scene.violation(*node, text));
+                return Err(cx.violation(*node, text));
             }
         }
         Ok(())
@@ -91,18 +95,20 @@ mod tests {
     use crate::checks::fixture::{Fixture, config, node};
 
     #[test]
-    fn a_change_that_nobody_was_told_of_is_found() {
+    fn map_change_without_a_notice_is_detected() {
         let write = |key: &str| Event::Command(Command::Write(vec![Write::put(key, "v")]));
-        for is_told in [true, false] {
-            let (mut history, mut inside) = (Fixture::new(1, "CK3"), node(1, 1, config()));
-            inside.handle(write("k"), Time::ZERO);
-            history.becomes(0, inside.clone()).notices(0, &Notice::StoreChanged);
-            inside.handle(write("l"), Time::ZERO);
-            history.becomes(0, inside);
-            if is_told {
-                history.notices(0, &Notice::StoreChanged).ends().is_silent();
+        for is_notified in [true, false] {
+            let mut history = Fixture::new(1, "CK3");
+            let mut node_state = node(1, 1, config());
+            node_state.handle(write("k"), Time::ZERO);
+            history.sets_node(0, node_state.clone()).notices(0, &Notice::StoreChanged);
+            node_state.handle(write("l"), Time::ZERO);
+            history.sets_node(0, node_state);
+
+            if is_notified {
+                history.notices(0, &Notice::StoreChanged).ends().assert_passes();
             } else {
-                history.ends().fires("no change notice for l");
+                history.ends().assert_violation("no change notice for l");
             }
         }
     }

@@ -32,8 +32,8 @@ pub(crate) struct DelayHistory {
 }
 
 impl DelayHistory {
-    pub(super) fn observe(&mut self, at: Time, happening: &Happening<'_>, nodes: &dyn Nodes) {
-        match *happening {
+    pub(super) fn observe(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
+        match *event {
             Happening::DiskDelayed { node, delay } => _ = self.disks.insert(node, delay),
             Happening::NetworkChanged | Happening::Started { .. } => {}
             _ => return,

@@ -15,9 +15,9 @@ pub(crate) struct VoterHistory {
 }
 
 impl VoterHistory {
-    pub(super) fn observe(&mut self, happening: &Happening<'_>, nodes: &dyn Nodes) {
-        match *happening {
-            // A process votes only if its own roster says so.
+    pub(super) fn observe(&mut self, event: &Happening<'_>, nodes: &dyn Nodes) {
+        match *event {
+            // A process votes only if its own roster lists it as a voter.
             Happening::Handled { node } | Happening::Notice { node, notice: Notice::Roster { .. } } => {
                 let voter = nodes.node(node).filter(|node| node.quorum().votes(node.id()));
                 self.ids.extend(voter.map(bruit_core::Node::id));

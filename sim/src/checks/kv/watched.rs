@@ -7,29 +7,30 @@ use bruit_core::Notice;
 use bruit_core::kv::{Change, Cursor, Keys};
 
 use crate::base::Index;
-use crate::checks::scene::CheckContext;
+use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
-type Known = BTreeMap<String, Vec<u8>>;
+type Values = BTreeMap<String, Vec<u8>>;
 
-/// CK6: follows the changes at every process, and compares at the end.
+/// CK6: runs a watcher at every process, and compares it with the node at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KvWatched {
-    watchers: BTreeMap<Index, (Cursor, Known)>,
+    watchers: BTreeMap<Index, (Cursor, Values)>,
 }
 
-fn all(kv: Keys<'_>) -> Known {
+fn all_values(kv: Keys<'_>) -> Values {
     kv.list("").map(|entry| (entry.key.into_owned(), entry.bytes.into_owned())).collect()
 }
 
 impl Check<CheckContext<'_>> for KvWatched {
-    fn observe(&mut self, happening: &Happening<'_>, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        match *happening {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.watchers.remove(&node);
             }
             Happening::Notice { node, notice: Notice::KvChanged } => {
-                let Some(kv) = scene.node(node).map(bruit_core::Node::kv) else { return Ok(()) };
+                let Some(kv) = cx.node(node).map(bruit_core::Node::kv) else { return Ok(()) };
+
                 let known = self.watchers.remove(&node);
                 let known = known.and_then(|(since, mut known)| {
                     for Change { key, value } in kv.changes("", since).ok()? {
@@ -40,23 +41,25 @@ impl Check<CheckContext<'_>> for KvWatched {
                     }
                     Some(known)
                 });
-                self.watchers.insert(node, (kv.cursor(), known.unwrap_or_else(|| all(kv))));
+
+                self.watchers.insert(node, (kv.cursor(), known.unwrap_or_else(|| all_values(kv))));
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn conclude(&mut self, scene: &CheckContext<'_>) -> Result<(), Violation> {
-        // A node that has stopped tells nothing any more, and values end there as well.
-        for (node, (_, known)) in self.watchers.iter().filter(|(node, _)| scene.nodes.is_member(**node)) {
-            let Some(kv) = scene.node(*node).map(bruit_core::Node::kv) else { continue };
-            scene.judges();
-            let shown = all(kv);
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        // A stopped node issues no more notices, although its values still expire.
+        for (node, (_, known)) in self.watchers.iter().filter(|(node, _)| cx.nodes.is_member(**node)) {
+            let Some(kv) = cx.node(*node).map(bruit_core::Node::kv) else { continue };
+            cx.count_evaluation();
+
+            let shown = all_values(kv);
             let missed = shown.iter().find(|(key, value)| known.get(*key) != Some(value));
             let missed = missed.or_else(|| known.iter().find(|(key, _)| !shown.contains_key(*key)));
             if let Some((key, _)) = missed {
-                return Err(scene.violation(*node, format!("no change notice for {key}")));
+                return Err(cx.violation(*node, format!("no change notice for {key}")));
             }
         }
         Ok(())
@@ -70,18 +73,20 @@ mod tests {
     use crate::checks::fixture::{Fixture, config, node};
 
     #[test]
-    fn a_change_that_nobody_was_told_of_is_found() {
+    fn kv_change_without_a_notice_is_detected() {
         let write = |key: &str| Event::Command(Command::Kv(vec![Write::put(key, "v")]));
-        for is_told in [true, false] {
-            let (mut history, mut inside) = (Fixture::new(1, "CK6"), node(1, 1, config()));
-            inside.handle(write("k"), Time::ZERO);
-            history.becomes(0, inside.clone()).notices(0, &Notice::KvChanged);
-            inside.handle(write("l"), Time::ZERO);
-            history.becomes(0, inside);
-            if is_told {
-                history.notices(0, &Notice::KvChanged).ends().is_silent();
+        for is_notified in [true, false] {
+            let mut history = Fixture::new(1, "CK6");
+            let mut node_state = node(1, 1, config());
+            node_state.handle(write("k"), Time::ZERO);
+            history.sets_node(0, node_state.clone()).notices(0, &Notice::KvChanged);
+            node_state.handle(write("l"), Time::ZERO);
+            history.sets_node(0, node_state);
+
+            if is_notified {
+                history.notices(0, &Notice::KvChanged).ends().assert_passes();
             } else {
-                history.ends().fires("no change notice for l");
+                history.ends().assert_violation("no change notice for l");
             }
         }
     }

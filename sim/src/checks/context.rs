@@ -1,0 +1,101 @@
+//! The context of a check: the ground truth about a run, and the state of the nodes.
+
+use core::cell::Cell;
+use core::time::Duration;
+
+use bruit_core::{Config, Hearsay, Member, MemberChange, Node, Notice, Time};
+
+use super::bounds::Bounds;
+use super::messages::Messages;
+use super::nodes::Nodes;
+use super::world::World;
+use crate::base::Index;
+use crate::kernel::{Happening, Violation};
+
+/// A check's view of the run, borrowed for one trace event.
+#[derive(Clone, Copy)]
+pub(crate) struct CheckContext<'a> {
+    /// The id of the current check.
+    pub(super) check: &'static str,
+    /// The evaluation count of the current check.
+    pub(super) evaluations: &'a Cell<u64>,
+    /// The global simulation time.
+    pub(crate) at: Time,
+    /// The processes and their fault history.
+    pub(crate) world: &'a World,
+    /// The broadcasts and their deliveries.
+    pub(crate) messages: &'a Messages,
+    /// The current state of the nodes.
+    pub(crate) nodes: &'a dyn Nodes,
+    /// The configuration of the members.
+    pub(crate) config: &'a Config,
+    /// The bounds for that configuration at the current cluster size.
+    pub(crate) bounds: &'a Bounds,
+}
+
+impl CheckContext<'_> {
+    /// Counts one evaluation, which is a case in which the current check could have found a violation.
+    pub(super) fn count_evaluation(&self) {
+        self.evaluations.set(self.evaluations.get() + 1);
+    }
+
+    /// Creates a violation of the current check at one process.
+    pub(super) fn violation(&self, node: Index, text: impl Into<String>) -> Violation {
+        self.cluster_violation(text).at_node(node)
+    }
+
+    /// Creates a violation of the current check that concerns the whole cluster.
+    pub(super) fn cluster_violation(&self, text: impl Into<String>) -> Violation {
+        Violation::new(self.check, self.at, text)
+    }
+
+    /// Like [`World::in_reach`]. With `Hearsay::Believe`, all other members must be undisturbed too, because
+    /// one wrong verdict removes a healthy member from every view.
+    pub(super) fn in_reach(&self, observer: Index, subject: Index) -> Option<Time> {
+        let reachable_since = self.world.in_reach(observer, subject)?;
+        if self.config.membership.hearsay == Hearsay::Believe {
+            if !self.world.is_fully_connected() {
+                return None;
+            }
+            return self.world.stable_since().map(|stable_since| reachable_since.max(stable_since));
+        }
+        Some(reachable_since)
+    }
+
+    /// Returns whether `from` knows the address of `to`, either from its record or because it has reached
+    /// `to` since the last move. After a silent address change, the address may be unknown although the link
+    /// works.
+    pub(super) fn knows_address(&self, from: Index, to: Index) -> bool {
+        let recorded_addr = || self.nodes.member(from, self.world.id(to)).map(|member| member.addr);
+        self.world.has_reached(from, to)
+            || recorded_addr().is_some_and(|addr| self.nodes.owner(addr) == Some(to))
+    }
+
+    pub(super) fn node(&self, index: Index) -> Option<&Node> {
+        self.nodes.node(index)
+    }
+
+    /// Returns the time by which broadcast traffic must stop, if nothing has happened since `stable_since`.
+    pub(super) fn quiet_from(&self, stable_since: Time) -> Time {
+        match self.messages.last_activity() {
+            Some(last) => last.max(stable_since) + self.bounds.broadcast.quiet + self.transfer(),
+            None => Time::ZERO,
+        }
+    }
+
+    /// Returns the time that all payloads of the run may take to reach all members.
+    pub(super) fn transfer(&self) -> Duration {
+        let members = u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
+        self.bounds.broadcast.transfer(self.messages.bytes(), members)
+    }
+}
+
+/// Returns the observer, the change and the subject of a member notice, or `None` for other trace events.
+pub(super) fn change<'a>(event: &Happening<'a>) -> Option<(Index, MemberChange, &'a Member<'a>)> {
+    match *event {
+        Happening::Notice { node, notice: Notice::Member { change, member } } => {
+            Some((node, *change, member))
+        }
+        _ => None,
+    }
+}

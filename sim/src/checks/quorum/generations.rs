@@ -1,0 +1,191 @@
+//! CQ3: a roster restored from disk has no effect until a majority of its voters is present (rule E17).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bruit_core::quorum::Roster;
+use bruit_core::{Command, Life, Node, NodeId, Time};
+
+use crate::base::Index;
+use crate::checks::context::CheckContext;
+use crate::kernel::{Check, Happening, Memory, Violation};
+
+/// CQ3: checked when a process starts to follow a roster from its disk, or a roster with a different origin.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lives {
+    /// The origin of the roster that each process follows.
+    followed: BTreeMap<Index, u64>,
+    /// When any process last followed a roster of each origin.
+    last_followed: BTreeMap<u64, Time>,
+    /// When each member last had a roster of each origin. The unknown origin stands for a lost disk.
+    holders: BTreeMap<(u64, NodeId), Time>,
+    /// When a roster of each origin first appeared.
+    first_seen: BTreeMap<u64, Time>,
+    /// The processes that received a roster from an operator, or resumed from a snapshot.
+    authorized: BTreeSet<Index>,
+    /// The processes that have named voters and have not held a roster yet.
+    may_create: BTreeSet<Index>,
+}
+
+impl Lives {
+    fn check(&mut self, index: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let is_authorized = self.authorized.remove(&index);
+        let Some(node) = cx.node(index) else { return Ok(()) };
+        let quorum = node.quorum();
+        let origin = quorum.life().origin();
+        self.holders.insert((origin, node.id()), cx.at);
+        let Some(roster) = quorum.roster() else { return Ok(()) };
+        if predates_generations(node) {
+            return Ok(());
+        }
+
+        // A named voter creates the first roster of a generation without a command.
+        let is_created = self.may_create.remove(&index) && !self.first_seen.contains_key(&origin);
+        let is_authorized = is_authorized || is_created;
+        self.first_seen.entry(origin).or_insert(cx.at);
+        if quorum.sleeps() {
+            self.followed.remove(&index);
+            return Ok(());
+        }
+
+        if self.followed.insert(index, origin) != Some(origin) && !is_authorized {
+            cx.count_evaluation();
+            if !is_recent(self.last_followed.get(&origin), cx) && !self.has_voter_majority(index, roster, cx)
+            {
+                let text = format!(
+                    "uses a roster of generation {} from a disk, but no majority of its voters is \
+                     present",
+                    quorum.life()
+                );
+                return Err(cx.violation(index, text));
+            }
+        }
+        self.last_followed.insert(origin, cx.at);
+        Ok(())
+    }
+
+    fn has_voter_majority(&self, index: Index, roster: &Roster, cx: &CheckContext<'_>) -> bool {
+        let origin = generation_of(index, cx).origin();
+        let voters = || roster.nodes.iter().filter(|(_, seat)| seat.voter && roster.is_active(&seat.domain));
+        let has_voters = voters().next().is_some();
+        let awaited: Vec<NodeId> = if has_voters {
+            voters().map(|(id, _)| *id).collect()
+        } else {
+            roster.nodes.keys().copied().collect()
+        };
+
+        let holds = |origin, id| is_recent(self.holders.get(&(origin, id)), cx);
+        let counts_lost_disks = !self.is_disputed(index, cx);
+        let unknown_origin = Life::UNKNOWN.origin();
+        let present = awaited
+            .iter()
+            .filter(|id| holds(origin, **id) || counts_lost_disks && holds(unknown_origin, **id));
+        awaited.is_empty() || present.count() > awaited.len() / 2
+    }
+
+    /// Returns whether a process must know that another member has a roster of a different origin. If so,
+    /// voters without a roster do not count.
+    fn is_disputed(&self, index: Index, cx: &CheckContext<'_>) -> bool {
+        let own_origin = generation_of(index, cx).origin();
+        let bound = cx.bounds.agreement;
+        let is_old = |at: Option<&Time>| at.is_some_and(|at| *at + bound <= cx.at);
+        cx.world.indices().filter(|other| *other != index).any(|other| {
+            let origin = generation_of(other, cx).origin();
+            let is_other = ![own_origin, Life::UNKNOWN.origin()].contains(&origin);
+            is_other
+                && is_old(self.first_seen.get(&origin))
+                && is_old(cx.world.undisturbed(index, other).as_ref())
+        })
+    }
+}
+
+/// Returns whether a node follows a roster without a generation, because its release predates generations.
+fn predates_generations(node: &Node) -> bool {
+    let quorum = node.quorum();
+    quorum.roster().is_some() && !quorum.sleeps() && quorum.life().is_unknown()
+}
+
+fn generation_of(index: Index, cx: &CheckContext<'_>) -> Life {
+    cx.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
+}
+
+/// Returns whether a state held so recently that other members may not have noticed its end.
+fn is_recent(at: Option<&Time>, cx: &CheckContext<'_>) -> bool {
+    at.is_some_and(|at| *at + cx.bounds.completeness + cx.bounds.freeze >= cx.at)
+}
+
+impl Check<CheckContext<'_>> for Lives {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        match *event {
+            Happening::Command { node, command: Command::ChangeRoster(_) }
+            | Happening::Cloned { node, .. }
+            | Happening::Restarted { node, memory: Memory::Snapshot } => _ = self.authorized.insert(node),
+            Happening::Command { node, command: Command::NameVoters(_) } => _ = self.may_create.insert(node),
+            Happening::Crashed { node } => {
+                self.followed.remove(&node);
+                self.may_create.remove(&node);
+            }
+            Happening::Handled { node } => return self.check(node, cx),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Checks that all members of a side have the same generation, if any of them follows a roster.
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Some(stable_since) = cx.world.stable_since() else { return Ok(()) };
+        if stable_since + cx.bounds.agreement > cx.at {
+            return Ok(());
+        }
+        let Some(sides) = cx.world.sides() else { return Ok(()) };
+
+        let supports_generations =
+            |index: &Index| cx.node(*index).is_none_or(|node| !predates_generations(node));
+        for side in sides {
+            let members = side.into_iter().filter(|node| cx.nodes.is_member(*node));
+            let members: Vec<Index> = members.filter(supports_generations).collect();
+            // An unverified roster waits for its voters, or for an operator.
+            let Some(first) = members.iter().find(|member| self.followed.contains_key(member)) else {
+                continue;
+            };
+
+            let expected = generation_of(*first, cx);
+            if let Some(other) = members.iter().find(|other| generation_of(**other, cx) != expected) {
+                let text = format!(
+                    "is in generation {expected}, but {other} is in generation {}",
+                    generation_of(*other, cx)
+                );
+                return Err(cx.violation(*first, text));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bruit_core::Command;
+    use bruit_core::quorum::{Roster, RosterChange};
+
+    use super::super::voter;
+    use crate::checks::fixture::Fixture;
+
+    #[test]
+    fn restored_roster_used_without_a_majority_is_detected() {
+        let mut history = Fixture::new(1, "CQ3");
+        history.sets_node(0, voter(1, 3, 1)).assert_violation("no majority of its voters is present");
+
+        let mut history = Fixture::new(1, "CQ3");
+        let replace = RosterChange::Replace(Roster::default());
+        history
+            .receives_command(0, &Command::ChangeRoster(replace))
+            .sets_node(0, voter(1, 3, 1))
+            .assert_passes();
+    }
+
+    #[test]
+    fn two_generations_on_one_side_are_detected() {
+        let mut history = Fixture::new(2, "CQ3");
+        let bound = history.bounds().agreement;
+        history.sets_node(0, voter(1, 1, 1)).after(bound).ends().assert_violation("is in generation");
+    }
+}
