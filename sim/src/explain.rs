@@ -29,27 +29,30 @@ pub(crate) use keys::Keys;
 use locks::Locks;
 use maps::Maps;
 use messages::Messages;
-use network::Trouble;
+use network::LinkFaults;
 use silence::Silence;
 use verdicts::Views;
 
-/// About the most lines of a story. Of a longer one, so many stay around each of so many faults and changes of locks.
+/// The approximate maximum number of lines in a story. A longer story is shortened.
 const LINES_MAX: usize = 60;
-const AROUND: usize = 4;
-const TURNS_MAX: usize = 6;
+/// The number of lines that a shortened story keeps before and after each key event.
+const CONTEXT_LINES: usize = 4;
+/// The maximum number of key events (faults and lock changes) that a shortened story keeps.
+const KEY_EVENTS_MAX: usize = 6;
 
-/// Single losses are told if there are at most so many.
-const RARE_MAX: usize = 12;
+/// Individual datagram losses are listed only if there are at most this many.
+const LOSSES_MAX: usize = 12;
 
-/// The width of a terminal, and the place at which the text of a line begins.
+/// The width of a terminal.
 const COLUMNS: usize = 80;
-const TEXT: usize = 18;
+/// The column at which the text of a line starts.
+const TEXT_COLUMN: usize = 18;
 
 /// Observes a run in order to explain its failure. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct Story(Rc<RefCell<Record>>);
 
-/// What a story has seen.
+/// The events that a story has observed.
 #[derive(Debug, Default)]
 struct Record {
     lines: Vec<Entry>,
@@ -59,10 +62,10 @@ struct Record {
     maps: Maps,
     keys: Keys,
     locks: Locks,
-    trouble: Trouble,
-    /// The number of processes that have started at time zero.
+    link_faults: LinkFaults,
+    /// The number of processes that started at time zero.
     members: usize,
-    /// The input that the present process handles.
+    /// The input that the current process is handling.
     input: Input,
     now: Time,
 }
@@ -71,74 +74,78 @@ struct Record {
 #[derive(Clone, Debug)]
 struct Entry {
     line: Line,
-    about: Vec<Index>,
-    weight: Weight,
+    subjects: Vec<Index>,
+    relevance: Relevance,
 }
 
-/// When a line matters.
+/// The condition under which a story includes a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Weight {
-    /// To every failure.
+enum Relevance {
+    /// The line is relevant to every failure.
     Always,
-    /// If the failure concerns one of its processes.
+    /// The failure concerns one of the line's processes.
     IfConcerned,
-    /// If there are only a few of this kind.
+    /// The run has only a few lines of this kind.
     IfRare,
-    /// Only if the failure concerns membership, because a suspected member still counts as alive.
-    IfDoubted,
-    /// If the failure is about the voters or the leader.
-    IfOfVoters,
+    /// Like `IfConcerned`, but only for membership checks. For other checks, a suspected member still counts
+    /// as alive.
+    IfMembership,
+    /// The failure concerns the quorum or the election.
+    IfQuorumOrElection,
 }
 
-/// What a process handles at the moment.
+/// The input that a process is handling.
 #[derive(Clone, Debug, Default)]
 enum Input {
-    /// Its own clock, or a command.
+    /// A tick or a command.
     #[default]
-    Own,
+    Local,
     /// A datagram: its sender, the time at which it was sent, and its bytes.
-    Heard { from: Index, sent: Time, bytes: Vec<u8> },
+    Datagram { from: Index, sent: Time, bytes: Vec<u8> },
 }
 
 impl<P: Process> Check<Cluster<P>> for Story {
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
-        self.0.borrow_mut().observe(happening, cluster);
+    fn observe(&mut self, event: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+        self.0.borrow_mut().observe(event, cluster);
         Ok(())
     }
 }
 
 impl Record {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "a story needs some of many happenings")]
-    fn observe<P: Process>(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a story needs only some of the many trace events")]
+    fn observe<P: Process>(&mut self, event: &Happening<'_>, cluster: &Cluster<P>) {
         self.now = cluster.now();
-        self.silence.observe(happening, cluster);
-        // A check may object to the first output of an input, so what the input has changed is told before.
+        self.silence.observe(event, cluster);
+
+        // A check may fail at the first output of an input, so the input's effects are recorded before that
+        // output.
         if let Happening::Notice { node, .. }
         | Happening::Sent { from: node, .. }
-        | Happening::Handled { node } = happening
+        | Happening::Handled { node } = event
         {
-            for (owner, text) in self.maps.look(*node, &self.input, cluster) {
-                self.add(Some(*node), "map", text, vec![*node, owner], Weight::IfConcerned);
+            for (owner, text) in self.maps.poll(*node, &self.input, cluster) {
+                self.add(Some(*node), "map", text, vec![*node, owner], Relevance::IfConcerned);
             }
         }
-        if let Happening::Noted { node, .. } | Happening::Handled { node } = happening {
-            for text in self.locks.look(*node, cluster) {
-                self.add(Some(*node), "lock", text, vec![*node], Weight::Always);
+        if let Happening::Noted { node, .. } | Happening::Handled { node } = event {
+            for text in self.locks.poll(*node, cluster) {
+                self.add(Some(*node), "lock", text, vec![*node], Relevance::Always);
             }
         }
-        match happening {
+
+        match event {
             Happening::Delivered { from, port: BRUIT_PORT, bytes, sent, .. } => {
-                self.input = Input::Heard { from: *from, sent: *sent, bytes: bytes.to_vec() };
+                self.input = Input::Datagram { from: *from, sent: *sent, bytes: bytes.to_vec() };
             }
-            Happening::Handled { .. } => self.input = Input::Own,
+            Happening::Handled { .. } => self.input = Input::Local,
             Happening::Notice { node, notice: Notice::Member { change, member } } => {
                 let Some(subject) = cluster.find(member.id).filter(|subject| subject != node) else { return };
                 let view = (*node, subject, *change);
                 let text = self.views.change(view, member, &self.input, &self.silence, cluster);
-                let is_doubt = matches!(change, MemberChange::Suspected | MemberChange::Refuted);
-                let weight = if is_doubt { Weight::IfDoubted } else { Weight::IfConcerned };
+                let is_suspicion = matches!(change, MemberChange::Suspected | MemberChange::Refuted);
+                let relevance = if is_suspicion { Relevance::IfMembership } else { Relevance::IfConcerned };
                 if let Some(text) = text {
-                    self.add(Some(*node), "verdict", text, vec![*node, subject], weight);
+                    self.add(Some(*node), "verdict", text, vec![*node, subject], relevance);
                 }
             }
             Happening::Notice { node, notice: Notice::Delivered { id, payload, .. } } => {
@@ -146,50 +153,51 @@ impl Record {
             }
             Happening::Notice { notice: Notice::StoreChanged, .. } => {}
             Happening::Notice { node, notice: Notice::KvChanged } => {
-                if let Some(text) = self.keys.changes_by(*node, &self.input, cluster) {
-                    self.add_key(*node, text);
+                if let Some(text) = self.keys.changes_with_source(*node, &self.input, cluster) {
+                    self.add_kv_change(*node, text);
                 }
             }
             Happening::NetworkChanged => {
-                if let Some(text) = self.trouble.change(cluster.network()) {
-                    self.add(None, "network", text, Vec::new(), Weight::Always);
+                if let Some(text) = self.link_faults.change(cluster.network()) {
+                    self.add(None, "network", text, Vec::new(), Relevance::Always);
                 }
             }
             Happening::Sent { from, to, bytes, fate: Fate::Dropped(DropReason::Loss), .. } => {
                 let to = cluster.owner(*to).map_or_else(|| to.to_string(), |to| to.to_string());
                 let text = format!("loses its datagram to {to}: {}", network::contents(bytes));
-                self.add(Some(*from), "loss", text, vec![*from], Weight::IfRare);
+                self.add(Some(*from), "loss", text, vec![*from], Relevance::IfRare);
             }
             // All processes of a plan start at the beginning.
             Happening::Started { .. } if self.now == Time::ZERO => self.members += 1,
             Happening::Command { .. } if self.now == Time::ZERO => {}
             Happening::Command { command: Command::Join { .. }, .. } => {}
             _ => {
-                let detail = if matches!(happening, Happening::Command { .. }) {
+                let detail = if matches!(event, Happening::Command { .. }) {
                     Detail::Notices
                 } else {
                     Detail::Verdicts
                 };
-                if let Happening::Crashed { node } = happening {
+                if let Happening::Crashed { node } = event {
                     self.keys.forget(*node);
                 }
-                if let Some((node, kind, text)) = timeline::line(happening, detail) {
-                    self.add(node, kind, text, node.into_iter().collect(), weight(happening));
+                if let Some((node, kind, text)) = timeline::line(event, detail) {
+                    self.add(node, kind, text, node.into_iter().collect(), relevance(event));
                 }
             }
         }
     }
 
-    /// Tells what a member has of the keys, in the last line if another member has got the same by the same member's datagram of that time.
-    fn add_key(&mut self, node: Index, text: String) {
+    /// Adds a line for a member's KV changes. If the previous line has the same changes, sender and send
+    /// time, extends that line instead.
+    fn add_kv_change(&mut self, node: Index, text: String) {
         let is_same = |last: &&mut Entry| {
             let rest = last.line.text.strip_prefix(&text);
-            matches!(self.input, Input::Heard { .. })
+            matches!(self.input, Input::Datagram { .. })
                 && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(';'))
         };
         match self.lines.last_mut().filter(is_same) {
             Some(last) => last.line.text += &format!("; so has {node}"),
-            None => self.add(Some(node), "key", text, vec![node], Weight::Always),
+            None => self.add(Some(node), "key", text, vec![node], Relevance::Always),
         }
     }
 
@@ -198,22 +206,22 @@ impl Record {
         node: Option<Index>,
         kind: &'static str,
         text: String,
-        about: Vec<Index>,
-        weight: Weight,
+        subjects: Vec<Index>,
+        relevance: Relevance,
     ) {
-        self.lines.push(Entry { line: Line { at: self.now, node, kind, text }, about, weight });
+        self.lines.push(Entry { line: Line { at: self.now, node, kind, text }, subjects, relevance });
     }
 }
 
-/// When a happening matters that has no sentence of its own here.
-fn weight(happening: &Happening<'_>) -> Weight {
-    let Happening::Notice { notice, .. } = happening else { return Weight::Always };
-    let is_of_voters = matches!(notice, Notice::Standing { .. } | Notice::Roster { overruled: false, .. })
+/// Returns the relevance of a trace event that uses the timeline's text.
+fn relevance(event: &Happening<'_>) -> Relevance {
+    let Happening::Notice { notice, .. } = event else { return Relevance::Always };
+    let concerns_voters = matches!(notice, Notice::Standing { .. } | Notice::Roster { overruled: false, .. })
         || matches!(
             notice,
             Notice::Leadership(Leadership::Following { .. } | Leadership::Vacant | Leadership::NoQuorum)
         );
-    if is_of_voters { Weight::IfOfVoters } else { Weight::Always }
+    if concerns_voters { Relevance::IfQuorumOrElection } else { Relevance::Always }
 }
 
 impl Story {
@@ -222,25 +230,30 @@ impl Story {
     pub fn tell(&self, violation: &Violation) -> Vec<Line> {
         let record = self.0.borrow();
         let concerned = concerned(violation);
-        let rare = record.lines.iter().filter(|entry| entry.weight == Weight::IfRare).count() <= RARE_MAX;
-        // The checks of the membership, and those of the project alone.
-        let is_of_members = violation.check.starts_with("CM");
-        let matters = |entry: &&Entry| match entry.weight {
-            Weight::Always => true,
-            Weight::IfRare => rare,
-            Weight::IfOfVoters => violation.check.starts_with("CQ") || violation.check.starts_with("CE"),
-            Weight::IfDoubted if !is_of_members => false,
-            Weight::IfConcerned | Weight::IfDoubted => {
-                concerned.is_empty() || entry.about.iter().any(|node| concerned.contains(node))
+        let rare =
+            record.lines.iter().filter(|entry| entry.relevance == Relevance::IfRare).count() <= LOSSES_MAX;
+        // Suspicions are relevant only to the built-in membership checks.
+        let is_membership_check = violation.check.starts_with("CM");
+        let is_relevant = |entry: &&Entry| match entry.relevance {
+            Relevance::Always => true,
+            Relevance::IfRare => rare,
+            Relevance::IfQuorumOrElection => {
+                violation.check.starts_with("CQ") || violation.check.starts_with("CE")
+            }
+            Relevance::IfMembership if !is_membership_check => false,
+            Relevance::IfConcerned | Relevance::IfMembership => {
+                concerned.is_empty() || entry.subjects.iter().any(|node| concerned.contains(node))
             }
         };
+
         let start = Line { at: Time::ZERO, node: None, kind: "start", text: record.start() };
-        let told = record.lines.iter().filter(matters).map(|entry| entry.line.clone());
-        let mut lines = shorten(core::iter::once(start).chain(told).collect());
+        let kept = record.lines.iter().filter(is_relevant).map(|entry| entry.line.clone());
+        let mut lines = shorten(core::iter::once(start).chain(kept).collect());
+
         let line = |kind, node, text| Line { at: violation.at, node, kind, text };
         let missing = record.messages.missing(&record.silence);
         lines.extend(missing.into_iter().map(|(node, text)| line("missing", Some(node), text)));
-        let views = record.views.tell(&concerned);
+        let views = record.views.describe(&concerned);
         lines.extend(views.into_iter().map(|(node, text)| line("view", Some(node), text)));
         let text = format!("{} fails: {}", violation.check, violation.text);
         lines.push(line("violation", violation.node, text));
@@ -264,16 +277,18 @@ pub fn print(lines: &[Line]) -> String {
     lines.iter().map(|line| wrap(&line.to_string())).collect()
 }
 
-/// Breaks a line between words. What follows stands below the text of the line.
+/// Wraps a line at word boundaries, and indents the continuation lines.
 fn wrap(line: &str) -> String {
-    let (mut wrapped, mut width) = (String::new(), 0);
-    let (head, text) = line.split_at_checked(TEXT).unwrap_or((line, ""));
+    let mut wrapped = String::new();
+    let mut width = 0;
+    let (head, text) = line.split_at_checked(TEXT_COLUMN).unwrap_or((line, ""));
     wrapped.push_str(head);
+
     for word in text.split(' ') {
         let len = word.chars().count();
-        if width > 0 && width + 1 + len > COLUMNS - TEXT {
+        if width > 0 && width + 1 + len > COLUMNS - TEXT_COLUMN {
             wrapped.push('\n');
-            wrapped.push_str(&" ".repeat(TEXT + 2));
+            wrapped.push_str(&" ".repeat(TEXT_COLUMN + 2));
             width = 2;
         } else if width > 0 {
             wrapped.push(' ');
@@ -282,44 +297,51 @@ fn wrap(line: &str) -> String {
         wrapped.push_str(word);
         width += len;
     }
+
     wrapped.push('\n');
     wrapped
 }
 
-/// The processes that a violation names.
+/// Returns the processes that a violation names.
 fn concerned(violation: &Violation) -> BTreeSet<Index> {
     let words = violation.text.split(|c: char| !c.is_ascii_alphanumeric());
     let named = words.filter_map(|word| word.strip_prefix('n')?.parse::<u32>().ok()?.checked_sub(1));
     named.map(Index).chain(violation.node).collect()
 }
 
-/// Leaves out parts of a long story. Its beginning and its end stay, and the lines around its latest faults and changes of locks: what happens
-/// much later may follow from them.
+/// Shortens a long story. Keeps the start, the end, and the lines around the latest faults and lock changes,
+/// because those events can cause a much later failure.
 fn shorten(lines: Vec<Line>) -> Vec<Line> {
     if lines.len() <= LINES_MAX {
         return lines;
     }
-    let is_turn = |line: &Line| {
+
+    let is_key_event = |line: &Line| {
         matches!(line.kind, "crash" | "restart" | "pause" | "resume" | "cut" | "heal")
             || ["holds the lock", "has lost the lock"].iter().any(|words| line.text.starts_with(words))
     };
-    let turns = (0..lines.len()).rev().filter(|at| is_turn(&lines[*at]));
-    let turns: Vec<usize> = turns.take(TURNS_MAX).collect();
-    let ends = LINES_MAX.saturating_sub(turns.len() * AROUND * 2).max(4 * AROUND) / 2;
-    let stays = |at: usize| {
-        at < ends || at + ends >= lines.len() || turns.iter().any(|turn| turn.abs_diff(at) <= AROUND)
+    let key_events = (0..lines.len()).rev().filter(|at| is_key_event(&lines[*at]));
+    let key_events: Vec<usize> = key_events.take(KEY_EVENTS_MAX).collect();
+
+    let edge_lines =
+        LINES_MAX.saturating_sub(key_events.len() * CONTEXT_LINES * 2).max(4 * CONTEXT_LINES) / 2;
+    let is_kept = |at: usize| {
+        at < edge_lines
+            || at + edge_lines >= lines.len()
+            || key_events.iter().any(|key_event| key_event.abs_diff(at) <= CONTEXT_LINES)
     };
-    let places: Vec<usize> = (0..lines.len()).collect();
-    let mut told = Vec::new();
-    for part in places.chunk_by(|one, next| stays(*one) == stays(*next)) {
-        if stays(part[0]) || part.len() == 1 {
-            told.extend(part.iter().map(|at| lines[*at].clone()));
+
+    let positions: Vec<usize> = (0..lines.len()).collect();
+    let mut kept = Vec::new();
+    for part in positions.chunk_by(|one, next| is_kept(*one) == is_kept(*next)) {
+        if is_kept(part[0]) || part.len() == 1 {
+            kept.extend(part.iter().map(|at| lines[*at].clone()));
         } else {
             let text = format!("({} lines omitted)", part.len());
-            told.push(Line { at: lines[part[0]].at, node: None, kind: "more", text });
+            kept.push(Line { at: lines[part[0]].at, node: None, kind: "more", text });
         }
     }
-    told
+    kept
 }
 
 #[cfg(test)]
@@ -327,14 +349,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_story_keeps_the_fault_in_its_middle() {
+    fn shortened_story_keeps_the_lines_around_a_fault() {
         let line = |at| {
             let kind = if at == 100 { "crash" } else { "note" };
             Line { at: Time::from_secs(at), node: None, kind, text: at.to_string() }
         };
-        let told: Vec<String> =
+        let kept: Vec<String> =
             shorten((0..200).map(line).collect()).into_iter().map(|line| line.text).collect();
-        assert!(told.join(" ").contains("25 (70 lines omitted) 96 97 98 99 100 101"), "{told:?}");
-        assert_eq!(told.last().map(String::as_str), Some("199"));
+        assert!(kept.join(" ").contains("25 (70 lines omitted) 96 97 98 99 100 101"), "{kept:?}");
+        assert_eq!(kept.last().map(String::as_str), Some("199"));
     }
 }

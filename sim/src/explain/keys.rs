@@ -10,16 +10,16 @@ use crate::checks::timeline::describe_payload;
 use crate::kernel::Cluster;
 use crate::process::Process;
 
-/// The most keys of one change that are named.
+/// The maximum number of keys that one line lists.
 const KEYS_MAX: usize = 6;
 
-/// How far the changes of each member were told.
+/// For each member, the position up to which its KV changes have been described.
 #[derive(Debug, Default)]
 pub(crate) struct Keys(BTreeMap<Index, Cursor>);
 
 impl Keys {
-    /// The [`changes`](Self::changes) of a member, and the datagram that has brought them.
-    pub(super) fn changes_by<P: Process>(
+    /// Describes the [`changes`](Self::changes) of a member, and the datagram that caused them.
+    pub(super) fn changes_with_source<P: Process>(
         &mut self,
         node: Index,
         input: &Input,
@@ -27,22 +27,24 @@ impl Keys {
     ) -> Option<String> {
         let changes = self.changes(node, cluster)?;
         Some(match input {
-            Input::Heard { from, sent, .. } => {
+            Input::Datagram { from, sent, .. } => {
                 format!("{changes}, carried by the datagram that {from} sent at {sent}")
             }
-            Input::Own => changes,
+            Input::Local => changes,
         })
     }
 
-    /// The changes of a member since the last call, in a sentence.
+    /// Describes the KV changes of a member since the last call.
     pub(crate) fn changes<P: Process>(&mut self, node: Index, cluster: &Cluster<P>) -> Option<String> {
         let keys = cluster.node(node)?.kv();
         let since = self.0.insert(node, keys.cursor());
-        // A member that has restarted had no keys.
+
+        // A restarted member has no valid cursor, so all its keys count as new.
         let all =
             || keys.list("").map(|entry| Change { key: entry.key.clone(), value: Some(entry) }).collect();
         let changes: Vec<Change<'_>> =
             since.and_then(|since| keys.changes("", since).ok()).unwrap_or_else(all);
+
         let name = |change: &Change<'_>| match &change.value {
             Some(entry) => format!("{}{}", change.key, describe_payload("", &entry.bytes)),
             None => format!("{} deleted", change.key),

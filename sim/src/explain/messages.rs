@@ -1,4 +1,4 @@
-//! Which broadcasts some processes do not have, and why.
+//! Explains which processes have missed which broadcasts.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,16 @@ use super::silence::Silence;
 use crate::base::Index;
 use crate::checks::timeline::describe_payload;
 
-/// The most messages that are told of.
+/// The maximum number of missed messages that a story lists.
 const MESSAGES_MAX: usize = 8;
 
-/// A message that some process has.
+/// A message that at least one process has delivered.
 #[derive(Clone, Debug)]
 struct Message {
     at: Time,
     text: String,
-    /// The processes that were given the message, and when.
-    had: BTreeMap<Index, Time>,
+    /// When each process delivered the message.
+    delivered_at: BTreeMap<Index, Time>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -25,29 +25,34 @@ pub(super) struct Messages(BTreeMap<MessageId, Message>);
 
 impl Messages {
     pub(super) fn delivered(&mut self, now: Time, node: Index, id: MessageId, payload: &[u8]) {
-        let new = || Message { at: now, text: describe_payload("", payload), had: BTreeMap::new() };
-        self.0.entry(id).or_insert_with(new).had.insert(node, now);
+        let new = || Message { at: now, text: describe_payload("", payload), delivered_at: BTreeMap::new() };
+        self.0.entry(id).or_insert_with(new).delivered_at.insert(node, now);
     }
 
-    /// The processes that run without a message that others have, each with a sentence.
+    /// Returns a sentence for each running process and each message that it is missing.
     pub(super) fn missing(&self, silence: &Silence) -> Vec<(Index, String)> {
-        let mut all = Vec::new();
+        let mut sentences = Vec::new();
         for (id, message) in &self.0 {
             for (node, started) in silence.running() {
                 let name = format!("the message{} of {}, sent at {}", message.text, id.origin, message.at);
-                match message.had.get(&node) {
-                    Some(had) if *had >= started => {}
-                    Some(had) => {
-                        all.push((node, format!("received {name}, at {had}, but restarted at {started}")));
+                match message.delivered_at.get(&node) {
+                    Some(delivered_at) if *delivered_at >= started => {}
+                    Some(delivered_at) => {
+                        sentences.push((
+                            node,
+                            format!("received {name}, at {delivered_at}, but restarted at {started}"),
+                        ));
                     }
                     None if started > message.at => {
-                        all.push((node, format!("never receives {name}: it started only at {started}")));
+                        sentences
+                            .push((node, format!("never receives {name}: it started only at {started}")));
                     }
-                    None => all.push((node, format!("never receives {name}"))),
+                    None => sentences.push((node, format!("never receives {name}"))),
                 }
             }
         }
-        all.truncate(MESSAGES_MAX);
-        all
+
+        sentences.truncate(MESSAGES_MAX);
+        sentences
     }
 }

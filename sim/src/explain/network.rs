@@ -1,22 +1,23 @@
-//! The troubles of the links in words, and the contents of datagrams.
+//! Describes link faults and the contents of datagrams.
 
 use bruit_core::wire;
 
 use crate::network::{Link, Loss, NetworkConfig};
 use crate::span;
 
-/// What the links do to datagrams at the moment, in words.
+/// Descriptions of the current link faults.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Trouble(Vec<String>);
+pub(super) struct LinkFaults(Vec<String>);
 
-impl Trouble {
-    /// Notes new settings of the network. Returns a sentence if the troubles differ.
+impl LinkFaults {
+    /// Records new network settings. Returns a sentence if the link faults have changed.
     pub(super) fn change(&mut self, config: &NetworkConfig) -> Option<String> {
-        let mut troubles = troubles(&config.link);
+        let mut faults = describe_faults(&config.link);
         if !config.links.is_empty() || !config.zones.is_empty() {
-            troubles.push("some links have their own settings".into());
+            faults.push("some links have their own settings".into());
         }
-        let before = core::mem::replace(&mut self.0, troubles);
+
+        let before = core::mem::replace(&mut self.0, faults);
         if before == self.0 {
             return None;
         }
@@ -28,33 +29,35 @@ impl Trouble {
     }
 }
 
-fn troubles(link: &Link) -> Vec<String> {
+fn describe_faults(link: &Link) -> Vec<String> {
     let percent = |ppm: u32| format!("{} %", f64::from(ppm / 1_000) / 10.0);
-    let mut all = Vec::new();
+    let mut faults = Vec::new();
+
     match link.loss {
         Loss::None => {}
-        Loss::Independent { ppm } => all.push(format!("{} of the datagrams may be lost", percent(ppm))),
+        Loss::Independent { ppm } => faults.push(format!("{} of the datagrams may be lost", percent(ppm))),
         Loss::Bursts { ppm, .. } => {
-            all.push(format!("{} of the datagrams may be lost, in bursts", percent(ppm)));
+            faults.push(format!("{} of the datagrams may be lost, in bursts", percent(ppm)));
         }
     }
+
     if link.duplicate_ppm > 0 {
-        all.push(format!("{} are duplicated", percent(link.duplicate_ppm)));
+        faults.push(format!("{} are duplicated", percent(link.duplicate_ppm)));
     }
     if link.reorder.ppm > 0 {
         let by = span::print(link.reorder.by);
-        all.push(format!("{} arrive {by} late", percent(link.reorder.ppm)));
+        faults.push(format!("{} arrive {by} late", percent(link.reorder.ppm)));
     }
     if link.corrupt_ppm > 0 {
-        all.push(format!("{} are corrupted", percent(link.corrupt_ppm)));
+        faults.push(format!("{} are corrupted", percent(link.corrupt_ppm)));
     }
     if link.mtu < Link::default().mtu {
-        all.push(format!("datagrams larger than {} bytes are lost", link.mtu));
+        faults.push(format!("datagrams larger than {} bytes are lost", link.mtu));
     }
-    all
+    faults
 }
 
-/// The messages in a datagram, without its header.
+/// Describes the messages in a datagram, without its header.
 pub(super) fn contents(bytes: &[u8]) -> String {
     let Ok(datagram) = wire::describe(bytes) else { return format!("{} bytes", bytes.len()) };
     let text = datagram.to_string();

@@ -1,4 +1,5 @@
-//! Why one process does not hear another: it is down or paused, or the datagrams between them are lost.
+//! Explains why a process receives nothing from a peer: the peer has crashed or is paused, or datagrams are
+//! lost.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +10,14 @@ use crate::kernel::{Cluster, Happening};
 use crate::network::{DropReason, Fate};
 use crate::process::Process;
 
-/// What a process does not do, and since when.
+/// Why a process is not running, and since when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stopped {
     Crashed(Time),
     Paused(Time),
 }
 
-/// The datagrams that were lost from one process to another since the last one that arrived.
+/// The datagrams lost on one link since its last delivery.
 #[derive(Clone, Debug, Default)]
 struct Lost {
     count: u32,
@@ -26,18 +27,18 @@ struct Lost {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Silence {
     stopped: BTreeMap<Index, Stopped>,
-    /// The starts of each process.
+    /// The latest start of each process.
     started: BTreeMap<Index, Time>,
     lost: BTreeMap<(Index, Index), Lost>,
-    /// The time at which the last datagram that has arrived was sent.
-    heard: BTreeMap<(Index, Index), Time>,
+    /// The send time of the latest delivered datagram on each link.
+    last_received: BTreeMap<(Index, Index), Time>,
 }
 
 impl Silence {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the others do not keep datagrams from arriving")]
-    pub(super) fn observe<P: Process>(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other trace events do not affect delivery")]
+    pub(super) fn observe<P: Process>(&mut self, event: &Happening<'_>, cluster: &Cluster<P>) {
         let now = cluster.now();
-        match happening {
+        match event {
             Happening::Crashed { node } => _ = self.stopped.insert(*node, Stopped::Crashed(now)),
             Happening::Paused { node } => _ = self.stopped.insert(*node, Stopped::Paused(now)),
             Happening::Resumed { node } => _ = self.stopped.remove(node),
@@ -46,39 +47,40 @@ impl Silence {
                 self.started.insert(*node, now);
             }
             Happening::Delivered { from, to, sent, .. } => {
-                self.heard.insert((*from, *to), *sent);
+                self.last_received.insert((*from, *to), *sent);
                 self.lost.remove(&(*from, *to));
             }
             Happening::Sent { from, to, fate: Fate::Dropped(reason), .. } => {
                 if let Some(to) = cluster.owner(*to) {
-                    self.lose(*from, to, *reason);
+                    self.record_loss(*from, to, *reason);
                 }
             }
-            Happening::Lost { from, to: Some(to), reason, .. } => self.lose(*from, *to, *reason),
+            Happening::Lost { from, to: Some(to), reason, .. } => self.record_loss(*from, *to, *reason),
             _ => {}
         }
     }
 
-    fn lose(&mut self, from: Index, to: Index, reason: DropReason) {
+    fn record_loss(&mut self, from: Index, to: Index, reason: DropReason) {
         let lost = self.lost.entry((from, to)).or_default();
         lost.count += 1;
         lost.reason = Some(reason);
     }
 
-    /// The processes that have not crashed, with their latest starts.
+    /// Returns the processes that have not crashed, each with its latest start time.
     pub(super) fn running(&self) -> impl Iterator<Item = (Index, Time)> {
         let has_crashed = |node| matches!(self.stopped.get(node), Some(Stopped::Crashed(_)));
         let running = self.started.iter().filter(move |(node, _)| !has_crashed(node));
         running.map(|(node, started)| (*node, *started))
     }
 
-    /// Why `observer` does not hear `subject`; `None` if nothing is known that keeps it from that.
-    pub(super) fn why(&self, observer: Index, subject: Index) -> Option<String> {
+    /// Explains why `observer` receives nothing from `subject`. Returns `None` if no cause is known.
+    pub(super) fn cause(&self, observer: Index, subject: Index) -> Option<String> {
         match self.stopped.get(&subject) {
             Some(Stopped::Crashed(since)) => return Some(format!("{subject} crashed at {since}")),
             Some(Stopped::Paused(since)) => return Some(format!("{subject} has been paused since {since}")),
             None => {}
         }
+
         let lost = |from: Index, to: Index| {
             let lost = self.lost.get(&(from, to))?;
             let datagrams = if lost.count == 1 { "datagram" } else { "datagrams" };
@@ -93,13 +95,14 @@ impl Silence {
             };
             Some(format!("{} {datagrams} from {from} to {to} did not arrive ({reason})", lost.count))
         };
+
         let both: Vec<String> =
             [lost(subject, observer), lost(observer, subject)].into_iter().flatten().collect();
         (!both.is_empty()).then(|| both.join(", and "))
     }
 
-    /// The time at which the last datagram from one to the other that has arrived was sent.
-    pub(super) fn heard(&self, observer: Index, subject: Index) -> Option<Time> {
-        self.heard.get(&(subject, observer)).copied()
+    /// Returns the send time of the latest datagram that `observer` received from `subject`.
+    pub(super) fn last_received(&self, observer: Index, subject: Index) -> Option<Time> {
+        self.last_received.get(&(subject, observer)).copied()
     }
 }
