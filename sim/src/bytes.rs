@@ -1,7 +1,7 @@
-//! The bodies of the fuzz targets. Their choices are read from a byte slice instead of drawn from a seed.
+//! The bodies of the fuzz targets. They read their choices from a byte slice instead of a seeded generator.
 //!
-//! Each body takes any bytes, and panics if and only if a promise is broken. A fuzz target is therefore three lines long, and
-//! each input that has failed can be replayed by an ordinary test.
+//! Each body accepts arbitrary bytes, and panics if and only if a guarantee is violated. A fuzz target is
+//! therefore three lines long, and an ordinary test can replay each failing input.
 
 mod arguments;
 mod broadcast;
@@ -33,11 +33,12 @@ pub use slots::slots;
 pub use store::store;
 pub use wire::wire;
 
-/// The key of nodes that are fuzzed with encryption. Random bytes never pass the tag, so what arrives is sealed with it.
+/// Returns the keyring for fuzzing with encryption. Random bytes never pass authentication, so the fuzzer
+/// encrypts its datagrams with this key.
 fn keyring(unsealed: bool) -> bruit_core::Keyring {
-    let key = bruit_core::Key::new([7; 32]).expect("it has an id");
+    let key = bruit_core::Key::new([7; 32]).expect("the key is valid");
     let text = if unsealed { key.reveal() + "\nunsealed" } else { key.reveal() };
-    text.parse().expect("it is a key file")
+    text.parse().expect("the key file is valid")
 }
 
 /// Encodes a message with a valid length field and an arbitrary body.
@@ -51,76 +52,96 @@ mod tests {
     use super::*;
     use crate::base::Random;
 
-    /// Inputs of random bytes and random lengths up to `most`.
-    fn inputs(count: u64, most: usize) -> impl Iterator<Item = Vec<u8>> {
+    /// Returns `count` random inputs, each shorter than `max` bytes.
+    fn inputs(count: u64, max: usize) -> impl Iterator<Item = Vec<u8>> {
         (0..count).map(move |number| {
             let mut random = Random::new(number, 77, 0);
-            let len = random.position(most);
-            (0..len).map(|_| u8::try_from(random.below(256)).expect("a byte")).collect()
+            let len = random.position(max);
+            (0..len).map(|_| u8::try_from(random.below(256)).expect("the value is below 256")).collect()
         })
     }
 
     #[test]
-    fn wire_holds_on_random_bytes() {
-        inputs(2_000, 600).for_each(|bytes| wire(&bytes));
+    fn wire_target_survives_random_inputs() {
+        for bytes in inputs(2_000, 600) {
+            wire(&bytes);
+        }
     }
 
     #[test]
     #[ignore = "long"]
-    fn node_holds_on_random_bytes() {
-        inputs(100, 20_000).for_each(|bytes| node(&bytes));
+    fn node_target_survives_random_inputs() {
+        for bytes in inputs(100, 20_000) {
+            node(&bytes);
+        }
     }
 
     #[test]
     #[ignore = "long"]
-    fn broadcast_holds_on_random_bytes() {
-        inputs(300, 3_000).for_each(|bytes| broadcast(&bytes));
+    fn broadcast_target_survives_random_inputs() {
+        for bytes in inputs(300, 3_000) {
+            broadcast(&bytes);
+        }
     }
 
     #[test]
     #[ignore = "long"]
-    fn store_holds_on_random_bytes() {
-        inputs(300, 3_000).for_each(|bytes| store(&bytes));
+    fn store_target_survives_random_inputs() {
+        for bytes in inputs(300, 3_000) {
+            store(&bytes);
+        }
     }
 
     #[test]
     #[ignore = "long"]
-    fn kv_holds_on_random_bytes() {
-        inputs(300, 3_000).for_each(|bytes| kv(&bytes));
+    fn kv_target_survives_random_inputs() {
+        for bytes in inputs(300, 3_000) {
+            kv(&bytes);
+        }
     }
 
     #[test]
     #[ignore = "long"]
-    fn quorum_holds_on_random_bytes() {
-        inputs(500, 2_000).for_each(|bytes| quorum(&bytes));
+    fn quorum_target_survives_random_inputs() {
+        for bytes in inputs(500, 2_000) {
+            quorum(&bytes);
+        }
     }
 
     #[test]
     #[ignore = "long"]
-    fn election_holds_on_random_bytes() {
-        inputs(300, 1_000).for_each(|bytes| election(&bytes));
+    fn election_target_survives_random_inputs() {
+        for bytes in inputs(300, 1_000) {
+            election(&bytes);
+        }
     }
 
     #[test]
     #[ignore = "long"]
-    fn locks_hold_on_random_bytes() {
-        inputs(300, 1_000).for_each(|bytes| locks(&bytes));
+    fn locks_target_survives_random_inputs() {
+        for bytes in inputs(300, 1_000) {
+            locks(&bytes);
+        }
     }
 
     #[test]
     #[ignore = "long"]
-    fn cluster_holds_on_random_bytes() {
-        inputs(60, 600).for_each(|bytes| cluster(&bytes));
+    fn cluster_target_survives_random_inputs() {
+        for bytes in inputs(60, 600) {
+            cluster(&bytes);
+        }
     }
 
     #[test]
     #[ignore = "long"]
-    fn commands_hold_on_random_bytes() {
-        inputs(300, 400).for_each(|bytes| commands(&bytes));
+    fn commands_target_survives_random_inputs() {
+        for bytes in inputs(300, 400) {
+            commands(&bytes);
+        }
     }
 
     #[test]
-    fn empty_inputs_are_inputs() {
+    fn fuzz_targets_accept_empty_input() {
         wire(&[]);
         node(&[]);
         broadcast(&[]);

@@ -13,7 +13,7 @@ use bruit_core::{Broadcast, Discovery, Expect, NodeId, Query, Reply, Version, Wr
 use super::choices::Choices;
 use super::voters::{self, CONTENDED_LOCK};
 
-/// The limits of names and payloads and of their length fields, and one byte more.
+/// Lengths at and just above the limits of names, payloads and their length fields.
 const LENGTHS: [usize; 16] =
     [0, 32, 33, 64, 65, 190, 191, 255, 256, 512, 513, 1_024, 1_025, 65_000, 65_536, 65_537];
 
@@ -89,7 +89,7 @@ impl Arguments<'_> {
 
     pub(super) fn tags(&mut self) -> BTreeMap<String, String> {
         let numbered = self.numbered(|number| (number.to_string(), String::new()));
-        numbered.into_iter().chain(self.optional(|it| (it.text(), it.text()))).collect()
+        numbered.into_iter().chain(self.optional(|arguments| (arguments.text(), arguments.text()))).collect()
     }
 
     pub(super) fn writes(&mut self) -> Vec<Write> {

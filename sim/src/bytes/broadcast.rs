@@ -1,4 +1,5 @@
-//! A member of a group of three that receives any messages for broadcasts, from the other two and from unknown senders.
+//! Fuzzes one member of a three-member cluster with broadcast messages from its peers and from unknown
+//! senders.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -16,26 +17,31 @@ use bruit_core::{
 use super::choices::Choices;
 use super::group::{CLUSTER, Group, MEMBERS};
 
-/// The body of the fuzz target `broadcast`. A node that knows two other members receives well-formed and malformed messages
-/// for broadcasts from them, from unknown senders, and from addresses that are not those of the members. It also
-/// broadcasts, ticks, and is told that writes are durable. After each event its own invariants and limits hold; no message
-/// is delivered twice or after it was reported as lost; each member responds to a query at most once, and not after its end; and an address that is not a member's gets no more bytes than it
-/// sent.
+/// Runs the fuzz target `broadcast`. A node receives well-formed and malformed broadcast messages from two
+/// peers, from unknown senders, and from spoofed addresses. It also broadcasts, ticks, and receives write
+/// confirmations. After each event:
+///
+/// - The node's invariants and limits hold.
+/// - No message is delivered twice, or after it was reported as lost.
+/// - A query has at most one response per member, and none after it completes.
+/// - An address that belongs to no member receives no more bytes than it sent.
 ///
 /// # Panics
-/// One of these promises is broken.
+/// One of these guarantees is violated.
 pub fn broadcast(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
     let config = Config { broadcast: settings(&mut choices), ..Config::lan(CLUSTER) };
-    let mut fuzzed = Fuzzed::acquainted(&config);
+    let mut harness = Harness::joined(&config);
     while !choices.is_empty() {
-        fuzzed.step(&mut choices);
+        harness.step(&mut choices);
     }
 }
 
 fn settings(choices: &mut Choices<'_>) -> BroadcastConfig {
-    let (kind, knobs) = (choices.byte(), choices.byte());
-    let bit = |bit: u8| knobs >> bit & 1 == 1;
+    let kind = choices.byte();
+    let flags = choices.byte();
+    let bit = |bit: u8| flags >> bit & 1 == 1;
+
     let mut settings = match kind % 8 {
         0 => BroadcastConfig::bimodal(),
         1 => BroadcastConfig::push_ack(),
@@ -46,6 +52,7 @@ fn settings(choices: &mut Choices<'_>) -> BroadcastConfig {
     if let (FirstPhase::Multicast { group }, true) = (&mut settings.first, bit(0)) {
         *group = Some(SocketAddr::from(([239, 7, 5, 69], 7_569)));
     }
+
     settings.order = if bit(1) { Order::Origin } else { Order::Arrival };
     settings.history = if bit(2) { History::SinceJoin } else { History::Cached };
     settings.persist_seen = match (bit(3), bit(4)) {
@@ -55,34 +62,35 @@ fn settings(choices: &mut Choices<'_>) -> BroadcastConfig {
     };
     settings.lost_peers = if bit(5) { 1 } else { 64 };
     settings.prefer_zone = bit(6);
+
     settings.cache_bytes_max = 256 << 10;
     settings.pending_bytes_max = 64 << 10;
     settings.lost_after = Duration::from_secs(5);
     settings
 }
 
-struct Fuzzed {
+struct Harness {
     node: Node,
     /// The headers of the other members when they joined.
-    others: Vec<Header>,
-    began: Began,
+    peers: Vec<Header>,
+    initial: InitialEpochs,
     out: Outbox,
     now: Time,
     delivered: BTreeSet<MessageId>,
     lost: Vec<(NodeId, u64, u64, u64)>,
-    /// The numbers of the writes that are not confirmed yet.
-    writes: Vec<u64>,
+    /// The serial numbers of the unconfirmed writes.
+    pending_writes: Vec<u64>,
     queries: Queries,
 }
 
 /// The queries of the fuzzed node.
 #[derive(Default)]
 struct Queries {
-    /// Those that have not ended, with the members that have responded.
+    /// The open queries, each with the members that have responded.
     open: BTreeMap<MessageId, BTreeSet<NodeId>>,
-    /// The latest one that it was asked.
-    asked: Option<MessageId>,
-    /// The direct queries that it has run.
+    /// The latest query that the node received.
+    last_received: Option<MessageId>,
+    /// The direct queries that the node has run.
     direct: BTreeSet<MessageId>,
 }
 
@@ -97,27 +105,30 @@ impl Queries {
             assert!(self.open.remove(query).is_some(), "{query} ends once");
         }
         if let Notice::Query { id, .. } = notice {
-            self.asked = Some(*id);
+            self.last_received = Some(*id);
             assert!(!id.is_direct() || self.direct.insert(*id), "{id} runs twice");
         }
     }
 }
 
-impl Fuzzed {
-    /// Lets three nodes join each other. Of two of them only the headers are kept.
-    fn acquainted(config: &Config) -> Self {
-        let Group { node, others, epochs, now } = Group::acquainted(config);
-        let began = Began(epochs);
-        let (delivered, lost, writes) = (BTreeSet::new(), Vec::new(), Vec::new());
-        let (out, queries) = (Outbox::new(), Queries::default());
-        Self { node, others, began, out, now, delivered, lost, writes, queries }
+impl Harness {
+    /// Forms a cluster of three nodes. Keeps the first node, and only the headers of the other two.
+    fn joined(config: &Config) -> Self {
+        let Group { node, peers, epochs, now } = Group::joined(config);
+        let initial = InitialEpochs(epochs);
+        let delivered = BTreeSet::new();
+        let lost = Vec::new();
+        let pending_writes = Vec::new();
+        let out = Outbox::new();
+        let queries = Queries::default();
+        Self { node, peers, initial, out, now, delivered, lost, pending_writes, queries }
     }
 
     fn step(&mut self, choices: &mut Choices<'_>) {
         match choices.byte() % 16 {
             0 => {
                 let bytes = choices.bytes(1_500).to_vec();
-                self.give(Event::Datagram { from: virtual_addr(9), bytes: &bytes });
+                self.dispatch(Event::Datagram { from: virtual_addr(9), bytes: &bytes });
             }
             1..=7 => self.receive(choices, Sender::Member),
             8 => self.receive(choices, Sender::WrongAddress),
@@ -128,8 +139,8 @@ impl Fuzzed {
             }
             12 => self.tick(),
             13 => {
-                if let Some(serial) = self.writes.pop() {
-                    self.give(Event::Stored { slot: Slot::SeenSet, serial });
+                if let Some(serial) = self.pending_writes.pop() {
+                    self.dispatch(Event::Stored { slot: Slot::SeenSet, serial });
                 }
             }
             14 => self.submit(choices),
@@ -137,36 +148,40 @@ impl Fuzzed {
         }
     }
 
-    /// Asks, responds, or is asked or responded to.
+    /// Makes the node send or receive a query or a response.
     fn query(&mut self, choices: &mut Choices<'_>) {
-        let head = self.others[choices.position(self.others.len())];
+        let header = self.peers[choices.position(self.peers.len())];
         let mut body = Vec::new();
         let variant = choices.byte();
+
         match variant % 4 {
             0 if variant >= 128 => {
                 let members =
                     (0..choices.byte() % 4).map(|_| NodeId(u64::from(choices.byte() % 5))).collect();
                 let query = Query::new("load", choices.bytes(30));
-                self.give(Event::Command(Command::QueryTo { members, query }));
+                self.dispatch(Event::Command(Command::QueryTo { members, query }));
                 return;
             }
             3 if variant >= 128 => {
-                let (epoch, seq) = (head.incarnation.epoch, (1 << 63) + u64::from(choices.byte()));
-                let (boot, within) = (self.node.boot(), u32::from(choices.byte()) * 20);
-                let (others, payload) = (choices.byte(), choices.bytes(30));
+                let epoch = header.incarnation.epoch;
+                let seq = (1 << 63) + u64::from(choices.byte());
+                let boot = self.node.boot();
+                let within = u32::from(choices.byte()) * 20;
+                let others = choices.byte();
+                let payload = choices.bytes(30);
                 let query = wire::DirectQuery { epoch, seq, boot, within, others, name: "load", payload };
                 Message::from(query).encode(&mut body);
             }
             0 => {
                 let within = Duration::from_millis(1 + u64::from(choices.byte()) * 20);
                 let query = Query::new("load", choices.bytes(30)).within(within);
-                self.give(Event::Command(Command::Query(query)));
+                self.dispatch(Event::Command(Command::Query(query)));
                 return;
             }
             1 => {
-                let Some(query) = self.queries.asked else { return };
+                let Some(query) = self.queries.last_received else { return };
                 let response = choices.reply(30);
-                self.give(Event::Command(Command::Respond { query, response }));
+                self.dispatch(Event::Command(Command::Respond { query, response }));
                 return;
             }
             2 => {
@@ -187,24 +202,28 @@ impl Fuzzed {
                 Message::from(Response { epoch, seq, says }).encode(&mut body);
             }
             _ => {
-                let epoch = self.began.0.get(&head.sender).copied().unwrap_or(5);
-                let id = MessageId { origin: head.sender, epoch, seq: 1 + u64::from(choices.byte() % 64) };
-                let mut question = u32::from(choices.byte()).to_le_bytes().to_vec();
-                question.extend(*b"\x04load\0\0\x02\0hi");
+                let epoch = self.initial.0.get(&header.sender).copied().unwrap_or(5);
+                let id = MessageId { origin: header.sender, epoch, seq: 1 + u64::from(choices.byte() % 64) };
+                let mut encoded_query = u32::from(choices.byte()).to_le_bytes().to_vec();
+                encoded_query.extend(*b"\x04load\0\0\x02\0hi");
                 if choices.byte() < 30 {
-                    question = choices.bytes(40).to_vec();
+                    encoded_query = choices.bytes(40).to_vec();
                 }
+
                 let mut item = b"\0\x0bbruit.query".to_vec();
-                item.extend(u32::try_from(question.len()).expect("short").to_le_bytes());
-                item.extend(question);
-                let (content, errand) =
-                    (Item::read(&item).expect("just written"), ForwardTask::Keep { age: 0 });
+                item.extend(
+                    u32::try_from(encoded_query.len()).expect("the length fits in its field").to_le_bytes(),
+                );
+                item.extend(encoded_query);
+                let content = Item::read(&item).expect("the bytes were just encoded");
+                let errand = ForwardTask::Keep { age: 0 };
                 let publish = Publish { id, hops: 1, errand, content: Content::Whole(content) };
                 Message::from(publish).encode(&mut body);
             }
         }
-        let bytes = wire::compose(&head, &body);
-        self.give(Event::Datagram { from: virtual_addr(head.sender.0), bytes: &bytes });
+
+        let bytes = wire::compose(&header, &body);
+        self.dispatch(Event::Datagram { from: virtual_addr(header.sender.0), bytes: &bytes });
     }
 
     fn submit(&mut self, choices: &mut Choices<'_>) {
@@ -213,38 +232,40 @@ impl Fuzzed {
         if choices.byte() >= 128 {
             broadcast = broadcast.report(Duration::from_secs(3));
         }
-        self.give(Event::Command(Command::Broadcast(broadcast)));
+        self.dispatch(Event::Command(Command::Broadcast(broadcast)));
     }
 
-    /// Gives the node a datagram with up to four messages for broadcasts.
+    /// Delivers a datagram with up to four broadcast messages.
     fn receive(&mut self, choices: &mut Choices<'_>, sender: Sender) {
-        let mut head = self.others[choices.position(self.others.len())];
-        head.sequence = u64::from(choices.byte());
+        let mut header = self.peers[choices.position(self.peers.len())];
+        header.sequence = u64::from(choices.byte());
         let from = match sender {
-            Sender::Member => virtual_addr(head.sender.0),
+            Sender::Member => virtual_addr(header.sender.0),
             Sender::WrongAddress => virtual_addr(8),
             Sender::Unknown => {
-                head.sender = NodeId(7);
+                header.sender = NodeId(7);
                 virtual_addr(7)
             }
         };
+
         let mut body = Vec::new();
         for _ in 0..=choices.byte() % 4 {
-            self.began.put_message(choices, &mut body);
+            self.initial.put_message(choices, &mut body);
         }
-        let bytes = wire::compose(&head, &body);
-        let back = self.give(Event::Datagram { from, bytes: &bytes });
-        let drawn: usize = back.iter().filter(|(to, _)| *to == from).map(|(_, len)| len).sum();
+        let bytes = wire::compose(&header, &body);
+        let sent = self.dispatch(Event::Datagram { from, bytes: &bytes });
+
+        let reflected: usize = sent.iter().filter(|(to, _)| *to == from).map(|(_, len)| len).sum();
         let trusted = matches!(sender, Sender::Member);
         assert!(
-            trusted || drawn <= bytes.len(),
-            "{drawn} bytes go to {from}, which has sent {}",
+            trusted || reflected <= bytes.len(),
+            "{reflected} bytes go to {from}, which has sent {}",
             bytes.len()
         );
     }
 
     fn tick(&mut self) {
-        self.give(Event::Tick);
+        self.dispatch(Event::Tick);
         let wake = self.node.next_wake();
         assert!(
             wake.is_none_or(|wake| wake > self.now),
@@ -253,10 +274,12 @@ impl Fuzzed {
         );
     }
 
-    /// Gives the node an event and checks everything. Returns the addresses and lengths of the datagrams that it sends.
-    fn give(&mut self, event: Event<'_>) -> Vec<(SocketAddr, usize)> {
+    /// Passes an event to the node and checks all guarantees. Returns the destination and length of each
+    /// datagram that the node sends.
+    fn dispatch(&mut self, event: Event<'_>) -> Vec<(SocketAddr, usize)> {
         self.out.clear();
         self.node.handle_into(event, self.now, &mut self.out);
+
         let out = core::mem::take(&mut self.out);
         let mut sent = Vec::new();
         for action in out.iter() {
@@ -266,13 +289,14 @@ impl Fuzzed {
                     assert!(wire::describe(&bytes).is_ok(), "a node sends readable datagrams");
                     sent.push((to, bytes.len()));
                 }
-                Action::Store { slot: Slot::SeenSet, serial, .. } => self.writes.push(serial),
+                Action::Store { slot: Slot::SeenSet, serial, .. } => self.pending_writes.push(serial),
                 Action::Notify(notice) => self.check_notice(&notice),
                 Action::Answer(Ok(Answer::Querying(id))) => _ = self.queries.open.insert(id, BTreeSet::new()),
                 Action::Store { .. } | Action::Answer(_) | Action::Reseed | Action::WakeAt(_) => {}
             }
         }
         self.out = out;
+
         self.node.check();
         self.check_limits();
         sent
@@ -287,6 +311,7 @@ impl Fuzzed {
             });
             assert!(!was_lost, "{id} is delivered after it was lost");
         }
+
         if let Notice::Lost { origin, epoch, first, last } = notice {
             let id = |seq| MessageId { origin: *origin, epoch: *epoch, seq };
             let delivered = self.delivered.range(id(*first)..=id(*last)).next();
@@ -296,42 +321,46 @@ impl Fuzzed {
     }
 
     fn check_limits(&self) {
-        let (usage, pending, settings) =
-            (self.node.usage(), self.node.pending(), &self.node.config().broadcast);
+        let usage = self.node.usage();
+        let pending = self.node.pending();
+        let settings = &self.node.config().broadcast;
         assert!(usage.cached_bytes <= settings.cache_bytes_max as usize, "{usage:?}");
         assert!(pending.bytes <= settings.pending_bytes_max as usize, "{pending:?}");
         assert!(usage.reassemblies <= REASSEMBLIES_MAX && usage.queued <= QUEUE_MAX, "{usage:?}");
         // Each member may have two open epochs; other origins have none.
-        assert!(usage.gaps <= RANGES_MAX * 2 * usize::try_from(MEMBERS).expect("three"), "{usage:?}");
+        assert!(
+            usage.gaps <= RANGES_MAX * 2 * usize::try_from(MEMBERS).expect("the cluster has three members"),
+            "{usage:?}"
+        );
     }
 }
 
 #[derive(Clone, Copy)]
 enum Sender {
     Member,
-    /// The datagram carries a member's id and comes from an address that is not that member's.
+    /// The datagram has a member's id, but not that member's source address.
     WrongAddress,
     Unknown,
 }
 
-/// Chooses a number: mostly one up to `most`, sometimes any.
-fn number(choices: &mut Choices<'_>, most: u64) -> u64 {
+/// Chooses a number that is usually at most `max`, and occasionally arbitrary.
+fn number(choices: &mut Choices<'_>, max: u64) -> u64 {
     match choices.byte() {
-        255 => choices.word(),
-        small => u64::from(small) % (most + 1),
+        255 => choices.next_u64(),
+        small => u64::from(small) % (max + 1),
     }
 }
 
-/// The epochs in which the members began.
-struct Began(BTreeMap<NodeId, u64>);
+/// The initial epoch of each member.
+struct InitialEpochs(BTreeMap<NodeId, u64>);
 
-impl Began {
-    /// Writes an origin and an epoch, and then `numbers` numbers: one for a message, two for the ends of a range.
+impl InitialEpochs {
+    /// Writes an origin, an epoch and `numbers` sequence numbers: one for a message, or two for a range.
     fn put_id(&self, choices: &mut Choices<'_>, numbers: usize, body: &mut Vec<u8>) {
         let origin = number(choices, MEMBERS + 1);
-        // Up to three epochs before that of the origin, and two after it.
-        let began = self.0.get(&NodeId(origin)).copied().unwrap_or(5);
-        let epoch = number(choices, 5).wrapping_add(began - 3);
+        // The epoch ranges from three before the origin's initial epoch to two after it.
+        let initial = self.0.get(&NodeId(origin)).copied().unwrap_or(5);
+        let epoch = number(choices, 5).wrapping_add(initial - 3);
         let first = number(choices, 40);
         for word in [origin, epoch, first] {
             body.extend(word.to_le_bytes());
@@ -341,34 +370,42 @@ impl Began {
         }
     }
 
-    fn put_runs(&self, choices: &mut Choices<'_>, body: &mut Vec<u8>) {
-        (0..=choices.byte() % 3).for_each(|_| self.put_id(choices, 2, body));
+    fn put_ranges(&self, choices: &mut Choices<'_>, body: &mut Vec<u8>) {
+        for _ in 0..=choices.byte() % 3 {
+            self.put_id(choices, 2, body);
+        }
     }
 
     fn put_publish(&self, choices: &mut Choices<'_>, body: &mut Vec<u8>) {
         self.put_id(choices, 1, body);
         let code = choices.byte() % 16;
         body.extend([1 + choices.byte() % 3, code]);
+
         match code & 3 {
             0 => body.extend((u32::from(choices.byte()) * 100).to_le_bytes()),
             1 => {
                 body.extend(u32::from(choices.byte()).to_le_bytes());
-                let (one, other) = (choices.word(), choices.word());
+                let one = choices.next_u64();
+                let other = choices.next_u64();
                 body.extend(one.min(other).to_le_bytes());
                 body.extend(one.max(other).to_le_bytes());
             }
             2 => body.extend(u32::from(choices.byte()).to_le_bytes()),
             _ => {}
         }
+
         match code >> 2 {
             1 => {
                 let payload = choices.bytes(300);
                 body.extend([0, 0]);
-                body.extend(u32::try_from(payload.len()).expect("short").to_le_bytes());
+                body.extend(
+                    u32::try_from(payload.len()).expect("the length fits in its field").to_le_bytes(),
+                );
                 body.extend(payload);
             }
             2 => {
-                let (index, count) = (choices.byte() % 4, 1 + choices.byte() % 4);
+                let index = choices.byte() % 4;
+                let count = 1 + choices.byte() % 4;
                 body.extend([index, count]);
                 let len = if index + 1 == count { 100 } else { bruit_core::limits::FRAGMENT_BYTES };
                 body.extend(vec![choices.byte(); len]);
@@ -385,7 +422,8 @@ impl Began {
             64 => self.put_publish(choices, &mut body),
             65 => {
                 for _ in 0..=choices.byte() % 3 {
-                    // The numbers of errands are random, so an answer finds one only if it copies it; that is the cluster's part.
+                    // Forward task ids are random, so these acks rarely match a task. The `cluster` target
+                    // covers matching acks.
                     body.extend(u32::from(choices.byte()).to_le_bytes());
                     body.push(choices.byte() % 8);
                 }
@@ -394,8 +432,10 @@ impl Began {
                 body.push(choices.byte() % 4);
                 for _ in 0..choices.byte() % 3 {
                     self.put_id(choices, 2, &mut body);
-                    // The origin and the epoch stand first; before, low, top and idle follow.
-                    let (low, top) = (number(choices, 40), number(choices, 60));
+                    // Keep the origin and the epoch, and replace the range with the fields `before`, `low`,
+                    // `top` and `idle`.
+                    let low = number(choices, 40);
+                    let top = number(choices, 60);
                     body.truncate(body.len() - 16);
                     for word in [number(choices, 20), low, top] {
                         body.extend(word.to_le_bytes());
@@ -407,17 +447,19 @@ impl Began {
             _ => {
                 body.extend((u32::from(choices.byte()) * 100).to_le_bytes());
                 body.push(choices.byte() & 1);
-                self.put_runs(choices, &mut body);
+                self.put_ranges(choices, &mut body);
             }
         }
-        // Sometimes the body is cut short, or extended.
+
+        // Occasionally truncate or extend the body.
         match choices.byte() {
             254 => body.truncate(body.len() / 2),
             255 => body.extend(choices.bytes(40)),
             _ => {}
         }
+
         messages.push(tag);
-        messages.extend(u16::try_from(body.len()).expect("short").to_le_bytes());
+        messages.extend(u16::try_from(body.len()).expect("the length fits in its field").to_le_bytes());
         messages.extend(body);
     }
 }

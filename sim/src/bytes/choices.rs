@@ -1,4 +1,5 @@
-//! A byte slice as a source of choices. After its end every choice is zero, which always means the harmless option.
+//! A byte slice as a source of choices. Once the slice is exhausted, every choice is zero, which always
+//! selects the harmless option.
 
 use core::time::Duration;
 
@@ -25,19 +26,19 @@ impl<'a> Choices<'a> {
         *byte
     }
 
-    pub(super) fn word(&mut self) -> u64 {
+    pub(super) fn next_u64(&mut self) -> u64 {
         u64::from_le_bytes(core::array::from_fn(|_| self.byte()))
     }
 
-    /// A position in a sequence of `len` items.
+    /// Chooses a position in a sequence of `len` items.
     pub(super) fn position(&mut self, len: usize) -> usize {
         usize::from(self.byte()) % len.max(1)
     }
 
-    /// The next bytes, up to `most`; their number is a choice as well.
-    pub(super) fn bytes(&mut self, most: usize) -> &'a [u8] {
+    /// Chooses a length of at most `max`, and returns that many bytes.
+    pub(super) fn bytes(&mut self, max: usize) -> &'a [u8] {
         let wanted = usize::from(self.byte()) | usize::from(self.byte()) << 8;
-        self.take(wanted % (most + 1))
+        self.take(wanted % (max + 1))
     }
 
     /// Returns the next `len` bytes, or all remaining bytes if there are fewer.
@@ -59,31 +60,37 @@ impl<'a> Choices<'a> {
 
     /// Truncates `bytes`, or inserts, fills or overwrites up to 16 bytes.
     pub(super) fn patch(&mut self, bytes: &mut Vec<u8>) {
-        let how = self.byte() % 8;
+        let operation = self.byte() % 8;
         let len = 1 + self.position(16);
         let at = usize::from(u16::from_le_bytes([self.byte(), self.byte()])) % (bytes.len() + 1);
         let end = bytes.len().min(at + len);
-        match how {
+
+        match operation {
             0 => bytes.truncate(at),
             1 => drop(bytes.splice(at..at, self.take(len).iter().copied())),
             2 => bytes[at..end].fill(0xff),
             3 => bytes[at..end].fill(0),
-            _ => bytes[at..].iter_mut().zip(self.take(len)).for_each(|(byte, new)| *byte = *new),
+            _ => {
+                for (byte, new) in bytes[at..].iter_mut().zip(self.take(len)) {
+                    *byte = *new;
+                }
+            }
         }
     }
 
-    /// A reply to a query, with up to `most` bytes; a little more if they are no text.
-    pub(super) fn reply(&mut self, most: usize) -> Reply {
+    /// Chooses a query reply of at most `max` bytes. Replacing invalid UTF-8 can make an error text longer.
+    pub(super) fn reply(&mut self, max: usize) -> Reply {
         match self.byte() {
-            0..200 => Reply::This(self.bytes(most).to_vec()),
-            200..230 => Reply::Failed(String::from_utf8_lossy(self.bytes(most)).into_owned()),
+            0..200 => Reply::This(self.bytes(max).to_vec()),
+            200..230 => Reply::Failed(String::from_utf8_lossy(self.bytes(max)).into_owned()),
             230.. => Reply::Nothing,
         }
     }
 
-    /// A step in time: zero, or up to a quarter of a second, ten seconds, or four minutes.
+    /// Chooses a time step: zero, or up to a quarter of a second, ten seconds, or four minutes.
     pub(super) fn step(&mut self) -> Duration {
-        let (scale, count) = (self.byte() % 4, u64::from(self.byte()));
+        let scale = self.byte() % 4;
+        let count = u64::from(self.byte());
         match scale {
             0 => Duration::ZERO,
             1 => Duration::from_millis(count),

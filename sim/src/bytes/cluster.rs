@@ -1,4 +1,4 @@
-//! A small cluster whose network takes each of its decisions from a byte.
+//! A small cluster in which the fuzz input makes every decision of the network.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -14,13 +14,13 @@ use crate::kernel::payload::payload;
 use crate::kernel::{Check, Happening, Memory, held_alive};
 use crate::process::Epochs;
 
-/// The body of the fuzz target `cluster`. The datagrams of three to five nodes are delivered in any order, lost, copied or
-/// delayed, while the nodes crash, restart, leave, change and broadcast, all as the bytes say. Then nothing is lost any
-/// more, and the nodes must agree within the bound of their configuration. The checks CB1, CB2, CB3, CB4 and CB7 hold all
-/// the time.
+/// Runs the fuzz target `cluster`. The input reorders, drops, duplicates and delays the datagrams of three to
+/// five nodes. It also makes the nodes crash, restart, leave, change their metadata and broadcast. The
+/// network then heals, and the nodes must converge within the bound of their configuration. The checks CB1,
+/// CB2, CB3, CB4 and CB7 apply throughout.
 ///
 /// # Panics
-/// One of these promises, or an invariant of a node, is broken.
+/// One of these guarantees, or an invariant of a node, is violated.
 pub fn cluster(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
     let mut world = World::new(&mut choices, Config::local("fuzz"), &["CB1", "CB2", "CB3", "CB4", "CB7"]);
@@ -30,15 +30,17 @@ pub fn cluster(bytes: &[u8]) {
     world.heal();
 }
 
-/// Runs such a cluster with members that elect a leader by leases. The checks CE1, CE2 and CE3 hold.
+/// Like [`cluster`], but with lease-based leader election and the checks CE1, CE2 and CE3.
 pub(super) fn elections(choices: &mut Choices<'_>) {
     let mut config = Config::local("fuzz");
     config.election.mode = ElectionMode::Lease;
     let mut world = World::new(choices, config, &["CE1", "CE2", "CE3"]);
+
     let voters = (1..=world.members.len() as u64).map(NodeId);
     let nodes = voters.map(|id| (id, Seat::voter(id.to_string()))).collect();
     let roster = RosterChange::Replace(Roster { nodes, ..Roster::default() });
-    world.give(0, Event::Command(Command::ChangeRoster(roster)));
+    world.dispatch(0, Event::Command(Command::ChangeRoster(roster)));
+
     while !choices.is_empty() {
         world.step(choices);
     }
@@ -48,11 +50,11 @@ pub(super) fn elections(choices: &mut Choices<'_>) {
 struct Member {
     node: Option<Node>,
     epoch: u64,
-    /// Whether the member was told to leave.
+    /// Whether the member has received a leave command.
     left: bool,
 }
 
-/// The members as the checks look at them. There are no cuts between them.
+/// The cluster as the checks see it. It has no partitions.
 struct View<'a> {
     now: Time,
     members: &'a [Member],
@@ -91,7 +93,7 @@ struct World {
     config: Config,
     checks: Checks,
     members: Vec<Member>,
-    /// The number of payloads made up so far.
+    /// The number of payloads generated so far.
     serial: u64,
     datagrams: Vec<Datagram>,
     out: Outbox,
@@ -100,13 +102,16 @@ struct World {
     has_keys: bool,
 }
 
-/// Datagrams that may be under way; the oldest are lost.
+/// The maximum number of datagrams in flight. Beyond this limit, the oldest datagrams are dropped.
 const DATAGRAMS_MAX: usize = 256;
 /// The round trip of the healed network.
 const ROUND_TRIP: Duration = Duration::from_millis(2);
 
 fn addr(number: usize) -> SocketAddr {
-    SocketAddr::from(([10, 0, 0, u8::try_from(number + 1).expect("a few")], 7_569))
+    SocketAddr::from((
+        [10, 0, 0, u8::try_from(number + 1).expect("the cluster has at most five members")],
+        7_569,
+    ))
 }
 
 fn number(addr: SocketAddr) -> Option<usize> {
@@ -114,15 +119,21 @@ fn number(addr: SocketAddr) -> Option<usize> {
 }
 
 impl World {
-    /// Three to five members that join each other.
+    /// Starts three to five members that join each other.
     fn new(choices: &mut Choices<'_>, config: Config, checks: &[&str]) -> Self {
         let first = choices.byte();
-        let (count, has_keys) = (3 + first % 3, first >= 128);
+        let count = 3 + first % 3;
+        let has_keys = first >= 128;
         let members = (0..count).map(|_| Member { node: None, epoch: 0, left: false }).collect();
         let checks = Checks::new(&config, ROUND_TRIP, 0).only(checks);
-        let (datagrams, out, now) = (Vec::new(), Outbox::new(), Time::ZERO);
+        let datagrams = Vec::new();
+        let out = Outbox::new();
+        let now = Time::ZERO;
+
         let mut world = Self { config, checks, members, serial: 0, datagrams, out, now, has_keys };
-        (0..world.members.len()).for_each(|member| world.start(member));
+        for member in 0..world.members.len() {
+            world.start(member);
+        }
         world
     }
 
@@ -131,57 +142,65 @@ impl World {
         let state = &mut self.members[member];
         state.epoch += 1;
         state.left = false;
+
         let mut seed = [0; 32];
-        seed[0] = u8::try_from(member).expect("a few");
+        seed[0] = u8::try_from(member).expect("the cluster has at most five members");
         seed[1..9].copy_from_slice(&state.epoch.to_le_bytes());
         let id = NodeId(member as u64 + 1);
         let boot = Boot::new(id, id.to_string(), addr(member), Epochs::of_boot(state.epoch), seed);
         state.node = Some(Node::new(boot, self.config.clone(), self.now).expect("a preset is valid"));
-        let (node, first) = (Index::new(member), state.epoch == 1);
-        self.see(&if first {
+
+        let node = Index::new(member);
+        let first = state.epoch == 1;
+        self.observe(&if first {
             Happening::Started { node }
         } else {
             Happening::Restarted { node, memory: Memory::Amnesia }
         });
+
         if self.has_keys {
-            self.give(member, Event::Command(Command::SetKeyring(keyring(false))));
+            self.dispatch(member, Event::Command(Command::SetKeyring(keyring(false))));
         }
         let seeds = (0..self.members.len()).filter(|other| *other != member).map(addr).collect();
-        self.give(member, Event::Command(Command::Join { seeds }));
+        self.dispatch(member, Event::Command(Command::Join { seeds }));
     }
 
-    fn see(&mut self, happening: &Happening<'_>) {
+    fn observe(&mut self, happening: &Happening<'_>) {
         let Self { checks, members, now, .. } = self;
-        let seen = checks.observe(happening, &View { now: *now, members });
-        seen.unwrap_or_else(|violation| panic!("{violation}"));
+        let result = checks.observe(happening, &View { now: *now, members });
+        result.unwrap_or_else(|violation| panic!("{violation}"));
     }
 
-    fn give(&mut self, member: usize, event: Event<'_>) {
-        let (node, index) = (self.members[member].node.is_some(), Index::new(member));
-        if !node {
+    fn dispatch(&mut self, member: usize, event: Event<'_>) {
+        if self.members[member].node.is_none() {
             return;
         }
+
+        let index = Index::new(member);
         if let Event::Command(command) = &event {
-            self.see(&Happening::Command { node: index, command });
+            self.observe(&Happening::Command { node: index, command });
         }
+
         let Some(node) = self.members[member].node.as_mut() else { return };
         let mut out = core::mem::take(&mut self.out);
         out.clear();
         node.handle_into(event, self.now, &mut out);
         node.check();
+
         for action in out.iter() {
             match action {
                 Action::Send { to, bytes } => {
                     assert!(bytes.len() <= usize::from(self.config.mtu), "a datagram fits the mtu");
                     self.datagrams.push(Datagram { from: addr(member), to, bytes: bytes.into_owned() });
                 }
-                Action::Answer(answer) => self.see(&Happening::Answered { node: index, answer: &answer }),
-                Action::Notify(notice) => self.see(&Happening::Notice { node: index, notice: &notice }),
+                Action::Answer(answer) => self.observe(&Happening::Answered { node: index, answer: &answer }),
+                Action::Notify(notice) => self.observe(&Happening::Notice { node: index, notice: &notice }),
                 Action::Store { .. } | Action::Reseed | Action::WakeAt(_) => {}
             }
         }
         self.out = out;
-        self.see(&Happening::Handled { node: index });
+
+        self.observe(&Happening::Handled { node: index });
         if self.datagrams.len() > DATAGRAMS_MAX {
             self.datagrams.drain(..self.datagrams.len() - DATAGRAMS_MAX);
         }
@@ -189,22 +208,22 @@ impl World {
 
     fn deliver(&mut self, datagram: Datagram) {
         if let Some(member) = number(datagram.to).filter(|member| *member < self.members.len()) {
-            self.give(member, Event::Datagram { from: datagram.from, bytes: &datagram.bytes });
+            self.dispatch(member, Event::Datagram { from: datagram.from, bytes: &datagram.bytes });
         }
     }
 
     fn tick(&mut self, member: usize) {
-        self.give(member, Event::Tick);
+        self.dispatch(member, Event::Tick);
         let wake = self.members[member].node.as_ref().and_then(Node::next_wake);
-        assert!(wake.is_none_or(|wake| wake > self.now), "after a tick the next lies ahead");
+        assert!(wake.is_none_or(|wake| wake > self.now), "after a tick, the next timer is in the future");
     }
 
     fn step(&mut self, choices: &mut Choices<'_>) {
-        let verdict = choices.byte();
-        match verdict % 16 {
-            0..=4 => self.pick(choices, Self::deliver),
-            5 => self.pick(choices, |_, _| {}),
-            6 => self.pick(choices, |world, datagram| {
+        let action = choices.byte();
+        match action % 16 {
+            0..=4 => self.with_datagram(choices, Self::deliver),
+            5 => self.with_datagram(choices, |_, _| {}),
+            6 => self.with_datagram(choices, |world, datagram| {
                 world.datagrams.push(Datagram { bytes: datagram.bytes.clone(), ..datagram });
                 world.deliver(datagram);
             }),
@@ -215,17 +234,18 @@ impl World {
         }
     }
 
-    fn pick(&mut self, choices: &mut Choices<'_>, verdict: impl FnOnce(&mut Self, Datagram)) {
+    fn with_datagram(&mut self, choices: &mut Choices<'_>, apply: impl FnOnce(&mut Self, Datagram)) {
         if !self.datagrams.is_empty() {
             let position = choices.position(self.datagrams.len());
             let datagram = self.datagrams.remove(position);
-            verdict(self, datagram);
+            apply(self, datagram);
         }
     }
 
     fn act(&mut self, choices: &mut Choices<'_>) {
         let member = choices.position(self.members.len());
         let act = choices.byte();
+
         if act >= 128 && self.config.election.mode == ElectionMode::Lease {
             let command = match act % 4 {
                 0 => Command::SetPriority(u32::from(act / 4 % 3)),
@@ -233,32 +253,33 @@ impl World {
                 2 => Command::GiveUpVote,
                 _ => Command::Stand,
             };
-            return self.give(member, Event::Command(command));
+            return self.dispatch(member, Event::Command(command));
         }
         if act >= 128 {
             return self.broadcast(member, usize::from(act - 128) * 32);
         }
+
         match act % 4 {
             0 if self.members[member].node.take().is_some() => {
-                self.see(&Happening::Crashed { node: Index::new(member) });
+                self.observe(&Happening::Crashed { node: Index::new(member) });
             }
             0 => {}
             1 if self.members[member].node.is_none() => self.start(member),
             2 => {
                 self.members[member].left = true;
-                self.give(member, Event::Command(Command::Leave { within: Duration::from_secs(1) }));
+                self.dispatch(member, Event::Command(Command::Leave { within: Duration::from_secs(1) }));
             }
-            _ => self.give(member, Event::Command(Command::SetMeta(choices.bytes(40).to_vec()))),
+            _ => self.dispatch(member, Event::Command(Command::SetMeta(choices.bytes(40).to_vec()))),
         }
     }
 
     fn broadcast(&mut self, member: usize, len: usize) {
         self.serial += 1;
         let payload = payload(NodeId(member as u64 + 1), self.serial, len);
-        self.give(member, Event::Command(Command::Broadcast(Broadcast::new("", payload))));
+        self.dispatch(member, Event::Command(Command::Broadcast(Broadcast::new("", payload))));
     }
 
-    /// Advances to the next wake-up of any member, which then gets its tick.
+    /// Advances to the earliest timer of any member, and ticks that member.
     fn advance(&mut self) {
         let wakes = self.members.iter().map(|member| member.node.as_ref().and_then(Node::next_wake));
         let due = wakes.enumerate().filter_map(|(member, wake)| Some((wake?, member))).min();
@@ -274,7 +295,8 @@ impl World {
         }
     }
 
-    /// Restarts the members that crashed or left. From now on nothing is lost, and all members must agree within the bound.
+    /// Restarts the members that crashed or left, and runs without loss. All members must converge within the
+    /// bound.
     fn heal(&mut self) {
         for member in 0..self.members.len() {
             let state = &self.members[member];
@@ -282,40 +304,44 @@ impl World {
                 self.start(member);
             }
         }
-        let members = u32::try_from(self.members.len()).expect("a few");
+
+        let members = u32::try_from(self.members.len()).expect("the cluster has at most five members");
         let deadline = self.now + Bounds::new(&self.config, members, ROUND_TRIP, 0).agreement;
-        while !self.agree() {
+        while !self.has_converged() {
             assert!(self.now < deadline, "no agreement by {deadline} after everything healed");
-            self.go_on(self.now + ROUND_TRIP / 2);
+            self.advance_to(self.now + ROUND_TRIP / 2);
         }
-        self.settle();
+
+        self.finish_broadcasts();
         let Self { checks, members, now, .. } = self;
         checks.conclude(&View { now: *now, members }).unwrap_or_else(|violation| panic!("{violation}"));
     }
 
     /// Runs until every broadcast must have reached all members.
-    fn settle(&mut self) {
-        let members = u32::try_from(self.members.len()).expect("a few");
+    fn finish_broadcasts(&mut self) {
+        let members = u32::try_from(self.members.len()).expect("the cluster has at most five members");
         let bounds = Bounds::new(&self.config, members, ROUND_TRIP, 0).broadcast;
         let end = self.now + bounds.repair + bounds.transfer(self.serial * 4_096, members) + ROUND_TRIP;
         while self.now < end {
             let wake = self.members.iter().filter_map(|member| member.node.as_ref()?.next_wake()).min();
             let next =
                 if self.datagrams.is_empty() { wake.unwrap_or(end) } else { self.now + ROUND_TRIP / 2 };
-            self.go_on(next.max(self.now).min(end));
+            self.advance_to(next.max(self.now).min(end));
         }
     }
 
     /// Delivers all datagrams at this time, and then ticks the members that are due.
-    fn go_on(&mut self, now: Time) {
+    fn advance_to(&mut self, now: Time) {
         self.now = now;
         self.deliver_all();
         let wakes = self.members.iter().map(|member| member.node.as_ref().and_then(Node::next_wake));
         let is_due: Vec<bool> = wakes.map(|wake| wake.is_some_and(|wake| wake <= now)).collect();
-        (0..self.members.len()).filter(|member| is_due[*member]).for_each(|member| self.tick(member));
+        for member in (0..self.members.len()).filter(|member| is_due[*member]) {
+            self.tick(member);
+        }
     }
 
-    fn agree(&self) -> bool {
+    fn has_converged(&self) -> bool {
         let count = self.members.len();
         let nodes = || self.members.iter().filter_map(|member| member.node.as_ref());
         let mut roots = nodes().map(Node::roots);

@@ -28,9 +28,9 @@ pub fn commands(bytes: &[u8]) {
         if arguments.0.is_empty() {
             break;
         }
-        let at = arguments.0.position(VOTERS.into());
-        if let Some(command) = command(&mut arguments, &voters.nodes[at]) {
-            voters.command(at, command);
+        let index = arguments.0.position(VOTERS.into());
+        if let Some(command) = command(&mut arguments, &voters.nodes[index]) {
+            voters.command(index, command);
         }
         voters.run(Duration::from_millis(arguments.one_of(&[0, 2, 20, 1_000])));
     }
@@ -38,69 +38,72 @@ pub fn commands(bytes: &[u8]) {
 }
 
 /// Returns a command for `node`, or `None` for a spare code.
-fn command(any: &mut Arguments<'_>, node: &Node) -> Option<Command> {
+fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
     const STATUSES: [NodeStatus; 4] =
         [NodeStatus::Up, NodeStatus::Down, NodeStatus::SuspectDown, NodeStatus::NeverSeen];
 
-    Some(match any.0.byte() % CODES {
-        0 => Command::Join { seeds: any.addrs() },
-        1 => Command::Leave { within: any.duration() },
-        2 => Command::SetMeta(any.text().into_bytes()),
-        3 => Command::SetTags(any.tags()),
-        4 => Command::SetAddr(any.addr()),
-        5 => Command::Ping { id: any.id(), addr: any.addr() },
-        6 => Command::AddPeer(any.addr()),
-        7 => Command::SetPeers(any.addrs()),
-        8 => Command::RemovePeer(any.id()),
-        9 => Command::Broadcast(any.broadcast()),
-        10 => Command::Write(any.writes()),
-        11 => Command::ChangeRoster(any.roster_change()),
+    Some(match arguments.0.byte() % CODES {
+        0 => Command::Join { seeds: arguments.addrs() },
+        1 => Command::Leave { within: arguments.duration() },
+        2 => Command::SetMeta(arguments.text().into_bytes()),
+        3 => Command::SetTags(arguments.tags()),
+        4 => Command::SetAddr(arguments.addr()),
+        5 => Command::Ping { id: arguments.id(), addr: arguments.addr() },
+        6 => Command::AddPeer(arguments.addr()),
+        7 => Command::SetPeers(arguments.addrs()),
+        8 => Command::RemovePeer(arguments.id()),
+        9 => Command::Broadcast(arguments.broadcast()),
+        10 => Command::Write(arguments.writes()),
+        11 => Command::ChangeRoster(arguments.roster_change()),
         12 => Command::GiveUpVote,
-        13 => Command::SetStatus { id: any.id(), status: any.one_of(&STATUSES) },
-        14 => Command::SetPriority(any.number(u32::MAX)),
+        13 => Command::SetStatus { id: arguments.id(), status: arguments.one_of(&STATUSES) },
+        14 => Command::SetPriority(arguments.number(u32::MAX)),
         15 => Command::Resign,
         16 => Command::Stand,
-        17 => Command::Admit { id: any.id(), admission: any.one_of(&[Admission::Accept, Admission::Veto]) },
-        18 => Command::SetKeyring(keyring(any.flag())),
-        19 => Command::Kv(any.writes()),
-        20 => Command::Query(any.query()),
-        21 => Command::Respond { query: query_id(any, node), response: any.reply() },
-        22 => Command::ExpectMembers { within: any.duration() },
-        23 => Command::Lock(any.text()),
-        24 => Command::Unlock(any.text()),
-        25 => Command::ListLocks { from: any.text(), skip: any.number(u32::MAX) },
-        26 => name_voters(any),
-        27 => Command::Discovery(any.discovery()),
-        28 => Command::LockFor { name: any.text(), ttl: any.duration() },
+        17 => Command::Admit {
+            id: arguments.id(),
+            admission: arguments.one_of(&[Admission::Accept, Admission::Veto]),
+        },
+        18 => Command::SetKeyring(keyring(arguments.flag())),
+        19 => Command::Kv(arguments.writes()),
+        20 => Command::Query(arguments.query()),
+        21 => Command::Respond { query: query_id(arguments, node), response: arguments.reply() },
+        22 => Command::ExpectMembers { within: arguments.duration() },
+        23 => Command::Lock(arguments.text()),
+        24 => Command::Unlock(arguments.text()),
+        25 => Command::ListLocks { from: arguments.text(), skip: arguments.number(u32::MAX) },
+        26 => name_voters(arguments),
+        27 => Command::Discovery(arguments.discovery()),
+        28 => Command::LockFor { name: arguments.text(), ttl: arguments.duration() },
         29 => Command::NewCluster,
-        30 => Command::WriteIfChanged(any.writes()),
-        31 => Command::KvIfChanged(any.writes()),
-        32 => Command::QueryTo { members: any.ids(), query: any.query() },
-        33 => Command::OpenShards(any.shard_set()),
-        34 => release_shard(any, node),
-        35 => Command::CloseShards(any.text()),
-        36 => Command::SetWallClock { nanos: any.number(u64::MAX) },
-        37 => Command::LeavePermanently { within: any.duration() },
-        38 => Command::CancelQuery(query_id(any, node)),
+        30 => Command::WriteIfChanged(arguments.writes()),
+        31 => Command::KvIfChanged(arguments.writes()),
+        32 => Command::QueryTo { members: arguments.ids(), query: arguments.query() },
+        33 => Command::OpenShards(arguments.shard_set()),
+        34 => release_shard(arguments, node),
+        35 => Command::CloseShards(arguments.text()),
+        36 => Command::SetWallClock { nanos: arguments.number(u64::MAX) },
+        37 => Command::LeavePermanently { within: arguments.duration() },
+        38 => Command::CancelQuery(query_id(arguments, node)),
         _ => return None,
     })
 }
 
 /// All voters start in the same epoch, so a small sequence number can name a real query.
-fn query_id(any: &mut Arguments<'_>, node: &Node) -> MessageId {
-    let seq = if any.flag() { u64::MAX } else { u64::from(any.0.byte() % 16) };
-    MessageId { origin: any.id(), epoch: node.incarnation().epoch, seq }
+fn query_id(arguments: &mut Arguments<'_>, node: &Node) -> MessageId {
+    let seq = if arguments.flag() { u64::MAX } else { u64::from(arguments.0.byte() % 16) };
+    MessageId { origin: arguments.id(), epoch: node.incarnation().epoch, seq }
 }
 
-fn name_voters(any: &mut Arguments<'_>) -> Command {
-    let name = any.text();
-    Command::NameVoters(quorum::Voters::with_ids(any.ids().into_iter().map(|id| (id, name.clone()))))
+fn name_voters(arguments: &mut Arguments<'_>) -> Command {
+    let name = arguments.text();
+    Command::NameVoters(quorum::Voters::with_ids(arguments.ids().into_iter().map(|id| (id, name.clone()))))
 }
 
 /// Uses the real token of an owned shard, which a fuzzer would not guess.
-fn release_shard(any: &mut Arguments<'_>, node: &Node) -> Command {
-    let set = any.text();
-    let shard = any.number(u16::MAX);
+fn release_shard(arguments: &mut Arguments<'_>, node: &Node) -> Command {
+    let set = arguments.text();
+    let shard = arguments.number(u16::MAX);
     let token = node.shards(&set).and_then(|shards| shards.final_token(shard, node.now()));
     Command::ReleaseShard { set, shard, token: token.unwrap_or(u64::MAX) }
 }

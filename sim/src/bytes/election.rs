@@ -1,4 +1,5 @@
-//! A voter that is asked for leases by two others, and their answers to its own questions, all made up; and whole groups that elect a leader.
+//! Fuzzes leader election, either with forged lease requests and votes for one voter, or with a whole
+//! cluster.
 
 use std::collections::BTreeSet;
 
@@ -12,27 +13,31 @@ use super::choices::Choices;
 use super::cluster::elections;
 use super::group::{self, CLUSTER, Group, MEMBERS};
 
-/// The body of the fuzz target `election`. The first byte chooses between a cluster under the checks of the election, and one voter in a group
-/// of three. The other two ask that voter for the lease, answer its questions, lie, and repeat themselves. It never grants the lease to one of them while
-/// it has granted it to the other, and never leads without the votes of a majority.
+/// Runs the fuzz target `election`. The first byte selects either a cluster under the election checks, or a
+/// single voter with two forged peers. The peers request the lease and vote, with false and repeated
+/// messages. The voter must never grant overlapping leases, or lead without the votes of a majority.
 ///
 /// # Panics
-/// One of these promises is broken.
+/// One of these guarantees is violated.
 pub fn election(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
     if choices.byte() % 2 == 1 {
         return elections(&mut choices);
     }
+
     let mut config = Config::lan(CLUSTER);
     config.election.mode = ElectionMode::Lease;
     config.election.durable = choices.byte() % 2 == 1;
-    let Group { node, others, now, .. } = Group::acquainted(&config);
-    let (out, granted) = (Outbox::new(), None);
+    let Group { node, peers, now, .. } = Group::joined(&config);
+    let out = Outbox::new();
+    let granted = None;
     let mut voter =
-        Voter { node, others, now, out, asked: None, votes: BTreeSet::new(), heard: None, granted };
+        Voter { node, peers, now, out, last_request: None, votes: BTreeSet::new(), incoming: None, granted };
+
     let nodes = (1..=MEMBERS).map(|id| (NodeId(id), Seat::voter(format!("n{id}")))).collect();
     let roster = RosterChange::Replace(Roster { nodes, ..Roster::default() });
-    voter.give(Event::Command(Command::ChangeRoster(roster)));
+    voter.dispatch(Event::Command(Command::ChangeRoster(roster)));
+
     while !choices.is_empty() {
         voter.step(&mut choices);
     }
@@ -40,51 +45,56 @@ pub fn election(bytes: &[u8]) {
 
 struct Voter {
     node: Node,
-    others: Vec<Header>,
+    peers: Vec<Header>,
     now: Time,
     out: Outbox,
-    /// The latest question of the voter.
-    asked: Option<LeaseAsk>,
-    /// The members that have agreed to a question, each with its number.
+    /// The voter's latest lease request.
+    last_request: Option<LeaseAsk>,
+    /// The votes that the peers have granted, by request ticket and peer.
     votes: BTreeSet<(u64, NodeId)>,
-    /// The question that is given to the voter now.
-    heard: Option<(NodeId, LeaseAsk)>,
-    /// The process to which the voter has granted the lease last, the round, and the end.
+    /// The lease request that the voter is handling, with its sender.
+    incoming: Option<(NodeId, LeaseAsk)>,
+    /// The holder, the round and the expiry of the latest lease that the voter granted.
     granted: Option<((NodeId, u64), u64, Time)>,
 }
 
 impl Voter {
     fn step(&mut self, choices: &mut Choices<'_>) {
-        let place = choices.position(self.others.len());
+        let peer = choices.position(self.peers.len());
         match choices.byte() % 8 {
             0..=2 => {
-                let ask = self.ask(choices, place);
-                self.heard = Some((self.others[place].sender, ask));
-                self.send(place, &ask.into());
-                self.heard = None;
-                let over = match ask.step {
-                    Step::Release => ask.round,
-                    Step::Prepare | Step::Propose => ask.ended,
+                let request = self.choose_request(choices, peer);
+                self.incoming = Some((self.peers[peer].sender, request));
+                self.send(peer, &request.into());
+                self.incoming = None;
+
+                let ended_round = match request.step {
+                    Step::Release => request.round,
+                    Step::Prepare | Step::Propose => request.ended,
                     Step::PreVote => 0,
                 };
-                self.granted = self.granted.filter(|(_, round, _)| *round != over);
+                self.granted = self.granted.filter(|(_, round, _)| *round != ended_round);
             }
             3 | 4 => {
-                let Some(asked) = self.asked else { return };
-                let ticket = asked.ticket.wrapping_sub(u64::from(choices.byte() / 100));
-                let (granted, above) = (choices.byte() < 200, u64::from(choices.byte() / 128));
+                let Some(last_request) = self.last_request else { return };
+                let ticket = last_request.ticket.wrapping_sub(u64::from(choices.byte() / 100));
+                let granted = choices.byte() < 200;
+                let above = u64::from(choices.byte() / 128);
                 let wait = u32::from(choices.byte()) * 20;
                 if granted {
-                    self.votes.insert((ticket, self.others[place].sender));
+                    self.votes.insert((ticket, self.peers[peer].sender));
                 }
-                self.send(place, &LeaseVote { ticket, granted, promised: asked.round + above, wait }.into());
+                self.send(
+                    peer,
+                    &LeaseVote { ticket, granted, promised: last_request.round + above, wait }.into(),
+                );
             }
             5 if choices.byte() < 128 => {
-                let leads = if choices.byte() < 40 { choices.word() } else { u64::from(choices.byte()) };
+                let leads = if choices.byte() < 40 { choices.next_u64() } else { u64::from(choices.byte()) };
                 let candidacy = Candidacy { priority: choices.byte().into(), stands: leads % 5 > 0, leads };
                 let body =
-                    group::record(&mut self.others[place], self.node.quorum().version().bits(), candidacy);
-                self.send_body(place, &body);
+                    group::record(&mut self.peers[peer], self.node.quorum().version().bits(), candidacy);
+                self.send_body(peer, &body);
             }
             5 => {
                 let command = match choices.byte() % 4 {
@@ -92,50 +102,61 @@ impl Voter {
                     1 => Command::SetPriority(choices.byte().into()),
                     _ => Command::Stand,
                 };
-                self.give(Event::Command(command));
+                self.dispatch(Event::Command(command));
             }
             _ => {
                 self.now = self.now + choices.step();
-                self.give(Event::Tick);
-                assert!(self.node.next_wake().is_none_or(|wake| wake > self.now), "a tick does what is due");
+                self.dispatch(Event::Tick);
+                assert!(
+                    self.node.next_wake().is_none_or(|wake| wake > self.now),
+                    "a tick handles all due timers"
+                );
             }
         }
     }
 
-    fn ask(&self, choices: &mut Choices<'_>, place: usize) -> LeaseAsk {
+    fn choose_request(&self, choices: &mut Choices<'_>, peer: usize) -> LeaseAsk {
         let step = [Step::PreVote, Step::Prepare, Step::Propose, Step::Release][choices.position(4)];
         let round = match choices.byte() {
-            250.. => choices.word(),
+            250.. => choices.next_u64(),
             above => {
-                self.asked.map_or(self.node.incarnation().epoch, |asked| asked.round) + u64::from(above % 4)
+                self.last_request.map_or(self.node.incarnation().epoch, |last_request| last_request.round)
+                    + u64::from(above % 4)
             }
         };
-        // The process, or another one with the id.
-        let boot = self.others[place].boot + u64::from(choices.byte() / 200);
-        let voters = self.asked.map_or(0, |asked| asked.voters);
+
+        // The request occasionally comes from a duplicate with the same id.
+        let boot = self.peers[peer].boot + u64::from(choices.byte() / 200);
+        let voters = self.last_request.map_or(0, |last_request| last_request.voters);
         let heir = NodeId(u64::from(choices.byte() % 4));
-        // A member may say only of a lease that it has ended.
-        let ended = self.granted.filter(|_| choices.byte() < 40).map_or(0, |(_, round, _)| round);
+        // A member may report a round as ended only if that round had a lease.
+        let ended = match self.granted {
+            Some((_, round, _)) if choices.byte() < 40 => round,
+            _ => 0,
+        };
         LeaseAsk { step, ticket: choices.byte().into(), round, boot, voters, heir, ended }
     }
 
-    fn send(&mut self, place: usize, message: &Message<'_>) {
+    fn send(&mut self, peer: usize, message: &Message<'_>) {
         let mut body = Vec::new();
         message.encode(&mut body);
-        self.send_body(place, &body);
+        self.send_body(peer, &body);
     }
 
-    fn send_body(&mut self, place: usize, body: &[u8]) {
-        let header = &mut self.others[place];
+    fn send_body(&mut self, peer: usize, body: &[u8]) {
+        let header = &mut self.peers[peer];
         header.sequence += 1;
-        let (from, bytes) = (virtual_addr(header.sender.0), wire::compose(header, body));
-        self.give(Event::Datagram { from, bytes: &bytes });
+        let from = virtual_addr(header.sender.0);
+        let bytes = wire::compose(header, body);
+        self.dispatch(Event::Datagram { from, bytes: &bytes });
     }
 
-    fn give(&mut self, event: Event<'_>) {
+    fn dispatch(&mut self, event: Event<'_>) {
         self.out.clear();
         self.node.handle_into(event, self.now, &mut self.out);
-        let (mut votes, mut stored) = (Vec::new(), None);
+
+        let mut votes = Vec::new();
+        let mut stored = None;
         for action in self.out.iter() {
             if let Action::Store { slot: Slot::Ballot, serial, .. } = action {
                 stored = Some(serial);
@@ -145,37 +166,43 @@ impl Voter {
             let datagram = wire::open(&bytes, cluster_tag(CLUSTER)).expect("a node sends readable datagrams");
             for message in datagram.messages {
                 let message = message.expect("a node sends readable messages");
-                if let Message::Election(Election::LeaseAsk(ask)) = message {
-                    self.asked = Some(ask);
+                if let Message::Election(Election::LeaseAsk(request)) = message {
+                    self.last_request = Some(request);
                 } else if let Message::Election(Election::LeaseVote(vote)) = message {
                     votes.extend(vote.granted.then_some(vote));
                 }
             }
         }
+
         self.node.check();
-        votes.into_iter().for_each(|vote| self.on_vote(vote));
-        if let Some(serial) = stored {
-            self.give(Event::Stored { slot: Slot::Ballot, serial });
+        for vote in votes {
+            self.on_vote(vote);
         }
+        if let Some(serial) = stored {
+            self.dispatch(Event::Stored { slot: Slot::Ballot, serial });
+        }
+
         if self.node.election().token(self.now).is_some() {
-            assert!(!self.votes.is_empty(), "it leads with its own vote alone");
+            assert!(!self.votes.is_empty(), "the voter leads without a peer's vote");
         }
     }
 
-    /// The voter grants a lease, or refuses all earlier rounds: it must not have granted one to somebody else.
+    /// Checks a granted Prepare or Propose. The voter must not have an unexpired grant to another process.
     fn on_vote(&mut self, vote: LeaseVote) {
-        let Some((from, ask)) = self.heard else { return };
-        assert_eq!(vote.ticket, ask.ticket, "an answer is to its question");
-        if ask.step == Step::PreVote {
+        let Some((from, request)) = self.incoming else { return };
+        assert_eq!(vote.ticket, request.ticket, "a vote has the ticket of its request");
+        if request.step == Step::PreVote {
             return;
         }
-        let owner = (from, ask.boot);
-        self.granted = self.granted.filter(|(_, round, _)| *round != ask.ended);
+
+        let owner = (from, request.boot);
+        self.granted = self.granted.filter(|(_, round, _)| *round != request.ended);
         if let Some((holder, _, until)) = self.granted {
             assert!(holder == owner || until <= self.now, "{owner:?} gets the lease of {holder:?}");
         }
-        if ask.step == Step::Propose {
-            self.granted = Some((owner, ask.round, self.now + self.node.config().election.lease));
+
+        if request.step == Step::Propose {
+            self.granted = Some((owner, request.round, self.now + self.node.config().election.lease));
         }
     }
 }

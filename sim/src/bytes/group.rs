@@ -1,4 +1,4 @@
-//! A group of three members, of which one is fuzzed in the name of the other two.
+//! A three-member cluster in which the fuzzer impersonates two members to test the third.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -9,22 +9,22 @@ use bruit_core::wire::{
 use bruit_core::{Action, Boot, Command, Config, Event, Node, NodeId, Outbox, Rank, Time, virtual_addr};
 
 pub(super) const CLUSTER: &str = "fuzz";
-/// The size of the group, the fuzzed member included.
+/// The size of the cluster, including the fuzzed member.
 pub(super) const MEMBERS: u64 = 3;
 
 /// A node that knows two other members.
 pub(super) struct Group {
     pub(super) node: Node,
     /// The headers of the other members when they joined.
-    pub(super) others: Vec<Header>,
-    /// The epochs in which all members began.
+    pub(super) peers: Vec<Header>,
+    /// The initial epoch of each member.
     pub(super) epochs: BTreeMap<NodeId, u64>,
     pub(super) now: Time,
 }
 
 impl Group {
-    /// Lets three nodes join each other. Of two of them only the headers are kept.
-    pub(super) fn acquainted(config: &Config) -> Self {
+    /// Forms a cluster of three nodes. Keeps the first node, and only the headers of the other two.
+    pub(super) fn joined(config: &Config) -> Self {
         let node = |id: u64| {
             let boot =
                 Boot::new(NodeId(id), format!("n{id}"), virtual_addr(id), 5, [id.to_le_bytes()[0]; 32]);
@@ -33,38 +33,42 @@ impl Group {
         let mut nodes: Vec<Node> = (1..=MEMBERS).map(node).collect();
         let mut now = Time::ZERO;
         let mut datagrams = Vec::new();
-        let give = |node: &mut Node, event: Event<'_>, now: Time, datagrams: &mut Vec<_>| {
+        let dispatch = |node: &mut Node, event: Event<'_>, now: Time, datagrams: &mut Vec<_>| {
             for action in node.handle(event, now) {
                 if let Action::Send { to, bytes } = action {
                     datagrams.push((node.addr(), to, bytes.into_owned()));
                 }
             }
         };
+
         for node in &mut nodes {
             let seeds = vec![virtual_addr(1)];
-            give(node, Event::Command(Command::Join { seeds }), now, &mut datagrams);
+            dispatch(node, Event::Command(Command::Join { seeds }), now, &mut datagrams);
         }
+
         while nodes.iter().any(|node| node.member_count() < nodes.len()) {
             now = now + Duration::from_millis(1);
             for (from, to, bytes) in core::mem::take(&mut datagrams) {
                 if let Some(node) = nodes.iter_mut().find(|node| node.addr() == to) {
-                    give(node, Event::Datagram { from, bytes: &bytes }, now, &mut datagrams);
+                    dispatch(node, Event::Datagram { from, bytes: &bytes }, now, &mut datagrams);
                 }
             }
             for node in nodes.iter_mut().filter(|node| node.next_wake().is_some_and(|wake| wake <= now)) {
-                give(node, Event::Tick, now, &mut datagrams);
+                dispatch(node, Event::Tick, now, &mut datagrams);
             }
             assert!(now < Time::from_secs(60), "three nodes join each other if nothing is lost");
         }
+
         let epochs = nodes.iter().map(|node| (node.id(), node.incarnation().epoch)).collect();
-        let others = nodes[1..].iter().map(|node| header(node.id(), node)).collect();
+        let peers = nodes[1..].iter().map(|node| header(node.id(), node)).collect();
         let node = nodes.swap_remove(0);
-        Self { node, others, epochs, now }
+        Self { node, peers, epochs, now }
     }
 }
 
-/// Gives a node an event. It sends only readable datagrams that fit the mtu, and its books are in order afterwards.
-pub(super) fn give(node: &mut Node, event: Event<'_>, now: Time, out: &mut Outbox) {
+/// Passes an event to a node. Checks the node's invariants, and that its datagrams are readable and fit the
+/// MTU.
+pub(super) fn dispatch(node: &mut Node, event: Event<'_>, now: Time, out: &mut Outbox) {
     out.clear();
     node.handle_into(event, now, out);
     for action in out.iter() {
@@ -76,12 +80,12 @@ pub(super) fn give(node: &mut Node, event: Event<'_>, now: Time, out: &mut Outbo
     node.check();
 }
 
-/// A new record of the member with this header, as the others would hear of it. Its incarnation rises.
+/// Increases the incarnation in `header`, and returns an Alive message with that member's new record.
 pub(super) fn record(header: &mut Header, roster: u32, candidacy: Candidacy) -> Vec<u8> {
     record_with(header, roster, candidacy, None, false)
 }
 
-/// As [`record`], with the extension that names the roster that the member holds, and with the flag of a vote that is given up.
+/// Like [`record`], with an optional roster extension and the `gives_up_vote` flag.
 pub(super) fn record_with(
     header: &mut Header,
     roster: u32,
@@ -108,17 +112,21 @@ pub(super) fn record_with(
         meta: &[],
         tags: &[],
     };
+
     let mut record = record.encode();
-    held.into_iter().for_each(|held| held.append_to(&mut record));
+    if let Some(held) = held {
+        held.append_to(&mut record);
+    }
+
     let mut body = Vec::new();
-    Message::from(Alive(Record::read(&record).expect("it was just written"))).encode(&mut body);
+    Message::from(Alive(Record::read(&record).expect("the bytes were just encoded"))).encode(&mut body);
     body
 }
 
-fn header(receiver: NodeId, node: &Node) -> Header {
+fn header(sender: NodeId, node: &Node) -> Header {
     Header {
         cluster: cluster_tag(CLUSTER),
-        sender: receiver,
+        sender,
         incarnation: node.incarnation(),
         boot: node.boot(),
         receiver: NodeId(1),

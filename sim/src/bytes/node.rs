@@ -1,4 +1,4 @@
-//! One node that receives any datagrams.
+//! Fuzzes a single node with arbitrary datagrams.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -19,12 +19,15 @@ const PEERS: u64 = 6;
 /// The limit of the member table of the fuzzed node, small enough to be reached.
 const MEMBERS_MAX: u32 = 16;
 
-/// The body of the fuzz target `node`. One node receives arbitrary datagrams, most of them in valid envelopes so that its
-/// handlers are reached, and also commands and ticks. After each event its invariants hold, its datagrams fit the mtu, and
-/// its table is bounded, with the settings of bruit and with those of memberlist, with keys and without. After a tick the next one lies in the future.
+/// Runs the fuzz target `node`. One node receives commands, ticks and arbitrary datagrams. Most datagrams
+/// have a valid envelope, so that they reach the message handlers. The input selects bruit's or memberlist's
+/// settings, with or without encryption.
+///
+/// After each event the node's invariants hold, its datagrams fit the MTU, and its member table is bounded.
+/// After a tick, the next timer is in the future.
 ///
 /// # Panics
-/// One of these promises is broken.
+/// One of these guarantees is violated.
 pub fn node(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
     let first = choices.byte();
@@ -32,54 +35,60 @@ pub fn node(bytes: &[u8]) {
     let mut config = preset(CLUSTER);
     config.membership.members_max = MEMBERS_MAX;
     config.membership.tombstones_max = MEMBERS_MAX;
+
     let boot = Boot::new(NodeId(1), "one", virtual_addr(1), 5, NO_DISTANCE);
-    let mut fuzzed = Fuzzed {
+    let mut harness = Harness {
         node: Node::new(boot, config, Time::ZERO).expect("the configuration is valid"),
         out: Outbox::new(),
         now: Time::ZERO,
         cookies: Vec::new(),
         keys: (first >= 128).then(|| keyring(true)),
     };
-    if let Some(keys) = fuzzed.keys.clone() {
-        fuzzed.give(Event::Command(Command::SetKeyring(keys)));
+
+    if let Some(keys) = harness.keys.clone() {
+        harness.dispatch(Event::Command(Command::SetKeyring(keys)));
     }
-    fuzzed.give(Event::Command(Command::Join { seeds: vec![virtual_addr(2)] }));
+    harness.dispatch(Event::Command(Command::Join { seeds: vec![virtual_addr(2)] }));
+
     while !choices.is_empty() {
-        fuzzed.step(&mut choices);
+        harness.step(&mut choices);
     }
 }
 
-struct Fuzzed {
+struct Harness {
     node: Node,
     out: Outbox,
     now: Time,
     /// The cookies that the node has sent, so that joins can succeed.
     cookies: Vec<u64>,
-    /// The keys of the node, if it has some. It reads unencrypted datagrams as well.
+    /// The node's keyring, if it has one. The keyring also accepts unencrypted datagrams.
     keys: Option<Keyring>,
 }
 
-impl Fuzzed {
+impl Harness {
     fn step(&mut self, choices: &mut Choices<'_>) {
         self.now = self.now + choices.step();
+
         match choices.byte() % 8 {
             0 => {
                 let bytes = choices.bytes(1_500).to_vec();
-                self.give(Event::Datagram { from: peer(choices), bytes: &bytes });
+                self.dispatch(Event::Datagram { from: peer(choices), bytes: &bytes });
             }
             1..=4 => {
                 let header = header(choices, &self.node);
                 let messages = self.messages(choices);
                 let mut bytes = wire::compose(&header, &messages);
-                if let Some(keys) = self.keys.as_ref().filter(|_| header.sequence % 2 == 1) {
+                if let Some(keys) = &self.keys
+                    && header.sequence % 2 == 1
+                {
                     bytes = keys.seal(&bytes, header.boot);
                 }
-                self.give(Event::Datagram { from: peer(choices), bytes: &bytes });
+                self.dispatch(Event::Datagram { from: peer(choices), bytes: &bytes });
             }
             5 | 6 => self.tick(),
             _ => {
                 let command = command(choices);
-                self.give(Event::Command(command));
+                self.dispatch(Event::Command(command));
             }
         }
     }
@@ -99,7 +108,7 @@ impl Fuzzed {
     }
 
     fn tick(&mut self) {
-        self.give(Event::Tick);
+        self.dispatch(Event::Tick);
         let wake = self.node.next_wake();
         assert!(
             wake.is_none_or(|wake| wake > self.now),
@@ -108,12 +117,13 @@ impl Fuzzed {
         );
     }
 
-    fn give(&mut self, event: Event<'_>) {
+    fn dispatch(&mut self, event: Event<'_>) {
         let is_command = matches!(event, Event::Command(_));
         self.out.clear();
         self.node.handle_into(event, self.now, &mut self.out);
+
         let mtu = usize::from(self.node.config().mtu);
-        let mut answers = 0;
+        let mut results = 0;
         for action in self.out.iter() {
             match action {
                 Action::Send { bytes, .. } => {
@@ -122,18 +132,20 @@ impl Fuzzed {
                     let plain = self.keys.as_ref().and_then(|keys| keys.open(&bytes).ok());
                     self.cookies.extend(cookie(plain.as_deref().unwrap_or(&bytes)));
                 }
-                Action::Answer(_) => answers += 1,
+                Action::Answer(_) => results += 1,
                 Action::Notify(_) | Action::Store { .. } | Action::Reseed | Action::WakeAt(_) => {}
             }
         }
-        assert_eq!(answers, usize::from(is_command), "a command is answered by exactly one answer");
+        assert_eq!(results, usize::from(is_command), "each command has exactly one result");
+
         self.node.check();
-        let (members, most) = (self.node.members().count(), 2 * MEMBERS_MAX as usize + 1);
-        assert!(members <= most, "{members} members, and at most {most} are kept");
+        let members = self.node.members().count();
+        let max = 2 * MEMBERS_MAX as usize + 1;
+        assert!(members <= max, "{members} members, and at most {max} are kept");
     }
 }
 
-/// The cookie in a datagram with a join echo.
+/// Returns the cookie of a JoinEcho in this datagram.
 fn cookie(bytes: &[u8]) -> Option<u64> {
     let datagram = wire::open(bytes, cluster_tag(CLUSTER)).ok()?;
     datagram.messages.map_while(Result::ok).find_map(|message| {
@@ -147,7 +159,7 @@ fn peer(choices: &mut Choices<'_>) -> SocketAddr {
 
 fn id(choices: &mut Choices<'_>) -> NodeId {
     match u64::from(choices.byte()) {
-        255 => NodeId(choices.word()),
+        255 => NodeId(choices.next_u64()),
         small => NodeId(small % PEERS + 1),
     }
 }
@@ -166,7 +178,7 @@ fn header(choices: &mut Choices<'_>, node: &Node) -> Header {
     }
 }
 
-/// Up to three tags, which may be too long or have no key.
+/// Returns up to three tags, which may be too long or have no key.
 fn tags(choices: &mut Choices<'_>) -> BTreeMap<String, String> {
     let text = |choices: &mut Choices<'_>| String::from_utf8_lossy(choices.bytes(100)).into_owned();
     (0..choices.byte() % 4).map(|_| (text(choices), text(choices))).collect()
@@ -177,12 +189,14 @@ fn command(choices: &mut Choices<'_>) -> Command {
     if kind >= 240 {
         return Command::Broadcast(Broadcast::new("", choices.bytes(2_000)));
     }
+
     if kind >= 236 {
         let query =
             bruit_core::MessageId { origin: id(choices), epoch: 5, seq: u64::from(choices.byte() % 8) };
         let variant = choices.byte();
         return if variant < 128 {
-            let (name, within) = (String::from("load"), Duration::from_millis(choices.word() >> 40));
+            let name = String::from("load");
+            let within = Duration::from_millis(choices.next_u64() >> 40);
             let query = Query::new(name, choices.bytes(1_100)).within(within);
             if variant < 64 {
                 return Command::Query(query);
@@ -192,6 +206,7 @@ fn command(choices: &mut Choices<'_>) -> Command {
             Command::Respond { query, response: choices.reply(1_100) }
         };
     }
+
     match kind % 9 {
         0 => Command::Join { seeds: (0..choices.byte() % 70).map(|i| virtual_addr(u64::from(i))).collect() },
         1 => Command::Leave { within: Duration::from_millis(u64::from(choices.byte()) * 50) },

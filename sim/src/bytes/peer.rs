@@ -59,7 +59,7 @@ fn corrupted_sample(voters: &Voters, choices: &mut Choices<'_>) -> (Route, Vec<u
 /// Sends a message directly, through the third voter, or in an envelope that the third voter has forged.
 fn send(voters: &mut Voters, route: Route, message: &[u8], choices: &mut Choices<'_>) {
     let Route { from, to } = route;
-    let third = (0..VOTERS.into()).find(|at| ![from, to].contains(at)).expect("there are three voters");
+    let third = (0..VOTERS.into()).find(|index| ![from, to].contains(index)).expect("there are three voters");
     let (route, envelope) = match choices.byte() % 4 {
         0 | 1 => return voters.inject(route, message),
         2 => (Route { from, to: third }, Message::from(Forward { to: voters.nodes[to].id(), message })),
@@ -68,6 +68,7 @@ fn send(voters: &mut Voters, route: Route, message: &[u8], choices: &mut Choices
             (Route { from: third, to }, Forwarded { from: sender.id(), boot: sender.boot(), message }.into())
         }
     };
+
     let mut encoded = Vec::new();
     envelope.encode(&mut encoded);
     voters.inject(route, &encoded);

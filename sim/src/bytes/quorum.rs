@@ -1,4 +1,4 @@
-//! A member of a group of three whose roster changes, and that receives parts of rosters from the other two.
+//! Fuzzes one member of a three-member cluster with roster changes, and with roster parts from its peers.
 
 use core::time::Duration;
 
@@ -7,52 +7,56 @@ use bruit_core::wire::{self, Candidacy, Header, HeldRoster, Message, RosterAsk, 
 use bruit_core::{Command, Config, Event, Life, Node, NodeId, Outbox, Time, virtual_addr};
 
 use super::choices::Choices;
-use super::group::{self, CLUSTER, Group, MEMBERS, give};
+use super::group::{self, CLUSTER, Group, MEMBERS, dispatch};
 
-/// The body of the fuzz target `quorum`. A node that knows two other members changes its roster, and is offered others, whole, cut and made
-/// up. It also leaves, joins and ticks. After each event its own invariants hold, every datagram fits the mtu, its roster never gets an
-/// earlier version, and it is up only with the votes that it sees.
+/// Runs the fuzz target `quorum`. A node changes its roster, and two peers offer it complete, truncated and
+/// invalid rosters. It also leaves, joins and ticks. After each event its invariants hold, every datagram
+/// fits the MTU, its roster version has not decreased, and it reports a quorum only if it sees a majority.
 ///
 /// # Panics
-/// One of these promises is broken.
+/// One of these guarantees is violated.
 pub fn quorum(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
     let mut config = Config::lan(CLUSTER);
     config.quorum.timeout = Duration::from_secs(1 + u64::from(choices.byte()));
-    let Group { node, others, now, .. } = Group::acquainted(&config);
-    let mut fuzzed = Fuzzed {
+
+    let Group { node, peers, now, .. } = Group::joined(&config);
+    let mut harness = Harness {
         node,
-        others,
+        peers,
         now,
         out: Outbox::new(),
         version: RosterVersion::NONE,
         life: Life::UNKNOWN,
         offered: Vec::new(),
     };
+
     while !choices.is_empty() {
-        fuzzed.step(&mut choices);
+        harness.step(&mut choices);
     }
 }
 
-struct Fuzzed {
+struct Harness {
     node: Node,
-    others: Vec<Header>,
+    peers: Vec<Header>,
     now: Time,
     out: Outbox,
     version: RosterVersion,
     life: Life,
-    /// The bytes of the roster that the others offer.
+    /// The encoded roster that the peers offer.
     offered: Vec<u8>,
 }
 
-/// A roster of a few nodes, some of which are members.
+/// Returns a roster of a few nodes, some of which are members.
 fn roster(choices: &mut Choices<'_>) -> Roster {
     let seat = |choices: &mut Choices<'_>| {
-        let (id, flags) = (NodeId(1 + u64::from(choices.byte()) % (MEMBERS + 2)), choices.byte());
+        let id = NodeId(1 + u64::from(choices.byte()) % (MEMBERS + 2));
+        let flags = choices.byte();
         let seat = Seat::new(id.to_string()).domain(["", "east", "west"][usize::from(flags) % 3]);
         (id, Seat { voter: flags & 8 != 0, addr: (flags & 16 != 0).then(|| virtual_addr(id.0)), ..seat })
     };
     let nodes = (0..choices.byte() % 6).map(|_| seat(choices)).collect();
+
     let rule = [Rule::Majority, Rule::ActiveDomains, Rule::Always][choices.position(3)];
     let mut roster = Roster { rule, closed: choices.byte() < 60, nodes, ..Roster::default() };
     if choices.byte() < 60 && roster.nodes.values().any(|seat| seat.domain == "east") {
@@ -61,13 +65,13 @@ fn roster(choices: &mut Choices<'_>) -> Roster {
     roster
 }
 
-/// The extension of a record with one of a few lives.
-fn held(version: u32, choices: &mut Choices<'_>) -> HeldRoster {
+/// Returns a record's roster extension, with one of a few generations.
+fn roster_extension(version: u32, choices: &mut Choices<'_>) -> HeldRoster {
     let origin = u64::from(choices.byte() % 4) << 61 | u64::from(choices.byte() % 2) << 16;
     HeldRoster { life: origin | u64::from(choices.byte() % 3), version, since: choices.byte().into() }
 }
 
-impl Fuzzed {
+impl Harness {
     fn step(&mut self, choices: &mut Choices<'_>) {
         match choices.byte() % 10 {
             0..=4 => self.receive(choices),
@@ -78,7 +82,7 @@ impl Fuzzed {
                     3 => RosterChange::Move { domain: "west".into() },
                     _ => RosterChange::SetActive { domain: "east".into(), active: choices.byte() < 128 },
                 };
-                self.give(Event::Command(Command::ChangeRoster(change)));
+                self.dispatch(Event::Command(Command::ChangeRoster(change)));
             }
             7 => {
                 let command = match choices.byte() % 5 {
@@ -90,28 +94,32 @@ impl Fuzzed {
                         status: if choices.byte() < 128 { NodeStatus::Down } else { NodeStatus::SuspectDown },
                     },
                 };
-                self.give(Event::Command(command));
+                self.dispatch(Event::Command(command));
             }
             _ => {
                 self.now = self.now + choices.step();
-                self.give(Event::Tick);
-                assert!(self.node.next_wake().is_none_or(|wake| wake > self.now), "a tick does what is due");
+                self.dispatch(Event::Tick);
+                assert!(
+                    self.node.next_wake().is_none_or(|wake| wake > self.now),
+                    "a tick handles all due timers"
+                );
             }
         }
     }
 
     fn receive(&mut self, choices: &mut Choices<'_>) {
-        let place = choices.position(self.others.len());
+        let peer = choices.position(self.peers.len());
         let mut body = Vec::new();
         let version = match choices.byte() {
             0..=60 => u32::from(choices.byte()) << 12 | u32::from(choices.byte()),
             61..=70 => u32::MAX,
             _ => self.version.bits(),
         };
+
         match choices.byte() % 4 {
             0 => Message::from(RosterAsk { version, offset: choices.byte().into() }).encode(&mut body),
             1 => {
-                // The member holds this version from now on.
+                // The peer announces a new roster version.
                 self.offered =
                     if choices.byte() < 40 { choices.bytes(60).to_vec() } else { roster(choices).bytes() };
                 let number = (self.version.number() + 1).min(RosterVersion::of(u32::MAX >> 12, &[]).number());
@@ -120,36 +128,50 @@ impl Fuzzed {
                 } else {
                     RosterVersion::of(number, &self.offered).bits()
                 };
-                let held = (choices.byte() < 128).then(|| held(roster, choices));
-                // The field of a roster that sleeps is 0.
+
+                let roster_extension = (choices.byte() < 128).then(|| roster_extension(roster, choices));
+                // A member with an unverified roster announces version 0.
                 let followed = if choices.byte() < 40 { 0 } else { roster };
-                let (header, gives_up_vote) = (&mut self.others[place], choices.byte() < 40);
-                body = group::record_with(header, followed, Candidacy::default(), held, gives_up_vote);
+                let header = &mut self.peers[peer];
+                let gives_up_vote = choices.byte() < 40;
+                body = group::record_with(
+                    header,
+                    followed,
+                    Candidacy::default(),
+                    roster_extension,
+                    gives_up_vote,
+                );
             }
             _ => {
                 let number = (self.version.number() + 1).min(RosterVersion::of(u32::MAX >> 12, &[]).number());
                 let offset = if choices.byte() < 200 { 0 } else { usize::from(choices.byte()) };
                 let part = RosterPart {
                     version: RosterVersion::of(number, &self.offered).bits(),
-                    len: u32::try_from(self.offered.len()).expect("short"),
-                    offset: u32::try_from(offset).expect("short"),
+                    len: u32::try_from(self.offered.len()).expect("the length fits in its field"),
+                    offset: u32::try_from(offset).expect("the length fits in its field"),
                     bytes: self.offered.get(offset..).unwrap_or_default(),
                 };
                 Message::from(part).encode(&mut body);
             }
         }
-        let header = self.others[place];
+
+        let header = self.peers[peer];
         let bytes = wire::compose(&header, &body);
-        self.give(Event::Datagram { from: virtual_addr(header.sender.0), bytes: &bytes });
+        self.dispatch(Event::Datagram { from: virtual_addr(header.sender.0), bytes: &bytes });
     }
 
-    fn give(&mut self, event: Event<'_>) {
-        give(&mut self.node, event, self.now, &mut self.out);
+    fn dispatch(&mut self, event: Event<'_>) {
+        dispatch(&mut self.node, event, self.now, &mut self.out);
+
         let quorum = self.node.quorum();
-        let (life, version) = (quorum.life(), quorum.version());
-        let (now, before) = ((life.turn(), version, life), (self.life.turn(), self.version, self.life));
-        assert!(now >= before, "a roster is replaced by a later one");
-        (self.life, self.version) = (life, version);
+        let life = quorum.life();
+        let version = quorum.version();
+        let now = (life.turn(), version, life);
+        let before = (self.life.turn(), self.version, self.life);
+        assert!(now >= before, "a roster is only replaced by a later roster");
+        self.life = life;
+        self.version = version;
+
         let Some(roster) = quorum.roster().filter(|roster| roster.rule != Rule::Always) else { return };
         if quorum.quorum_state() == QuorumState::Up {
             let is_up = |id| id == self.node.id() || quorum.status(id) == Some(NodeStatus::Up);

@@ -9,7 +9,7 @@ use super::choices::Choices;
 use super::voters::{CONTENDED_LOCK, Voters, roster};
 
 const PATCHES_MAX: usize = 4;
-const RUN: Duration = Duration::from_millis(1_500);
+const RUN_TIME: Duration = Duration::from_millis(1_500);
 
 /// Runs the fuzz target `slots`. A voter restarts from corrupted slots. Either `Node::new` refuses a slot,
 /// or the voter rejoins its cluster and executes commands.
@@ -20,6 +20,7 @@ pub fn slots(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
     let first = choices.byte();
     let mut voters = if first & 1 == 0 { Voters::small() } else { Voters::large() };
+
     for _ in 0..PATCHES_MAX {
         if choices.is_empty() {
             break;
@@ -28,6 +29,7 @@ pub fn slots(bytes: &[u8]) {
         let slot = Slot::ALL[choices.position(16) % Slot::ALL.len()];
         choices.patch(voters.disks[0].entry(slot).or_default());
     }
+
     if let Err(error) = voters.restart(0) {
         assert!(
             matches!(error, ConfigError::Restored { .. } | ConfigError::OtherCluster { .. }),
@@ -35,13 +37,15 @@ pub fn slots(bytes: &[u8]) {
         );
         return;
     }
+
     if first & 2 != 0 {
         voters.command(0, Command::ChangeRoster(RosterChange::Force(roster())));
     }
-    voters.run(RUN);
+    voters.run(RUN_TIME);
+
     voters.command(0, Command::Kv(vec![Write::put("k1", "w")]));
     voters.command(0, Command::Write(vec![Write::put("m", "w")]));
     voters.command(0, Command::Broadcast(Broadcast::new("t", b"w")));
     voters.command(0, Command::Lock(CONTENDED_LOCK.into()));
-    voters.run(RUN);
+    voters.run(RUN_TIME);
 }

@@ -50,7 +50,7 @@ pub(super) struct Voters {
 impl Voters {
     /// Returns a cluster whose KV store fits one slot.
     pub(super) fn small() -> Self {
-        static SMALL: LazyLock<Voters> = LazyLock::new(|| Voters::elected().used());
+        static SMALL: LazyLock<Voters> = LazyLock::new(|| Voters::elected().populated());
         SMALL.clone()
     }
 
@@ -62,7 +62,7 @@ impl Voters {
                 voters.command(0, Command::Kv(vec![Write::put(format!("large/{i}"), vec![7; 1_000])]));
                 voters.run(Duration::from_millis(20));
             }
-            let voters = voters.used();
+            let voters = voters.populated();
             assert!(voters.disks[0].contains_key(&Slot::KvLatest), "a large store is written incrementally");
             voters
         });
@@ -71,7 +71,10 @@ impl Voters {
 
     /// Forms the cluster and waits for a leader.
     fn elected() -> Self {
-        let start = |at| Node::new(boot(at, 1, &Disk::new()), config(), Time::ZERO).expect("it is valid");
+        let start = |index| {
+            Node::new(boot(index, 1, &Disk::new()), config(), Time::ZERO)
+                .expect("the boot and the configuration are valid")
+        };
         let mut voters = Self {
             nodes: indices().map(start).collect(),
             disks: vec![Disk::new(); VOTERS.into()],
@@ -80,7 +83,10 @@ impl Voters {
             in_transit: Vec::new(),
             now: Time::ZERO,
         };
-        indices().for_each(|at| voters.command(at, Command::Join { seeds: vec![addr(0)] }));
+
+        for index in indices() {
+            voters.command(index, Command::Join { seeds: vec![addr(0)] });
+        }
         voters.run(Duration::from_secs(5));
         voters.command(0, Command::ChangeRoster(RosterChange::Replace(roster())));
         voters.run(Duration::from_secs(60));
@@ -88,37 +94,38 @@ impl Voters {
     }
 
     /// Uses every feature on every voter, which fills the disks and the samples.
-    fn used(mut self) -> Self {
+    fn populated(mut self) -> Self {
         self.run(Duration::from_secs(3));
-        for at in indices() {
+        for index in indices() {
             let expiring = Write::put("ttl", "v").ttl(Duration::from_secs(900));
             for command in [
                 Command::Lock(CONTENDED_LOCK.into()),
-                Command::Lock(format!("own{at}")),
-                Command::Kv(vec![Write::put(format!("k{at}"), "v"), Write::delete("k0"), expiring]),
-                Command::Kv(vec![Write::put(format!("j{at}"), "v")]),
+                Command::Lock(format!("own{index}")),
+                Command::Kv(vec![Write::put(format!("k{index}"), "v"), Write::delete("k0"), expiring]),
+                Command::Kv(vec![Write::put(format!("j{index}"), "v")]),
                 Command::Write(vec![Write::put("m", "v")]),
                 Command::Broadcast(Broadcast::new("t", vec![1; 2_000])),
                 Command::ListLocks { from: String::new(), skip: 0 },
             ] {
-                self.command(at, command);
+                self.command(index, command);
             }
             self.run(Duration::from_millis(1_500));
         }
+
         let holds = |node: &Node| node.locks().token(CONTENDED_LOCK, self.now).is_some();
         assert!(self.nodes.iter().any(holds), "a cluster without faults grants a lock");
         self
     }
 
-    pub(super) fn command(&mut self, at: usize, command: Command) {
-        self.give(at, Event::Command(command));
+    pub(super) fn command(&mut self, index: usize, command: Command) {
+        self.dispatch(index, Event::Command(command));
     }
 
     /// Restarts a voter from its disk.
-    pub(super) fn restart(&mut self, at: usize) -> Result<(), ConfigError> {
-        self.nodes[at] = Node::new(boot(at, 2, &self.disks[at]), config(), self.now)?;
-        self.nodes[at].check();
-        self.command(at, Command::Join { seeds: indices().map(addr).collect() });
+    pub(super) fn restart(&mut self, index: usize) -> Result<(), ConfigError> {
+        self.nodes[index] = Node::new(boot(index, 2, &self.disks[index]), config(), self.now)?;
+        self.nodes[index].check();
+        self.command(index, Command::Join { seeds: indices().map(addr).collect() });
         Ok(())
     }
 
@@ -126,7 +133,7 @@ impl Voters {
     pub(super) fn inject(&mut self, route: Route, messages: &[u8]) {
         let Some(header) = self.headers.get(&route) else { return };
         let bytes = wire::compose(header, messages);
-        self.give(route.to, Event::Datagram { from: addr(route.from), bytes: &bytes });
+        self.dispatch(route.to, Event::Datagram { from: addr(route.from), bytes: &bytes });
     }
 
     /// Runs the cluster without loss, then checks the invariants of every node.
@@ -139,24 +146,30 @@ impl Voters {
             } else {
                 self.now + LATENCY
             };
+
             for (from, to, bytes) in core::mem::take(&mut self.in_transit) {
-                if let Some(to) = indices().find(|at| addr(*at) == to) {
+                if let Some(to) = indices().find(|index| addr(*index) == to) {
                     self.sample(Route { from, to }, &bytes);
-                    self.give(to, Event::Datagram { from: addr(from), bytes: &bytes });
+                    self.dispatch(to, Event::Datagram { from: addr(from), bytes: &bytes });
                 }
             }
-            indices().for_each(|at| self.tick_if_due(at));
+            for index in indices() {
+                self.tick_if_due(index);
+            }
         }
-        self.nodes.iter().for_each(Node::check);
+
+        for node in &self.nodes {
+            node.check();
+        }
     }
 
-    fn tick_if_due(&mut self, at: usize) {
+    fn tick_if_due(&mut self, index: usize) {
         let now = self.now;
         let is_due = |node: &Node| node.next_wake().is_some_and(|wake| wake <= now);
-        if is_due(&self.nodes[at]) {
-            let actions = self.nodes[at].handle(Event::Tick, now);
-            assert!(!is_due(&self.nodes[at]), "after a tick at {now} the next one is in the future");
-            self.perform(at, actions);
+        if is_due(&self.nodes[index]) {
+            let actions = self.nodes[index].handle(Event::Tick, now);
+            assert!(!is_due(&self.nodes[index]), "after a tick at {now} the next one is in the future");
+            self.perform(index, actions);
         }
     }
 
@@ -174,26 +187,28 @@ impl Voters {
         }
     }
 
-    fn give(&mut self, at: usize, event: Event<'_>) {
-        let actions = self.nodes[at].handle(event, self.now);
-        self.perform(at, actions);
+    fn dispatch(&mut self, index: usize, event: Event<'_>) {
+        let actions = self.nodes[index].handle(event, self.now);
+        self.perform(index, actions);
     }
 
-    fn perform(&mut self, at: usize, actions: Vec<Action<'_>>) {
+    fn perform(&mut self, index: usize, actions: Vec<Action<'_>>) {
         for action in actions {
             match action {
                 Action::Send { to, bytes } => {
                     assert!(
-                        bytes.len() <= usize::from(self.nodes[at].config().mtu),
+                        bytes.len() <= usize::from(self.nodes[index].config().mtu),
                         "a datagram fits the mtu"
                     );
-                    self.in_transit.push((at, to, bytes.into_owned()));
+                    self.in_transit.push((index, to, bytes.into_owned()));
                 }
                 Action::Store { slot, serial, bytes } => {
-                    self.disks[at].insert(slot, bytes.into_owned());
-                    self.give(at, Event::Stored { slot, serial });
+                    self.disks[index].insert(slot, bytes.into_owned());
+                    self.dispatch(index, Event::Stored { slot, serial });
                 }
-                Action::Reseed => self.give(at, Event::Seed([self.now.as_nanos().to_le_bytes()[2]; 32])),
+                Action::Reseed => {
+                    self.dispatch(index, Event::Seed([self.now.as_nanos().to_le_bytes()[2]; 32]))
+                }
                 Action::Answer(_) | Action::Notify(_) | Action::WakeAt(_) => {}
             }
         }
@@ -202,7 +217,7 @@ impl Voters {
 
 /// Returns the roster that names all voters.
 pub(super) fn roster() -> Roster {
-    let nodes = indices().map(|at| (id(at), Seat::voter(name(at)))).collect();
+    let nodes = indices().map(|index| (id(index), Seat::voter(name(index)))).collect();
     Roster { nodes, ..Roster::default() }
 }
 
@@ -210,16 +225,16 @@ fn indices() -> impl Iterator<Item = usize> {
     0..VOTERS.into()
 }
 
-const fn id(at: usize) -> NodeId {
-    NodeId(at as u64 + 1)
+const fn id(index: usize) -> NodeId {
+    NodeId(index as u64 + 1)
 }
 
-fn name(at: usize) -> String {
-    format!("n{}", id(at).0)
+fn name(index: usize) -> String {
+    format!("n{}", id(index).0)
 }
 
-fn addr(at: usize) -> SocketAddr {
-    virtual_addr(id(at).0)
+fn addr(index: usize) -> SocketAddr {
+    virtual_addr(id(index).0)
 }
 
 fn config() -> Config {
@@ -230,10 +245,10 @@ fn config() -> Config {
     config
 }
 
-/// Returns a voter's boot with this number, counted from 1.
-fn boot(at: usize, number: u8, disk: &Disk) -> Boot {
-    let seed = [id(at).0.to_le_bytes()[0] + number * VOTERS; 32];
-    let mut boot = Boot::new(id(at), name(at), addr(at), u64::from(number) << 30, seed);
+/// Returns the `Boot` for a voter's start with this number, counted from 1.
+fn boot(index: usize, number: u8, disk: &Disk) -> Boot {
+    let seed = [id(index).0.to_le_bytes()[0] + number * VOTERS; 32];
+    let mut boot = Boot::new(id(index), name(index), addr(index), u64::from(number) << 30, seed);
     boot.restore(|slot| disk.get(&slot).cloned());
     boot
 }

@@ -1,10 +1,10 @@
-//! Arbitrary bytes as a datagram.
+//! Fuzzes the decoder with arbitrary bytes.
 
 use bruit_core::wire::{self, Alive, DecodeError, Header, Message, Record, Swim, cluster_tag};
 use bruit_core::{Incarnation, NodeId};
 
-/// The body of the fuzz target `wire`. It decodes arbitrary bytes, once as they are and once as the messages
-/// of a valid envelope. Every decoded message and record must survive an encode-decode round trip unchanged.
+/// Runs the fuzz target `wire`. Decodes arbitrary bytes, once as a datagram and once as the messages of a
+/// valid envelope. Every decoded message and record must survive an encode-decode round trip unchanged.
 ///
 /// # Panics
 /// A decoded message or record differs after encoding and decoding it again.
@@ -27,12 +27,14 @@ fn header() -> Header {
 fn read(bytes: &[u8]) {
     let Ok(described) = wire::describe(bytes) else { return };
     assert!(!described.to_string().is_empty(), "a datagram that can be decoded has a description");
+
     let datagram = match wire::open(bytes, described.header.cluster) {
         Ok(datagram) => datagram,
-        // Of an encrypted datagram only the header can be described.
+        // Only the header of an encrypted datagram can be described.
         Err(DecodeError::Sealed) => return,
         Err(error) => panic!("a datagram that can be described can be opened: {error}"),
     };
+
     for message in datagram.messages.map_while(Result::ok) {
         round_trip(&message);
         if let Message::Swim(Swim::Alive(Alive(record))) = message {
@@ -45,12 +47,13 @@ fn round_trip(message: &Message<'_>) {
     if matches!(message, Message::Unknown { .. }) {
         return;
     }
+
     let mut encoded = Vec::new();
     message.encode(&mut encoded);
-    let whole = wire::compose(&header(), &encoded);
-    let datagram = wire::open(&whole, cluster_tag("fuzz")).expect("a composed envelope is good");
-    let again: Vec<_> = datagram.messages.collect();
-    assert_eq!(again, [Ok(*message)], "encoding and decoding give the same message");
+    let bytes = wire::compose(&header(), &encoded);
+    let datagram = wire::open(&bytes, cluster_tag("fuzz")).expect("a composed envelope is valid");
+    let decoded: Vec<_> = datagram.messages.collect();
+    assert_eq!(decoded, [Ok(*message)], "encoding and decoding give the same message");
 }
 
 fn fields_round_trip(record: Record<'_>) {
@@ -60,8 +63,9 @@ fn fields_round_trip(record: Record<'_>) {
     let len = u16::try_from(encoded.len()).expect("a record is bounded");
     message.extend(len.to_le_bytes());
     message.extend(&encoded);
-    let whole = wire::compose(&header(), &message);
-    let datagram = wire::open(&whole, cluster_tag("fuzz")).expect("a composed envelope is good");
+
+    let bytes = wire::compose(&header(), &message);
+    let datagram = wire::open(&bytes, cluster_tag("fuzz")).expect("a composed envelope is valid");
     for message in datagram.messages {
         let Ok(Message::Swim(Swim::Alive(Alive(record)))) = message else {
             panic!("the fields of a record encode to a record")
