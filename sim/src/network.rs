@@ -46,7 +46,7 @@ pub(crate) use topology::{Destination, End, Topology};
 use crate::base::{Index, Lookup, Purpose, Streams};
 use link::Profile;
 use loss::Bursts;
-use lost::Ledger;
+use lost::LossLog;
 use partition::Partitions;
 
 /// The network settings: a default for all links, and overrides.
@@ -93,7 +93,7 @@ impl NetworkConfig {
     }
 }
 
-/// The verdict on a datagram: it is dropped, or carried with a delay. `again` is the delay of a second copy.
+/// Whether a datagram is dropped, or carried with a delay. `again` is the delay of a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Drop(DropReason),
@@ -110,16 +110,16 @@ pub(crate) struct Network {
     zone_names: Vec<String>,
     zone_links: Vec<(u32, u32, usize)>,
     links: Lookup<(u32, u32), usize>,
-    cuts: Partitions,
+    partitions: Partitions,
     bursts: Bursts,
-    /// The datagrams that are lost at random, if somebody wants to know them, or names them.
-    ledger: Option<Box<Ledger>>,
+    /// The log of random losses. It exists only if losses are recorded or scripted.
+    loss_log: Option<Box<LossLog>>,
     last_arrival: Lookup<(u32, u32), u64>,
     streams: StageStreams,
     seed: u64,
     counters: Counters,
-    /// What differs from one address for each process, which all others reach; `None` if nothing does.
-    roads: Option<Box<Topology>>,
+    /// The topology, or `None` if each process has one address that all other processes can reach.
+    topology: Option<Box<Topology>>,
 }
 
 #[derive(Clone, Debug)]
@@ -129,7 +129,7 @@ struct StageStreams {
     duplicate: Streams,
     reorder: Streams,
     corrupt: Streams,
-    cut: Streams,
+    partition: Streams,
 }
 
 impl StageStreams {
@@ -140,7 +140,7 @@ impl StageStreams {
             duplicate: Streams::new(seed, Purpose::Duplicate),
             reorder: Streams::new(seed, Purpose::Reorder),
             corrupt: Streams::new(seed, Purpose::Corrupt),
-            cut: Streams::new(seed, Purpose::Cut),
+            partition: Streams::new(seed, Purpose::Cut),
         }
     }
 }
@@ -154,26 +154,29 @@ impl Network {
             zone_names: Vec::new(),
             zone_links: Vec::new(),
             links: Default::default(),
-            cuts: Partitions::default(),
+            partitions: Partitions::default(),
             bursts: Bursts::default(),
-            ledger: None,
+            loss_log: None,
             last_arrival: Default::default(),
             streams: StageStreams::new(seed),
             seed,
             counters: Counters::default(),
-            roads: None,
+            topology: None,
         };
+
         network.configure(NetworkConfig::default());
         network
     }
 
-    /// Replaces the settings. Datagrams under way keep their verdicts.
+    /// Replaces the settings. Datagrams in flight are not affected.
     pub(crate) fn configure(&mut self, config: NetworkConfig) {
         self.profiles = vec![Profile::new(&config.link)];
         self.zone_links.clear();
         self.links.clear();
+
         for exception in &config.zones {
-            let (from, to) = (self.zone_number(&exception.from), self.zone_number(&exception.to));
+            let from = self.zone_number(&exception.from);
+            let to = self.zone_number(&exception.to);
             self.zone_links.push((from, to, self.profiles.len()));
             self.profiles.push(Profile::new(&exception.link));
         }
@@ -181,6 +184,7 @@ impl Network {
             self.links.insert((exception.from.0, exception.to.0), self.profiles.len());
             self.profiles.push(Profile::new(&exception.link));
         }
+
         self.config = config;
     }
 
@@ -197,24 +201,25 @@ impl Network {
     }
 
     pub(crate) fn roads(&self) -> Option<&Topology> {
-        self.roads.as_deref()
+        self.topology.as_deref()
     }
 
-    /// The roads, for a change. From then on each datagram looks for one.
+    /// Returns the topology for modification, creating it if needed. From then on, every datagram is routed
+    /// through it.
     pub(crate) fn roads_mut(&mut self) -> &mut Topology {
-        self.roads.get_or_insert_default()
+        self.topology.get_or_insert_default()
     }
 
-    /// The process that has this address now.
+    /// Returns the process that has this address now.
     pub(crate) fn owner(&self, addr: SocketAddr, book: &AddressBook) -> Option<Index> {
-        match &self.roads {
+        match &self.topology {
             None => book.number(addr).and_then(|number| book.owner(number)),
-            Some(roads) => roads.owner(addr, book),
+            Some(topology) => topology.owner(addr, book),
         }
     }
 
     pub(crate) const fn has_roads(&self) -> bool {
-        self.roads.is_some()
+        self.topology.is_some()
     }
 
     /// Adds the next process, in the order of the indices.
@@ -228,12 +233,12 @@ impl Network {
             self.zone_names.push(zone.to_owned());
             self.zone_names.len() - 1
         });
-        u32::try_from(position).expect("fewer zones than processes")
+        u32::try_from(position).expect("the number of zones fits in a u32")
     }
 
     fn in_zone(&self, zone: &str) -> Vec<Index> {
         let number = self.zone_names.iter().position(|name| name == zone);
-        let is_in = |&(_, number_of): &(u32, &u32)| Some(*number_of as usize) == number;
+        let is_in = |&(_, zone_number): &(u32, &u32)| Some(*zone_number as usize) == number;
         (0..).zip(&self.zones).filter(is_in).map(|(index, _)| Index(index)).collect()
     }
 
@@ -249,14 +254,14 @@ impl Network {
         rule.map_or(0, |(_, _, profile)| *profile)
     }
 
-    /// Gives a verdict on a datagram of `len` bytes.
+    /// Decides what happens to a datagram of `len` bytes.
     pub(crate) fn send(&mut self, now: Time, from: Index, to: Option<Index>, len: usize) -> Verdict {
         self.counters.sent += 1;
         self.counters.sent_bytes += len as u64;
         self.verdict(now, from, to, len)
     }
 
-    /// Gives a verdict on one more copy of a datagram to a group.
+    /// Decides what happens to one additional copy of a multicast datagram.
     pub(crate) fn fanout(&mut self, now: Time, from: Index, to: Index, len: usize) -> Verdict {
         self.counters.fanned_out += 1;
         self.verdict(now, from, Some(to), len)
@@ -271,7 +276,8 @@ impl Network {
     }
 
     fn verdict(&mut self, now: Time, from: Index, to: Option<Index>, len: usize) -> Verdict {
-        let verdict = to.map_or(Verdict::Drop(DropReason::Unreachable), |to| self.judge(now, from, to, len));
+        let verdict =
+            to.map_or(Verdict::Drop(DropReason::Unreachable), |to| self.apply_link(now, from, to, len));
         match verdict {
             Verdict::Drop(reason) => self.counters.count_drop(reason),
             Verdict::Carry { again, damage, .. } => {
@@ -282,56 +288,67 @@ impl Network {
         verdict
     }
 
-    fn judge(&mut self, now: Time, from: Index, to: Index, len: usize) -> Verdict {
+    fn apply_link(&mut self, now: Time, from: Index, to: Index, len: usize) -> Verdict {
         let number = self.profile(from, to);
-        let (profile, sender) = (&self.profiles[number], from.get());
+        let profile = &self.profiles[number];
+        let sender = from.get();
         if len > profile.mtu {
             return Verdict::Drop(DropReason::Mtu);
         }
-        if profile.only_delays && !self.cuts.any() {
+
+        // Fast path: the link only delays datagrams, and no partition exists.
+        if profile.only_delays && !self.partitions.any() {
             let delay = delay::draw(profile, self.streams.delay.of(sender));
             return Verdict::Carry { delay, again: None, damage: None };
         }
+
         let profile = *profile;
         let mut extra = 0;
-        if self.cuts.any() {
-            match self.cuts.judge(now, from, to, self.streams.cut.of(sender)) {
+        if self.partitions.any() {
+            match self.partitions.passage(now, from, to, self.streams.partition.of(sender)) {
                 partition::Passage::Blocked => return Verdict::Drop(DropReason::Cut),
                 partition::Passage::Open { extra_delay } => extra = extra_delay,
             }
         }
+
         if profile.loses() && self.is_lost(now, &profile, from, to) {
             return Verdict::Drop(DropReason::Loss);
         }
-        let damage = (profile.corrupt_ppm > 0)
-            .then(|| Damage::draw(profile.corrupt_ppm, self.streams.corrupt.of(sender)))
-            .flatten();
-        let again =
+
+        let damage = if profile.corrupt_ppm > 0 {
+            Damage::draw(profile.corrupt_ppm, self.streams.corrupt.of(sender))
+        } else {
+            None
+        };
+        let is_duplicated =
             profile.duplicate_ppm > 0 && self.streams.duplicate.of(sender).chance(profile.duplicate_ppm);
         let delay = extra + self.delay(now, &profile, from, to);
-        let again = again.then(|| extra + self.delay(now, &profile, from, to));
+        let again = if is_duplicated { Some(extra + self.delay(now, &profile, from, to)) } else { None };
         Verdict::Carry { delay, again, damage }
     }
 
-    /// Whether a datagram is lost at random. The draw comes first, so that a list of losses shifts no other one.
+    /// Returns whether a datagram is lost at random. The random number is always consumed, so that scripted
+    /// losses do not shift the stream.
     fn is_lost(&mut self, now: Time, profile: &Profile, from: Index, to: Index) -> bool {
-        let drawn = self.bursts.loses(profile, from, to, self.streams.loss.of(from.get()));
-        self.ledger.as_mut().map_or(drawn, |ledger| ledger.judge(now, from, to, drawn))
+        let lost_by_chance = self.bursts.loses(profile, from, to, self.streams.loss.of(from.get()));
+        self.loss_log
+            .as_mut()
+            .map_or(lost_by_chance, |loss_log| loss_log.decide(now, from, to, lost_by_chance))
     }
 
-    /// Names the datagrams that are lost, instead of drawing them.
+    /// Drops these datagrams instead of randomly chosen datagrams.
     pub(crate) fn lose(&mut self, datagrams: &[Lost]) {
-        self.ledger.get_or_insert_default().choose(datagrams);
+        self.loss_log.get_or_insert_default().script(datagrams);
     }
 
-    /// Lists the datagrams that are lost at random from now on, for [`losses`](Self::losses).
+    /// Starts recording random losses for [`losses`](Self::losses).
     pub(crate) fn list_losses(&mut self) {
-        self.ledger.get_or_insert_default();
+        self.loss_log.get_or_insert_default();
     }
 
-    /// The datagrams that were lost at random so far, if they are listed.
+    /// Returns the random losses that have been recorded.
     pub(crate) fn losses(&self) -> Vec<Lost> {
-        self.ledger.as_ref().map_or_else(Vec::new, |ledger| ledger.losses())
+        self.loss_log.as_ref().map_or_else(Vec::new, |loss_log| loss_log.losses())
     }
 
     fn delay(&mut self, now: Time, profile: &Profile, from: Index, to: Index) -> u64 {
@@ -343,20 +360,20 @@ impl Network {
             self.counters.reordered += 1;
             return delay + profile.reorder_by;
         }
-        if profile.fifo { self.in_order(now, delay, from, to) } else { delay }
+        if profile.fifo { self.fifo_delay(now, delay, from, to) } else { delay }
     }
 
-    /// The delay with which a datagram arrives after the previous one of its link.
-    fn in_order(&mut self, now: Time, delay: u64, from: Index, to: Index) -> u64 {
+    /// Extends a delay so that the datagram arrives after the previous datagram on its link.
+    fn fifo_delay(&mut self, now: Time, delay: u64, from: Index, to: Index) -> u64 {
         let arrival = now.as_nanos() + delay;
         let last = self.last_arrival.entry((from.0, to.0), arrival);
         *last = arrival.max(*last + 1);
         *last - now.as_nanos()
     }
 
-    /// The verdict of the cuts made since a datagram was sent, when it arrives.
+    /// Applies the partitions that started while a datagram was in flight.
     pub(crate) fn arrival(&mut self, now: Time, sent: Time, from: Index, to: Index) -> Arrival {
-        if self.cuts.any() { self.cuts.arrival(now, sent, from, to) } else { Arrival::Passes }
+        if self.partitions.any() { self.partitions.arrival(now, sent, from, to) } else { Arrival::Passes }
     }
 
     pub(crate) fn cut(&mut self, now: Time, cut: &Partition, in_flight: InFlight) -> CutId {
@@ -371,42 +388,42 @@ impl Network {
             | Partition::Egress { .. }
             | Partition::Ingress { .. } => Vec::new(),
         };
-        self.cuts.make(now, cut, &zone, nodes, in_flight)
+        self.partitions.add(now, cut, &zone, nodes, in_flight)
     }
 
     pub(crate) fn flap(&mut self, id: CutId, flap: Flap) {
-        self.cuts.flap(id, flap);
+        self.partitions.flap(id, flap);
     }
 
     pub(crate) fn gray(&mut self, id: CutId, gray: Gray) {
-        self.cuts.gray(id, gray);
+        self.partitions.gray(id, gray);
     }
 
-    /// Removes a cut. Returns false if there was no such cut.
+    /// Removes a partition. Returns false if the partition does not exist.
     pub(crate) fn heal(&mut self, id: CutId) -> bool {
-        self.cuts.heal(id)
+        self.partitions.heal(id)
     }
 
     pub(crate) fn cut_ids(&self) -> Vec<CutId> {
-        self.cuts.ids()
+        self.partitions.ids()
     }
 
-    /// The number of datagrams that each cut of the run has blocked or delayed.
+    /// Returns the number of datagrams that each partition of the run has blocked or delayed.
     pub(crate) fn cut_hits(&self) -> impl Iterator<Item = (CutId, u64)> {
-        self.cuts.hits()
+        self.partitions.hits()
     }
 
-    /// Whether there is a road from `from` to `to` that no present cut affects.
+    /// Returns whether `from` has a route to `to` that no active partition affects.
     pub(crate) fn untouched(&self, from: Index, to: Index) -> bool {
-        self.cuts.untouched(from, to) && self.roads().is_none_or(|roads| roads.link(from, to))
+        self.partitions.untouched(from, to) && self.roads().is_none_or(|topology| topology.link(from, to))
     }
 
-    /// Whether a datagram sent now would pass all cuts. Gray cuts count as open.
+    /// Returns whether a datagram sent now would pass all partitions. Gray partitions count as open.
     pub(crate) fn connected(&self, now: Time, from: Index, to: Index) -> bool {
-        self.cuts.connected(now, from, to)
+        self.partitions.connected(now, from, to)
     }
 
-    /// The shortest time that a datagram from `from` to `to` can take.
+    /// Returns the shortest time that a datagram from `from` to `to` can take.
     pub(crate) fn delay_min(&self, from: Index, to: Index) -> Duration {
         Duration::from_nanos(self.profiles[self.profile(from, to)].delay_min)
     }
@@ -435,11 +452,11 @@ pub enum Fate {
     },
 }
 
-/// The verdict on a datagram when it arrives.
+/// The effect of partitions on an arriving datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arrival {
     Passes,
     Lost,
-    /// The datagram waits until this cut is healed.
+    /// The datagram is held until this partition heals.
     Held(CutId),
 }

@@ -1,5 +1,5 @@
-//! Addresses and ports. Addresses have the form `10.a.b.c:7569` and are numbered in the order in which they are assigned;
-//! each belongs to at most one process.
+//! Addresses and ports. Addresses have the form `10.a.b.c:7569` and are numbered in the order in which they
+//! are assigned; each belongs to at most one process.
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
@@ -24,7 +24,7 @@ impl AddressNumber {
         if number > 0 && number < 1 << 24 { Some(Self(number)) } else { None }
     }
 
-    /// The IPv4 address with this first byte.
+    /// Returns the IPv4 address with this first byte.
     pub(super) const fn ip(self, first: u8) -> Ipv4Addr {
         let [_, a, b, c] = self.0.to_be_bytes();
         Ipv4Addr::new(first, a, b, c)
@@ -34,7 +34,7 @@ impl AddressNumber {
         self.0
     }
 
-    /// The upper and the lower 16 bits.
+    /// Returns the upper and the lower 16 bits.
     pub(super) const fn halves(self) -> [u16; 2] {
         let [a, b, c, d] = self.0.to_be_bytes();
         [u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d])]
@@ -76,7 +76,7 @@ impl AddressBook {
         self.owners[number.position()] = None;
     }
 
-    /// Gives an address that was assigned before to another owner.
+    /// Reassigns an existing address to another owner.
     pub(crate) fn give(&mut self, number: AddressNumber, owner: Index) {
         self.owners[number.position()] = Some(owner);
     }
@@ -85,28 +85,28 @@ impl AddressBook {
         self.owners[number.position()]
     }
 
-    /// The number of an address; `None` if it was never assigned.
+    /// Returns the number of an address; `None` if it was never assigned.
     pub(crate) fn number(&self, addr: SocketAddr) -> Option<AddressNumber> {
         AddressNumber::of(addr).filter(|number| number.0 > 0 && number.position() < self.owners.len())
     }
 
-    /// The number that a process has; `None` if no address is its own.
-    pub(super) fn of(&self, owner: Index) -> Option<AddressNumber> {
-        self.owned().find_map(|(number, of)| (of == owner).then_some(number))
+    /// Returns the address number of a process, or `None` if it owns no address.
+    pub(super) fn number_of(&self, owner: Index) -> Option<AddressNumber> {
+        self.owned().find_map(|(number, process)| (process == owner).then_some(number))
     }
 
-    /// The owner of a number that may never have been assigned.
+    /// Like [`owner`](Self::owner), but accepts a number that was never assigned.
     pub(super) fn find(&self, number: AddressNumber) -> Option<Index> {
         self.owners.get(number.position()).copied().flatten()
     }
 
-    /// The address at this position among all that were ever assigned.
+    /// Returns the address at this position among all that were ever assigned.
     pub(crate) fn nth(&self, position: u64) -> AddressNumber {
-        let position = u32::try_from(position).expect("below the number of addresses");
+        let position = u32::try_from(position).expect("the position is below the number of addresses");
         AddressNumber(position + 1)
     }
 
-    /// Every address that has an owner, in the order in which they were assigned.
+    /// Returns every address that has an owner, in the order in which they were assigned.
     pub(crate) fn owned(&self) -> impl Iterator<Item = (AddressNumber, Index)> {
         (1..).zip(&self.owners).filter_map(|(number, owner)| Some((AddressNumber(number), (*owner)?)))
     }
@@ -121,16 +121,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_has_its_owner_until_it_is_released() {
+    fn address_keeps_its_owner_until_it_is_released() {
         let mut book = AddressBook::default();
         let numbers: Vec<_> = (0..300).map(|i| book.assign(Index(i))).collect();
         assert_eq!(numbers[255].addr().to_string(), "10.0.1.0:7569");
         assert_eq!(book.number(numbers[255].addr()), Some(numbers[255]));
         assert_eq!(book.owner(numbers[255]), Some(Index(255)));
+
         book.release(numbers[255]);
         assert_eq!(book.owner(numbers[255]), None);
+
         for unknown in ["10.0.0.0:7569", "10.0.9.0:7569", "10.0.0.1:1", "11.0.0.1:7569", "[::1]:7569"] {
-            assert_eq!(book.number(unknown.parse().expect("an address")), None, "{unknown}");
+            assert_eq!(book.number(unknown.parse().expect("the address is valid")), None, "{unknown}");
         }
     }
 }

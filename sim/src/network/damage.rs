@@ -1,8 +1,8 @@
-//! Damage to datagrams: a flipped bit, a missing end, extra bytes at the end, or delivery to a wrong address.
+//! Datagram corruption: a flipped bit, truncation, appended bytes, or delivery to the wrong address.
 
 use crate::base::{Random, scale};
 
-/// A kind of damage, with a random draw that is scaled once the length of the datagram is known.
+/// A kind of corruption, with a random number that is scaled once the datagram's length is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Damage {
     Flip(u64),
@@ -18,28 +18,33 @@ impl Damage {
         if !random.chance(ppm) {
             return None;
         }
+
         let kind = random.below(4);
-        let word = random.next_u64();
+        let entropy = random.next_u64();
         Some(match kind {
-            0 => Self::Flip(word),
-            1 => Self::Truncate(word),
-            2 => Self::Extend(word),
-            _ => Self::Misdeliver(word),
+            0 => Self::Flip(entropy),
+            1 => Self::Truncate(entropy),
+            2 => Self::Extend(entropy),
+            _ => Self::Misdeliver(entropy),
         })
     }
 
-    /// Changes the bytes. `Misdeliver` changes none; the sender of the datagram applies it to the destination.
+    /// Corrupts the bytes. `Misdeliver` leaves them unchanged, because the caller changes the destination
+    /// instead.
     pub(crate) fn apply(self, bytes: &mut Vec<u8>) {
-        let position = |word, len: usize| usize::try_from(scale(word, len as u64)).expect("below a length");
+        let position = |entropy, len: usize| {
+            usize::try_from(scale(entropy, len as u64)).expect("the position is below the length")
+        };
         match self {
-            Self::Flip(word) if !bytes.is_empty() => {
-                let bit = position(word, bytes.len() * 8);
+            Self::Flip(entropy) if !bytes.is_empty() => {
+                let bit = position(entropy, bytes.len() * 8);
                 bytes[bit / 8] ^= 1 << (bit % 8);
             }
-            Self::Truncate(word) => bytes.truncate(position(word, bytes.len())),
-            Self::Extend(word) => {
-                let more = position(word, usize::try_from(EXTENSION_MAX).expect("small")) + 1;
-                bytes.extend(word.to_le_bytes().iter().cycle().take(more));
+            Self::Truncate(entropy) => bytes.truncate(position(entropy, bytes.len())),
+            Self::Extend(entropy) => {
+                let extra =
+                    position(entropy, usize::try_from(EXTENSION_MAX).expect("the limit fits in a usize")) + 1;
+                bytes.extend(entropy.to_le_bytes().iter().cycle().take(extra));
             }
             Self::Flip(_) | Self::Misdeliver(_) => {}
         }
@@ -51,13 +56,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_of_damage_changes_the_bytes_as_named() {
+    fn each_damage_kind_has_the_expected_effect() {
         let original = vec![7; 20];
         let damaged = |damage: Damage| {
             let mut bytes = original.clone();
             damage.apply(&mut bytes);
             bytes
         };
+
         let flipped = damaged(Damage::Flip(u64::MAX / 3));
         assert_eq!(original.iter().zip(&flipped).map(|(a, b)| (a ^ b).count_ones()).sum::<u32>(), 1);
         assert!(damaged(Damage::Truncate(u64::MAX)).len() < 20);

@@ -14,8 +14,8 @@ pub(super) fn draw(profile: &Profile, random: &mut Random) -> u64 {
     delay
 }
 
-/// The fixed part of the delay of an ordered pair, in `0..=most`.
-pub(super) fn pair_offset(seed: u64, most: u64, from: Index, to: Index) -> u64 {
+/// Returns the constant extra delay of an ordered pair, in `0..=max`.
+pub(super) fn pair_offset(seed: u64, max: u64, from: Index, to: Index) -> u64 {
     let pair = u64::from(from.0) << 32 | u64::from(to.0);
-    scale(mix(mix(seed, Purpose::Offset as u64), pair), most.saturating_add(1))
+    scale(mix(mix(seed, Purpose::Offset as u64), pair), max.saturating_add(1))
 }

@@ -19,11 +19,11 @@ use super::address::{AddressNumber, SOCKET_PORT};
 /// The maximum network number.
 pub const NETWORKS_MAX: u8 = 80;
 
-const USUAL: u8 = 10;
-const OUTSIDE: u8 = 100;
-const SERVICE: u8 = 101;
-const THIEF: u8 = 102;
-const IPV6: u16 = 0xfd00;
+const DEFAULT_OCTET: u8 = 10;
+const NAT_OCTET: u8 = 100;
+const SERVICE_OCTET: u8 = 101;
+const SPOOFER_OCTET: u8 = 102;
+const IPV6_PREFIX: u16 = 0xfd00;
 
 /// An IP version. Datagrams never cross between versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -52,11 +52,11 @@ impl Lan {
 pub(crate) enum Side {
     /// A process in this network.
     Inside(Lan),
-    /// The translator in front of a process.
+    /// The external side of a process's NAT.
     Outside,
     /// One of the processes of a service.
     Service,
-    /// Somebody who speaks in the name of a process.
+    /// A spoofer that impersonates a process.
     Spoofer,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// The address of a process in a network, at its usual port.
+    /// Returns the address of a process in a network, with the default port.
     pub(crate) const fn inside(number: AddressNumber, lan: Lan) -> Self {
         Self { number, side: Side::Inside(lan), port: SOCKET_PORT }
     }
@@ -78,12 +78,12 @@ impl Endpoint {
         Self::inside(number, Lan::USUAL)
     }
 
-    /// The address of the spoofer that impersonates a process.
+    /// Returns the address of the spoofer that impersonates a process.
     pub(crate) const fn thief(victim: AddressNumber) -> Self {
         Self { number: victim, side: Side::Spoofer, port: SOCKET_PORT }
     }
 
-    /// The network in which the address can be reached.
+    /// Returns the network in which the address can be reached.
     pub(crate) const fn lan(self) -> Lan {
         match self.side {
             Side::Inside(lan) => lan,
@@ -93,20 +93,20 @@ impl Endpoint {
 
     pub(crate) const fn addr(self) -> SocketAddr {
         let first = match self.side {
-            Side::Inside(Lan { number, family: Family::Ipv4 }) => USUAL + number,
+            Side::Inside(Lan { number, family: Family::Ipv4 }) => DEFAULT_OCTET + number,
             Side::Inside(Lan { number, family: Family::Ipv6 }) => {
                 let [high, low] = self.number.halves();
-                let ip = Ipv6Addr::new(IPV6, 0, 0, number as u16, 0, 0, high, low);
+                let ip = Ipv6Addr::new(IPV6_PREFIX, 0, 0, number as u16, 0, 0, high, low);
                 return SocketAddr::new(IpAddr::V6(ip), self.port);
             }
-            Side::Outside => OUTSIDE,
-            Side::Service => SERVICE,
-            Side::Spoofer => THIEF,
+            Side::Outside => NAT_OCTET,
+            Side::Service => SERVICE_OCTET,
+            Side::Spoofer => SPOOFER_OCTET,
         };
         SocketAddr::new(IpAddr::V4(self.number.ip(first)), self.port)
     }
 
-    /// Takes an address apart. `None` if no process can have it.
+    /// Splits an address into its components. Returns `None` if no process can have that address.
     pub(crate) fn read(addr: SocketAddr) -> Option<Self> {
         let (side, number) = match addr.ip() {
             IpAddr::V4(ip) => {
@@ -114,7 +114,7 @@ impl Endpoint {
                 (Self::side(first)?, Ipv4Addr::from([0, rest[0], rest[1], rest[2]]).to_bits())
             }
             IpAddr::V6(ip) => {
-                let [IPV6, 0, 0, lan, 0, 0, high, low] = ip.segments() else { return None };
+                let [IPV6_PREFIX, 0, 0, lan, 0, 0, high, low] = ip.segments() else { return None };
                 let number = u8::try_from(lan).ok().filter(|number| *number <= NETWORKS_MAX)?;
                 let lan = Lan { number, family: Family::Ipv6 };
                 (Side::Inside(lan), u32::from(high) << 16 | u32::from(low))
@@ -125,11 +125,11 @@ impl Endpoint {
 
     fn side(first: u8) -> Option<Side> {
         match first {
-            OUTSIDE => Some(Side::Outside),
-            SERVICE => Some(Side::Service),
-            THIEF => Some(Side::Spoofer),
+            NAT_OCTET => Some(Side::Outside),
+            SERVICE_OCTET => Some(Side::Service),
+            SPOOFER_OCTET => Some(Side::Spoofer),
             _ => {
-                let number = first.checked_sub(USUAL).filter(|number| *number <= NETWORKS_MAX)?;
+                let number = first.checked_sub(DEFAULT_OCTET).filter(|number| *number <= NETWORKS_MAX)?;
                 Some(Side::Inside(Lan { number, family: Family::Ipv4 }))
             }
         }
@@ -141,18 +141,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_address_is_read_as_it_was_written() {
-        let number = AddressNumber::new(0x01_0205).expect("it is a number");
+    fn endpoint_round_trips_through_its_socket_address() {
+        let number = AddressNumber::new(0x01_0205).expect("the number is in range");
         let sides = [Side::Outside, Side::Service, Side::Spoofer].into_iter();
         let lans = [0, 1, NETWORKS_MAX].into_iter().flat_map(|number| {
             [Family::Ipv4, Family::Ipv6].map(|family| Side::Inside(Lan { number, family }))
         });
+
         for side in sides.chain(lans) {
-            let spot = Endpoint { number, side, port: 20_001 };
-            assert_eq!(Endpoint::read(spot.addr()), Some(spot), "{}", spot.addr());
+            let endpoint = Endpoint { number, side, port: 20_001 };
+            assert_eq!(Endpoint::read(endpoint.addr()), Some(endpoint), "{}", endpoint.addr());
         }
-        for nobody in ["9.0.0.1:7569", "91.0.0.1:7569", "10.0.0.0:7569", "[fd01::1]:7569", "[::1]:7569"] {
-            assert_eq!(Endpoint::read(nobody.parse().expect("an address")), None, "{nobody}");
+
+        for invalid in ["9.0.0.1:7569", "91.0.0.1:7569", "10.0.0.0:7569", "[fd01::1]:7569", "[::1]:7569"] {
+            assert_eq!(Endpoint::read(invalid.parse().expect("the address is valid")), None, "{invalid}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Filters: a test removes messages of its choice from the datagrams.
+//! Filters, with which a test removes selected messages from datagrams.
 
 use core::fmt;
 use std::sync::Arc;
@@ -42,21 +42,25 @@ impl Filter {
         Self::new(move |passing| !kinds.contains(&passing.message.kind()))
     }
 
-    /// The datagram without the removed messages; `None` if no message is left. A datagram that cannot be decoded is
-    /// returned as it is.
+    /// Returns the datagram without the removed messages, or `None` if no message remains. A datagram that
+    /// cannot be decoded is returned unchanged.
     pub(crate) fn apply(&self, from: Index, to: Option<Index>, bytes: &[u8]) -> Option<Vec<u8>> {
         let Ok(described) = wire::describe(bytes) else { return Some(bytes.to_vec()) };
         let Ok(datagram) = wire::open(bytes, described.header.cluster) else { return Some(bytes.to_vec()) };
-        let (mut kept, mut left, mut taken) = (Vec::new(), 0, 0);
+
+        let mut kept = Vec::new();
+        let mut kept_count = 0;
+        let mut removed_count = 0;
         for message in datagram.messages.map_while(Result::ok) {
             if self.0(&Passing { from, to, message }) {
                 message.encode(&mut kept);
-                left += 1;
+                kept_count += 1;
             } else {
-                taken += 1;
+                removed_count += 1;
             }
         }
-        match (left, taken) {
+
+        match (kept_count, removed_count) {
             (_, 0) => Some(bytes.to_vec()),
             (0, _) => None,
             _ => Some(wire::compose(&described.header, &kept)),

@@ -44,7 +44,8 @@ pub fn record(id: u64, incarnation: Incarnation) -> RecordFields<'static> {
 /// Panics if the node is not running, or belongs to a different cluster.
 pub fn introduce(node: &mut Node, cluster: &str, id: NodeId, now: Time) {
     let record = record(id.0, Incarnation::first(1)).encode();
-    let record = Record::read(&record).expect("it was encoded just now");
+    let record = Record::read(&record).expect("the record was just encoded");
+
     let join = |node: &mut Node, cookie| {
         let join = Join { cookie, cluster, record };
         let bytes = datagram(&header(cluster, id, NodeId::NOBODY), &[join.into()]);
@@ -57,7 +58,9 @@ pub fn introduce(node: &mut Node, cluster: &str, id: NodeId, now: Time) {
             _ => None,
         })
     };
-    let cookie = join(node, 0).iter().find_map(echo).expect("a Join without a number is sent one");
+
+    let cookie =
+        join(node, 0).iter().find_map(echo).expect("the node responds to a first Join with a cookie");
     drop(join(node, cookie));
 }
 
@@ -83,6 +86,7 @@ pub fn raw(header: &Header, body: &[u8]) -> Vec<u8> {
     bytes.extend(header.receiver.0.to_le_bytes());
     bytes.extend(header.sequence.to_le_bytes());
     bytes.extend(body);
+
     let checksum = crc32c(&bytes);
     bytes.extend(checksum.to_le_bytes());
     bytes
@@ -101,11 +105,11 @@ mod tests {
     use bruit_core::wire::{Kind, Nack, describe};
 
     #[test]
-    fn the_core_decodes_a_forged_datagram() {
+    fn core_decodes_a_forged_datagram() {
         assert_eq!(crc32c(b"123456789"), 0xe306_9283);
         let header = header("forge", NodeId(3), NodeId(4));
         let bytes = datagram(&header, &[Nack { seq: 7 }.into()]);
-        let read = describe(&bytes).expect("a good envelope");
+        let read = describe(&bytes).expect("the envelope is valid");
         assert_eq!(read.header, header);
         assert_eq!(read.kinds().collect::<Vec<_>>(), [Kind::Nack]);
     }

@@ -63,11 +63,11 @@ impl Link {
 
     /// Returns the delay that at most one datagram in a million exceeds.
     pub(crate) const fn delay_max(&self) -> Duration {
-        let drawn = match self.delay {
+        let base = match self.delay {
             Delay::Constant(max) | Delay::Uniform { max, .. } => max,
             Delay::Exponential { floor, mean } => floor.saturating_add(mean.saturating_mul(14)),
         };
-        drawn.saturating_add(self.pair_offset).saturating_add(self.reorder.by)
+        base.saturating_add(self.pair_offset).saturating_add(self.reorder.by)
     }
 
     /// Sets independent loss.
@@ -105,7 +105,7 @@ pub enum Delay {
 }
 
 impl Default for Delay {
-    /// The delay is evenly distributed from 1 to 10 ms.
+    /// Returns a delay that is uniformly distributed from 1 to 10 ms.
     fn default() -> Self {
         Self::Uniform { min: Duration::from_millis(1), max: Duration::from_millis(10) }
     }
@@ -144,8 +144,7 @@ pub struct Reorder {
     pub by: Duration,
 }
 
-/// The settings of a link in the form that is quick to apply: times in nanoseconds, and probabilities as thresholds of a
-/// 64-bit draw.
+/// Precomputed link settings. Times are in nanoseconds, and probabilities are thresholds for a random `u64`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Profile {
     pub(super) delay_min: u64,
@@ -160,7 +159,7 @@ pub(super) struct Profile {
     pub(super) corrupt_ppm: u32,
     pub(super) mtu: usize,
     pub(super) fifo: bool,
-    /// Whether the link does nothing to datagrams but delay each by itself.
+    /// Whether the link's only effect is an independent delay for each datagram.
     pub(super) only_delays: bool,
 }
 
@@ -171,12 +170,12 @@ pub(super) struct Burst {
     pub(super) end: Threshold,
 }
 
-/// A probability as a threshold: a 64-bit draw below it is a hit.
+/// A probability, as a threshold. An event occurs if a random `u64` is below the threshold.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Threshold(u128);
 
 impl Threshold {
-    /// The probability `part / whole`, at most one.
+    /// Returns the probability `part / whole`, capped at one.
     pub(super) fn ratio(part: u128, whole: u128) -> Self {
         Self(((part << 64) / whole.max(1)).min(1 << 64))
     }
@@ -198,6 +197,7 @@ impl Profile {
             Loss::Independent { ppm } => (ppm, None),
             Loss::Bursts { ppm, mean_burst } => (ppm, Some(Burst::new(ppm, mean_burst))),
         };
+
         Self {
             delay_min,
             delay_spread,
@@ -221,8 +221,8 @@ impl Profile {
 }
 
 impl Burst {
-    /// A burst ends with probability r = 1/B and begins with probability p = r·π/(1−π), where B is the mean length and π the
-    /// share of datagrams that are lost.
+    /// A burst ends with probability r = 1/B and begins with probability p = r·π/(1−π), where B is the mean
+    /// length and π the share of datagrams that are lost.
     fn new(ppm: u32, mean_burst: u32) -> Self {
         let length = u128::from(mean_burst.max(1));
         let good = MILLION.saturating_sub(ppm).max(1);

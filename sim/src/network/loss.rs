@@ -1,24 +1,27 @@
-//! Random loss of datagrams: each by itself, or in bursts. The state of a burst belongs to a link.
+//! Random datagram loss, either independent or in bursts. Each link has its own burst state.
 
 use super::link::Profile;
 use crate::base::{Index, Lookup, Random};
 
-/// Whether each link with bursts is in a burst now.
+/// Whether each bursty link is currently in a burst.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bursts {
-    bad: Lookup<(u32, u32), bool>,
+    in_burst: Lookup<(u32, u32), bool>,
 }
 
 impl Bursts {
     pub(super) fn loses(&mut self, profile: &Profile, from: Index, to: Index, random: &mut Random) -> bool {
         let Some(burst) = profile.burst else { return profile.loss.hits(random.next_u64()) };
-        let first = match self.bad.get(&(from.0, to.0)) {
+
+        // A link starts in a burst with the long-run loss probability.
+        let initial = match self.in_burst.get(&(from.0, to.0)) {
             Some(_) => false,
             None => profile.loss.hits(random.next_u64()),
         };
-        let bad = self.bad.entry((from.0, to.0), first);
+        let in_burst = self.in_burst.entry((from.0, to.0), initial);
+
         let draw = random.next_u64();
-        *bad = if *bad { !burst.end.hits(draw) } else { burst.begin.hits(draw) };
-        *bad
+        *in_burst = if *in_burst { !burst.end.hits(draw) } else { burst.begin.hits(draw) };
+        *in_burst
     }
 }

@@ -1,5 +1,5 @@
-//! Losses by name, so that a plan can leave out a single one. The name of a datagram is its link and the time at which it is
-//! sent: that stays the same when others are sent before or not.
+//! Individually identified losses, so that a plan can omit a single loss. A datagram is identified by its
+//! link and its send time, which do not depend on how many datagrams were sent before it.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -22,27 +22,28 @@ pub struct Lost {
     pub to: Index,
 }
 
-/// The datagrams that are lost at random.
+/// Records random losses, and optionally replaces them with a script.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ledger {
-    /// Those to be lost; `None` if they are drawn.
-    chosen: Option<BTreeSet<Lost>>,
+pub(super) struct LossLog {
+    /// The datagrams to drop, or `None` if losses are random.
+    scripted: Option<BTreeSet<Lost>>,
     lost: BTreeSet<Lost>,
 }
 
-impl Ledger {
-    /// Whether a datagram is lost. `drawn` says what chance decides.
-    pub(super) fn judge(&mut self, now: Time, from: Index, to: Index, drawn: bool) -> bool {
-        let name = Lost { at: now.since(Time::ZERO), from, to };
-        let is_lost = self.chosen.as_ref().map_or(drawn, |chosen| chosen.contains(&name));
+impl LossLog {
+    /// Returns whether a datagram is lost, and records the loss. `lost_by_chance` applies unless losses are
+    /// scripted.
+    pub(super) fn decide(&mut self, now: Time, from: Index, to: Index, lost_by_chance: bool) -> bool {
+        let datagram = Lost { at: now.since(Time::ZERO), from, to };
+        let is_lost = self.scripted.as_ref().map_or(lost_by_chance, |scripted| scripted.contains(&datagram));
         if is_lost {
-            self.lost.insert(name);
+            self.lost.insert(datagram);
         }
         is_lost
     }
 
-    pub(super) fn choose(&mut self, datagrams: &[Lost]) {
-        self.chosen.insert(BTreeSet::new()).extend(datagrams);
+    pub(super) fn script(&mut self, datagrams: &[Lost]) {
+        self.scripted.insert(BTreeSet::new()).extend(datagrams);
     }
 
     pub(super) fn losses(&self) -> Vec<Lost> {

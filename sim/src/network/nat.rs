@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use super::address::SOCKET_PORT;
 use crate::base::{mix, of_bytes};
 
-/// The time after which a translator forgets a port through which nothing passes.
-const OPEN_FOR: Duration = Duration::from_secs(30);
-/// The first port that is lent.
-const LENT: u16 = 20_000;
-/// The published port.
+/// The time after which an idle port mapping expires.
+const MAPPING_TTL: Duration = Duration::from_secs(30);
+/// The lowest dynamically mapped port.
+const FIRST_MAPPED_PORT: u16 = 20_000;
+/// The external port that `Translation::Published` always forwards.
 pub(super) const PUBLISHED: u16 = 17_569;
 
 /// The type of a NAT.
@@ -36,47 +36,52 @@ pub enum Translation {
 #[derive(Clone, Debug)]
 pub(super) struct Nat {
     pub(super) kind: Translation,
-    /// The lent ports by port and receiver: when something last passed, and the port of the process behind
-    /// it.
-    open: BTreeMap<(u16, SocketAddr), (Time, u16)>,
-    /// Who has sent something to the published port, and when something last passed. They are answered from
-    /// there.
-    guests: BTreeMap<SocketAddr, Time>,
+    /// The dynamic mappings by external port and peer, each with its last use and its internal port.
+    mappings: BTreeMap<(u16, SocketAddr), (Time, u16)>,
+    /// The peers that have sent to the published port, with the time of their last traffic. Responses to
+    /// these peers use the published port.
+    published_peers: BTreeMap<SocketAddr, Time>,
 }
 
 impl Nat {
     pub(super) const fn new(kind: Translation) -> Self {
-        Self { kind, open: BTreeMap::new(), guests: BTreeMap::new() }
+        Self { kind, mappings: BTreeMap::new(), published_peers: BTreeMap::new() }
     }
 
-    /// The port that `to` sees of a datagram that the process sends from `port`.
-    pub(super) fn leave(&mut self, now: Time, port: u16, to: SocketAddr) -> u16 {
-        if let Some(last) = self.guests.get_mut(&to).filter(|last| now.since(**last) <= OPEN_FOR) {
-            *last = now;
+    /// Maps an outgoing datagram from the internal `port`, and returns the external port that `to` sees.
+    pub(super) fn map_outgoing(&mut self, now: Time, port: u16, to: SocketAddr) -> u16 {
+        if let Some(last_used) =
+            self.published_peers.get_mut(&to).filter(|last_used| now.since(**last_used) <= MAPPING_TTL)
+        {
+            *last_used = now;
             return PUBLISHED;
         }
-        let own = match self.kind {
+
+        let peer_offset = match self.kind {
             Translation::Symmetric => 1 + mix(of_bytes(to.to_string().as_bytes()), 0) % 9_000,
             Translation::Cone | Translation::Published => 0,
         };
-        let lent = LENT + port % 1_000 + u16::try_from(own).expect("at most 9 000");
-        self.open.insert((lent, to), (now, port));
-        lent
+        let external = FIRST_MAPPED_PORT
+            + port % 1_000
+            + u16::try_from(peer_offset).expect("the offset is at most 9,000");
+        self.mappings.insert((external, to), (now, port));
+        external
     }
 
-    /// The port of the process that a datagram from `source` is for; `None` if the translator drops it.
-    pub(super) fn enter(&mut self, now: Time, port: u16, source: SocketAddr) -> Option<u16> {
+    /// Returns the internal port for an incoming datagram from `source`, or `None` if the NAT drops it.
+    pub(super) fn map_incoming(&mut self, now: Time, port: u16, source: SocketAddr) -> Option<u16> {
         if self.kind == Translation::Published && port == PUBLISHED {
-            self.guests.insert(source, now);
+            self.published_peers.insert(source, now);
             return Some(SOCKET_PORT);
         }
-        let (last, inner) = self.open.get_mut(&(port, source))?;
-        if now.since(*last) > OPEN_FOR {
-            self.open.remove(&(port, source));
+
+        let (last_used, internal) = self.mappings.get_mut(&(port, source))?;
+        if now.since(*last_used) > MAPPING_TTL {
+            self.mappings.remove(&(port, source));
             return None;
         }
-        *last = now;
-        Some(*inner)
+        *last_used = now;
+        Some(*internal)
     }
 }
 
@@ -89,30 +94,34 @@ mod tests {
     }
 
     #[test]
-    fn only_who_was_sent_something_may_answer_and_only_for_a_while() {
+    fn cone_nat_admits_only_contacted_peers_until_the_mapping_expires() {
         let mut cone = Nat::new(Translation::Cone);
-        let port = cone.leave(Time::ZERO, SOCKET_PORT, peer(1));
-        assert_eq!(cone.enter(Time::ZERO, port, peer(2)), None);
-        assert_eq!(cone.enter(Time::from_secs(29), port, peer(1)), Some(SOCKET_PORT));
-        assert_eq!(cone.enter(Time::from_secs(58), port, peer(1)), Some(SOCKET_PORT), "it was used since");
-        assert_eq!(cone.enter(Time::from_secs(89), port, peer(1)), None);
-        assert_eq!(cone.leave(Time::ZERO, SOCKET_PORT, peer(2)), port);
+        let port = cone.map_outgoing(Time::ZERO, SOCKET_PORT, peer(1));
+        assert_eq!(cone.map_incoming(Time::ZERO, port, peer(2)), None);
+        assert_eq!(cone.map_incoming(Time::from_secs(29), port, peer(1)), Some(SOCKET_PORT));
+        assert_eq!(
+            cone.map_incoming(Time::from_secs(58), port, peer(1)),
+            Some(SOCKET_PORT),
+            "traffic refreshes the mapping"
+        );
+        assert_eq!(cone.map_incoming(Time::from_secs(89), port, peer(1)), None);
+        assert_eq!(cone.map_outgoing(Time::ZERO, SOCKET_PORT, peer(2)), port);
     }
 
     #[test]
-    fn a_symmetric_translator_shows_each_receiver_another_port() {
+    fn symmetric_nat_uses_a_different_port_for_each_peer() {
         let mut symmetric = Nat::new(Translation::Symmetric);
-        let ports = [1, 2].map(|number| symmetric.leave(Time::ZERO, SOCKET_PORT, peer(number)));
+        let ports = [1, 2].map(|number| symmetric.map_outgoing(Time::ZERO, SOCKET_PORT, peer(number)));
         assert_ne!(ports[0], ports[1]);
-        assert_eq!(symmetric.enter(Time::ZERO, ports[0], peer(2)), None);
+        assert_eq!(symmetric.map_incoming(Time::ZERO, ports[0], peer(2)), None);
     }
 
     #[test]
-    fn a_published_port_is_always_open_and_answers_come_from_there() {
+    fn published_port_is_always_open_and_is_used_for_responses() {
         let mut published = Nat::new(Translation::Published);
-        assert_ne!(published.leave(Time::ZERO, SOCKET_PORT, peer(9)), PUBLISHED);
-        assert_eq!(published.enter(Time::from_secs(100), PUBLISHED, peer(9)), Some(SOCKET_PORT));
-        assert_eq!(published.leave(Time::from_secs(130), SOCKET_PORT, peer(9)), PUBLISHED);
-        assert_ne!(published.leave(Time::from_secs(161), SOCKET_PORT, peer(9)), PUBLISHED);
+        assert_ne!(published.map_outgoing(Time::ZERO, SOCKET_PORT, peer(9)), PUBLISHED);
+        assert_eq!(published.map_incoming(Time::from_secs(100), PUBLISHED, peer(9)), Some(SOCKET_PORT));
+        assert_eq!(published.map_outgoing(Time::from_secs(130), SOCKET_PORT, peer(9)), PUBLISHED);
+        assert_ne!(published.map_outgoing(Time::from_secs(161), SOCKET_PORT, peer(9)), PUBLISHED);
     }
 }

@@ -31,7 +31,8 @@ impl fmt::Display for CutId {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename = "Cut", rename_all = "kebab-case")]
 pub enum Partition {
-    /// Divides the processes into groups that cannot reach each other. Processes in no group form one more group.
+    /// Divides the processes into groups that cannot reach each other. Processes in no group form one more
+    /// group.
     Split {
         /// The groups.
         #[serde(with = "crate::base::names::groups")]
@@ -168,14 +169,14 @@ pub(super) enum Passage {
 
 #[derive(Clone, Debug)]
 enum Shape {
-    /// Blocks where the groups of sender and receiver differ. Group 0 holds the processes that the cut does not name;
-    /// group `ALONE` also blocks between its own members.
+    /// Blocks links between different groups. Group 0 contains the processes that the partition does not
+    /// name. The members of group `ISOLATED` also cannot reach each other.
     Groups(Vec<u32>),
-    /// Blocks from a process in the first set to one in the second; with `both` in the opposite direction as well.
+    /// Blocks links from the first set to the second set. With `both`, also blocks the opposite direction.
     Directed { from: Vec<bool>, to: Vec<bool>, both: bool },
 }
 
-const ALONE: u32 = u32::MAX;
+const ISOLATED: u32 = u32::MAX;
 
 /// A partition that has not been healed.
 #[derive(Clone, Debug)]
@@ -191,8 +192,8 @@ struct ActivePartition {
 /// All active partitions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Partitions {
-    standing: Vec<ActivePartition>,
-    /// The number of datagrams that each cut of the run has affected, by its number less one.
+    active: Vec<ActivePartition>,
+    /// The number of datagrams that each partition of the run has affected, indexed by its id minus one.
     hits: Vec<u64>,
 }
 
@@ -211,13 +212,15 @@ fn is_in(set: &[bool], node: Index) -> bool {
 }
 
 impl Shape {
-    fn new(cut: &Partition, zone: &[Index], len: usize) -> Self {
+    fn new(partition: &Partition, zone: &[Index], len: usize) -> Self {
         let all = || vec![true; len];
-        match cut {
+        match partition {
             Partition::Split { groups } => Self::groups(groups, len),
             Partition::Isolate { nodes } => {
                 let mut group_of = vec![0; len];
-                nodes.iter().filter(|node| node.get() < len).for_each(|node| group_of[node.get()] = ALONE);
+                for node in nodes.iter().filter(|node| node.get() < len) {
+                    group_of[node.get()] = ISOLATED;
+                }
                 Self::Groups(group_of)
             }
             Partition::OneWay { from, to } => {
@@ -238,7 +241,9 @@ impl Shape {
     fn groups(groups: &[Vec<Index>], len: usize) -> Self {
         let mut group_of = vec![0; len];
         for (number, group) in (1..).zip(groups) {
-            group.iter().filter(|node| node.get() < len).for_each(|node| group_of[node.get()] = number);
+            for node in group.iter().filter(|node| node.get() < len) {
+                group_of[node.get()] = number;
+            }
         }
         Self::Groups(group_of)
     }
@@ -247,7 +252,7 @@ impl Shape {
         match self {
             Self::Groups(group_of) => {
                 let group = |node: Index| group_of.get(node.get()).copied().unwrap_or(0);
-                group(from) != group(to) || (group(from) == ALONE && from != to)
+                group(from) != group(to) || (group(from) == ISOLATED && from != to)
             }
             Self::Directed { from: senders, to: receivers, both } => {
                 let blocked = is_in(senders, from) && is_in(receivers, to);
@@ -258,92 +263,98 @@ impl Shape {
 }
 
 impl ActivePartition {
-    /// The time since which the cut blocks; `None` if a flapping cut is open now.
-    fn stands(&self, now: Time) -> Option<Time> {
+    /// Returns the time since which the partition has been blocking, or `None` in the open phase of a
+    /// flapping partition.
+    fn blocking_since(&self, now: Time) -> Option<Time> {
         let Some(flap) = self.flap else { return Some(self.since) };
         let period = (flap.down + flap.up).as_nanos().max(1);
-        let into = now.since(self.since).as_nanos() % period;
-        let began = now - Duration::from_nanos(u64::try_from(into).expect("less than the time so far"));
-        (into < flap.down.as_nanos()).then_some(began)
+        let offset = now.since(self.since).as_nanos() % period;
+        let began =
+            now - Duration::from_nanos(u64::try_from(offset).expect("the offset is below the elapsed time"));
+        (offset < flap.down.as_nanos()).then_some(began)
     }
 
     fn blocks(&self, now: Time, from: Index, to: Index) -> bool {
-        self.stands(now).is_some() && self.shape.affects(from, to)
+        self.blocking_since(now).is_some() && self.shape.affects(from, to)
     }
 }
 
 impl Partitions {
     pub(super) const fn any(&self) -> bool {
-        !self.standing.is_empty()
+        !self.active.is_empty()
     }
 
-    pub(super) fn make(
+    pub(super) fn add(
         &mut self,
         now: Time,
-        cut: &Partition,
+        partition: &Partition,
         zone: &[Index],
         len: usize,
         in_flight: InFlight,
     ) -> CutId {
         self.hits.push(0);
-        let id = CutId(u32::try_from(self.hits.len()).expect("fewer than 2^32 cuts"));
-        let shape = Shape::new(cut, zone, len);
-        self.standing.push(ActivePartition { id, shape, since: now, in_flight, flap: None, gray: None });
+        let id = CutId(u32::try_from(self.hits.len()).expect("a run has fewer than 2^32 partitions"));
+        let shape = Shape::new(partition, zone, len);
+        self.active.push(ActivePartition { id, shape, since: now, in_flight, flap: None, gray: None });
         id
     }
 
     pub(super) fn flap(&mut self, id: CutId, flap: Flap) {
-        if let Some(cut) = self.standing.iter_mut().find(|cut| cut.id == id) {
-            cut.flap = Some(flap);
+        if let Some(partition) = self.active.iter_mut().find(|partition| partition.id == id) {
+            partition.flap = Some(flap);
         }
     }
 
     pub(super) fn gray(&mut self, id: CutId, gray: Gray) {
-        if let Some(cut) = self.standing.iter_mut().find(|cut| cut.id == id) {
-            cut.gray = Some(gray);
+        if let Some(partition) = self.active.iter_mut().find(|partition| partition.id == id) {
+            partition.gray = Some(gray);
         }
     }
 
     pub(super) fn heal(&mut self, id: CutId) -> bool {
-        let before = self.standing.len();
-        self.standing.retain(|cut| cut.id != id);
-        self.standing.len() < before
+        let before = self.active.len();
+        self.active.retain(|partition| partition.id != id);
+        self.active.len() < before
     }
 
     pub(super) fn ids(&self) -> Vec<CutId> {
-        self.standing.iter().map(|cut| cut.id).collect()
+        self.active.iter().map(|partition| partition.id).collect()
     }
 
     pub(super) fn hits(&self) -> impl Iterator<Item = (CutId, u64)> {
         (1..).zip(&self.hits).map(|(number, hits)| (CutId(number), *hits))
     }
 
-    /// Gives a verdict on a datagram. Every cut that affects it counts a hit, so that two cuts on one link both count as
-    /// having had an effect.
-    pub(super) fn judge(&mut self, now: Time, from: Index, to: Index, random: &mut Random) -> Passage {
-        let (mut blocked, mut extra_delay) = (false, 0);
-        for cut in &self.standing {
-            if !cut.blocks(now, from, to) {
+    /// Applies all partitions to a datagram. Each partition that affects the datagram counts a hit, so that
+    /// overlapping partitions all count as effective.
+    pub(super) fn passage(&mut self, now: Time, from: Index, to: Index, random: &mut Random) -> Passage {
+        let mut blocked = false;
+        let mut extra_delay = 0;
+        for partition in &self.active {
+            if !partition.blocks(now, from, to) {
                 continue;
             }
-            self.hits[cut.id.0 as usize - 1] += 1;
-            match cut.gray {
+            self.hits[partition.id.0 as usize - 1] += 1;
+            match partition.gray {
                 None => blocked = true,
                 Some(gray) if random.chance(gray.loss_ppm) => blocked = true,
                 Some(gray) => extra_delay += u64::try_from(gray.delay.as_nanos()).unwrap_or(u64::MAX),
             }
         }
+
         if blocked { Passage::Blocked } else { Passage::Open { extra_delay } }
     }
 
     pub(super) fn arrival(&mut self, now: Time, sent: Time, from: Index, to: Index) -> Arrival {
-        for cut in &self.standing {
-            let made_on_the_way = cut.gray.is_none() && cut.stands(now).is_some_and(|since| sent <= since);
-            if !made_on_the_way || !cut.shape.affects(from, to) {
+        for partition in &self.active {
+            let started_in_flight =
+                partition.gray.is_none() && partition.blocking_since(now).is_some_and(|since| sent <= since);
+            if !started_in_flight || !partition.shape.affects(from, to) {
                 continue;
             }
-            let hits = &mut self.hits[cut.id.0 as usize - 1];
-            match cut.in_flight {
+
+            let hits = &mut self.hits[partition.id.0 as usize - 1];
+            match partition.in_flight {
                 InFlight::Deliver => {}
                 InFlight::Drop => {
                     *hits += 1;
@@ -351,20 +362,21 @@ impl Partitions {
                 }
                 InFlight::Hold => {
                     *hits += 1;
-                    return Arrival::Held(cut.id);
+                    return Arrival::Held(partition.id);
                 }
             }
         }
         Arrival::Passes
     }
 
-    /// Whether no cut affects this pair, not even a gray one or a flapping one that is open at the moment.
+    /// Returns whether no partition affects this pair. Gray partitions count, and so do flapping partitions
+    /// that are currently open.
     pub(super) fn untouched(&self, from: Index, to: Index) -> bool {
-        !self.standing.iter().any(|cut| cut.shape.affects(from, to))
+        !self.active.iter().any(|partition| partition.shape.affects(from, to))
     }
 
     pub(super) fn connected(&self, now: Time, from: Index, to: Index) -> bool {
-        !self.standing.iter().any(|cut| cut.gray.is_none() && cut.blocks(now, from, to))
+        !self.active.iter().any(|partition| partition.gray.is_none() && partition.blocks(now, from, to))
     }
 }
 
@@ -376,17 +388,17 @@ mod tests {
         numbers.iter().copied().map(Index).collect()
     }
 
-    /// The ordered pairs of four processes that a cut blocks.
-    fn blocked(cut: &Partition) -> String {
-        let mut cuts = Partitions::default();
-        cuts.make(Time::ZERO, cut, &nodes(&[3]), 4, InFlight::Drop);
+    /// Returns the ordered pairs of four processes that a partition blocks.
+    fn blocked(partition: &Partition) -> String {
+        let mut partitions = Partitions::default();
+        partitions.add(Time::ZERO, partition, &nodes(&[3]), 4, InFlight::Drop);
         let pairs = (0..4).flat_map(|a| (0..4).map(move |b| (a, b)));
-        let blocked = pairs.filter(|&(a, b)| !cuts.connected(Time::ZERO, Index(a), Index(b)));
+        let blocked = pairs.filter(|&(a, b)| !partitions.connected(Time::ZERO, Index(a), Index(b)));
         blocked.map(|(a, b)| format!("{a}{b}")).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
-    fn each_shape_blocks_its_pairs() {
+    fn each_partition_shape_blocks_the_expected_pairs() {
         let split = Partition::Split { groups: vec![nodes(&[0, 1])] };
         assert_eq!(blocked(&split), "02 03 12 13 20 21 30 31");
         assert_eq!(blocked(&Partition::Isolate { nodes: nodes(&[0, 1]) }), "01 02 03 10 12 13 20 21 30 31");
@@ -399,18 +411,19 @@ mod tests {
     }
 
     #[test]
-    fn a_flapping_cut_follows_its_timetable() {
-        let mut cuts = Partitions::default();
-        let id = cuts.make(
+    fn flapping_partition_follows_its_schedule() {
+        let mut partitions = Partitions::default();
+        let id = partitions.add(
             Time::from_secs(10),
             &Partition::Pair { a: Index(0), b: Index(1) },
             &[],
             2,
             InFlight::Drop,
         );
-        cuts.flap(id, Flap { down: Duration::from_secs(2), up: Duration::from_secs(3) });
+        partitions.flap(id, Flap { down: Duration::from_secs(2), up: Duration::from_secs(3) });
+
         let open: Vec<bool> =
-            (10..20).map(|at| cuts.connected(Time::from_secs(at), Index(0), Index(1))).collect();
+            (10..20).map(|at| partitions.connected(Time::from_secs(at), Index(0), Index(1))).collect();
         assert_eq!(open, [false, false, true, true, true, false, false, true, true, true]);
     }
 }

@@ -1,4 +1,4 @@
-//! The datagrams under way. Slots and buffers are reused, so that a settled run allocates nothing.
+//! The datagrams in flight. Slots and buffers are reused, so that the steady state needs no allocation.
 
 use bruit_core::Time;
 
@@ -6,7 +6,7 @@ use super::address::{AddressNumber, Port};
 use super::endpoint::Endpoint;
 use crate::base::Index;
 
-/// A datagram under way.
+/// A datagram in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct Datagram {
     pub(crate) from: Index,
@@ -20,11 +20,11 @@ pub(crate) struct Datagram {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// The number of a datagram under way.
+/// The id of a datagram in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DatagramId(pub(crate) u32);
 
-/// All datagrams under way.
+/// All datagrams in flight.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Datagrams {
     slots: Vec<Option<Datagram>>,
@@ -33,7 +33,7 @@ pub(crate) struct Datagrams {
 }
 
 impl Datagrams {
-    /// An empty buffer for the bytes of the next datagram.
+    /// Returns an empty buffer for the bytes of the next datagram.
     pub(crate) fn buffer(&mut self) -> Vec<u8> {
         self.buffers.pop().unwrap_or_default()
     }
@@ -44,11 +44,11 @@ impl Datagrams {
             return DatagramId(slot);
         }
         self.slots.push(Some(datagram));
-        DatagramId(u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 datagrams under way"))
+        DatagramId(u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 datagrams are in flight"))
     }
 
     pub(crate) fn get(&self, id: DatagramId) -> &Datagram {
-        self.slots[id.0 as usize].as_ref().expect("the id is that of a datagram under way")
+        self.slots[id.0 as usize].as_ref().expect("the id belongs to a datagram in flight")
     }
 
     pub(crate) fn take(&mut self, id: DatagramId) -> Datagram {
@@ -64,7 +64,7 @@ impl Datagrams {
         self.buffers.push(bytes);
     }
 
-    /// The number of datagrams under way.
+    /// Returns the number of datagrams in flight.
     pub(crate) const fn len(&self) -> usize {
         self.slots.len() - self.free.len()
     }

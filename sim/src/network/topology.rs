@@ -20,35 +20,36 @@ use crate::base::{Index, mix};
 #[derive(Clone, Debug)]
 struct HostNetworks {
     lans: BTreeSet<Lan>,
-    translator: Option<Nat>,
-    /// How many further sockets the process has opened. It reads the usual one and the latest of these.
-    sockets: u16,
+    nat: Option<Nat>,
+    /// The number of extra sockets that the process has opened. It listens on the default socket and the
+    /// latest extra socket.
+    extra_sockets: u16,
 }
 
 impl Default for HostNetworks {
     fn default() -> Self {
         let mut lans = BTreeSet::new();
         lans.insert(Lan::USUAL);
-        Self { lans, translator: None, sockets: 0 }
+        Self { lans, nat: None, extra_sockets: 0 }
     }
 }
 
 impl HostNetworks {
-    fn reads(&self, port: u16) -> bool {
-        port == SOCKET_PORT || self.sockets > 0 && port == SOCKET_PORT + self.sockets
+    fn listens_on(&self, port: u16) -> bool {
+        port == SOCKET_PORT || self.extra_sockets > 0 && port == SOCKET_PORT + self.extra_sockets
     }
 
     fn is_published(&self) -> bool {
-        self.translator.as_ref().is_some_and(|translator| translator.kind == Translation::Published)
+        self.nat.as_ref().is_some_and(|nat| nat.kind == Translation::Published)
     }
 
-    /// Whether what the process sends arrives in the usual network.
-    fn sends_to_usual(&self) -> bool {
-        self.lans.contains(&Lan::USUAL) || self.translator.is_some()
+    /// Returns whether the process can send to the default network.
+    fn reaches_default_lan(&self) -> bool {
+        self.lans.contains(&Lan::USUAL) || self.nat.is_some()
     }
 
-    /// Whether others can begin to send to the process in the usual network.
-    fn is_open(&self) -> bool {
+    /// Returns whether the process accepts unsolicited datagrams from the default network.
+    fn accepts_unsolicited(&self) -> bool {
         self.lans.contains(&Lan::USUAL) || self.is_published()
     }
 }
@@ -75,28 +76,28 @@ pub(crate) struct Topology {
     hosts: BTreeMap<Index, HostNetworks>,
     /// The processes that start without an address and learn it from others.
     learners: BTreeSet<Index>,
-    /// The processes whose address has changed since they were last told it.
-    slipped: BTreeSet<Index>,
-    /// The processes behind each service address; the address has the number of the first one.
+    /// The processes whose address has changed without their knowledge.
+    silently_moved: BTreeSet<Index>,
+    /// The backends of each service address. The address has the number of the first backend.
     services: BTreeMap<AddressNumber, Vec<Index>>,
-    /// The processes in whose names somebody speaks and answers.
-    stolen: BTreeSet<Index>,
+    /// The processes whose spoofer responds to datagrams.
+    responding_spoofers: BTreeSet<Index>,
 }
 
 impl Topology {
-    /// Gives a process an address in one more network; with `only` it has none elsewhere.
+    /// Gives a process an address in another network. With `only`, removes its other addresses.
     pub(crate) fn add(&mut self, node: Index, lan: Lan, only: bool) {
-        let ways = self.hosts.entry(node).or_default();
+        let host = self.hosts.entry(node).or_default();
         if only {
-            ways.lans.clear();
+            host.lans.clear();
         }
-        ways.lans.insert(lan);
+        host.lans.insert(lan);
     }
 
     pub(crate) fn translate(&mut self, node: Index, kind: Translation) {
-        let ways = self.hosts.entry(node).or_default();
-        ways.lans.remove(&Lan::USUAL);
-        ways.translator = Some(Nat::new(kind));
+        let host = self.hosts.entry(node).or_default();
+        host.lans.remove(&Lan::USUAL);
+        host.nat = Some(Nat::new(kind));
         // A process behind a NAT does not know its external address, unless a port is published.
         if kind == Translation::Published {
             self.learners.remove(&node)
@@ -105,7 +106,8 @@ impl Topology {
         };
     }
 
-    /// Makes the service address that leads to these processes. They join through it.
+    /// Creates a service address with these processes as backends. They join the cluster through that
+    /// address.
     pub(crate) fn serve(&mut self, nodes: Vec<Index>) {
         let number = nodes.first().and_then(|first| AddressNumber::new(first.0 + 1));
         if let Some(number) = number {
@@ -122,116 +124,123 @@ impl Topology {
     }
 
     pub(crate) fn slip(&mut self, node: Index) {
-        self.slipped.insert(node);
+        self.silently_moved.insert(node);
     }
 
-    /// The process is told its address, because it starts or is moved.
+    /// Records that a process has been given its address, at a start or a move.
     pub(crate) fn told(&mut self, node: Index) {
-        self.slipped.remove(&node);
+        self.silently_moved.remove(&node);
     }
 
-    /// Whether the process need not know its present address.
+    /// Returns whether the process may be unaware of its current address.
     pub(crate) fn is_untold(&self, node: Index) -> bool {
-        self.learns(node) || self.slipped.contains(&node)
+        self.learns(node) || self.silently_moved.contains(&node)
     }
 
     pub(crate) fn set_thief(&mut self, victim: Index, answers: bool) {
         if answers {
-            self.stolen.insert(victim)
+            self.responding_spoofers.insert(victim)
         } else {
-            self.stolen.remove(&victim)
+            self.responding_spoofers.remove(&victim)
         };
     }
 
-    /// Whether somebody answers in the name of this process.
+    /// Returns whether a spoofer responds on behalf of this process.
     pub(crate) fn answers(&self, victim: Index) -> bool {
-        self.stolen.contains(&victim)
+        self.responding_spoofers.contains(&victim)
     }
 
-    /// Opens one more socket for a process. The one before it is closed.
+    /// Opens an extra socket for a process, and closes its previous extra socket.
     pub(crate) fn open_socket(&mut self, node: Index) {
-        let ways = self.hosts.entry(node).or_default();
-        ways.sockets = ways.sockets % 900 + 1;
+        let host = self.hosts.entry(node).or_default();
+        host.extra_sockets = host.extra_sockets % 900 + 1;
     }
 
-    /// The port of the latest socket of a process beside the usual one.
+    /// Returns the port of a process's latest extra socket.
     pub(crate) fn latest_port(&self, node: Index) -> u16 {
-        SOCKET_PORT + self.hosts.get(&node).map_or(0, |ways| ways.sockets)
+        SOCKET_PORT + self.hosts.get(&node).map_or(0, |host| host.extra_sockets)
     }
 
-    /// The address of the service that leads to this process, if it can send there itself.
+    /// Returns the address of the service that has this process as a backend, if the process can reach that
+    /// address.
     pub(crate) fn service_of(&self, node: Index) -> Option<SocketAddr> {
-        if !self.hosts.get(&node).is_none_or(HostNetworks::sends_to_usual) {
+        if !self.hosts.get(&node).is_none_or(HostNetworks::reaches_default_lan) {
             return None;
         }
         let (number, _) = self.services.iter().find(|(_, nodes)| nodes.contains(&node))?;
         Some(Endpoint { number: *number, side: Side::Service, port: SOCKET_PORT }.addr())
     }
 
-    /// The address of a process as it would name it: that in the usual network, if others reach it there.
+    /// Returns the address that a process advertises. An address that is reachable in the default network
+    /// takes precedence.
     pub(crate) fn addr(&self, node: Index, number: AddressNumber) -> SocketAddr {
-        let Some(ways) = self.hosts.get(&node) else { return number.addr() };
-        if ways.is_published() {
+        let Some(host) = self.hosts.get(&node) else { return number.addr() };
+        if host.is_published() {
             return Endpoint { number, side: Side::Outside, port: PUBLISHED }.addr();
         }
-        Endpoint::inside(number, ways.lans.first().copied().unwrap_or_default()).addr()
+        Endpoint::inside(number, host.lans.first().copied().unwrap_or_default()).addr()
     }
 
-    /// The address of a process as `observer` reaches it, if there is one, and the usual one otherwise.
+    /// Returns the address of a process in a network that it shares with `observer`, or else its advertised
+    /// address.
     pub(crate) fn addr_for(&self, observer: Index, node: Index, number: AddressNumber) -> SocketAddr {
-        let (from, to) = (self.lans(observer), self.lans(node));
+        let from = self.lans(observer);
+        let to = self.lans(node);
         let common = from.intersection(&to).next();
         common.map_or_else(|| self.addr(node, number), |lan| Endpoint::inside(number, *lan).addr())
     }
 
-    /// The networks in which a process can send.
+    /// Returns the networks in which a process can send.
     fn lans(&self, node: Index) -> BTreeSet<Lan> {
-        self.hosts.get(&node).map_or_else(|| HostNetworks::default().lans, |ways| ways.lans.clone())
+        self.hosts.get(&node).map_or_else(|| HostNetworks::default().lans, |host| host.lans.clone())
     }
 
-    /// Whether two processes can exchange datagrams at some of their addresses, cuts aside.
+    /// Returns whether two processes can exchange datagrams at any of their addresses, ignoring partitions.
     pub(crate) fn link(&self, a: Index, b: Index) -> bool {
-        let usual = HostNetworks::default();
-        let [one, other] = [a, b].map(|node| self.hosts.get(&node).unwrap_or(&usual));
+        let default_host = HostNetworks::default();
+        let [one, other] = [a, b].map(|node| self.hosts.get(&node).unwrap_or(&default_host));
         a == b
             || !one.lans.is_disjoint(&other.lans)
-            || one.sends_to_usual() && other.sends_to_usual() && (one.is_open() || other.is_open())
+            || one.reaches_default_lan()
+                && other.reaches_default_lan()
+                && (one.accepts_unsolicited() || other.accepts_unsolicited())
     }
 
-    /// Whether a process is in the usual network, in which groups are.
+    /// Returns whether a process is in the default network, which is the only network with multicast.
     pub(crate) fn is_usual(&self, node: Index) -> bool {
-        self.hosts.get(&node).is_none_or(|ways| ways.lans.contains(&Lan::USUAL))
+        self.hosts.get(&node).is_none_or(|host| host.lans.contains(&Lan::USUAL))
     }
 
-    /// Whether some process is behind a translator, which forgets it after a silence and passes no groups on.
+    /// Returns whether any process is behind a NAT. A NAT expires idle mappings and does not forward
+    /// multicast.
     pub(crate) fn has_translators(&self) -> bool {
-        self.hosts.values().any(|ways| ways.translator.is_some())
+        self.hosts.values().any(|host| host.nat.is_some())
     }
 
-    /// Whether every process reaches every other one. Processes that have no ways of their own do.
+    /// Returns whether all processes can reach each other. Processes without an entry in `hosts` always can.
     pub(crate) fn link_all(&self) -> bool {
         let mut hosts = self.hosts.keys();
         hosts.all(|a| {
-            let ways = &self.hosts[a];
-            ways.sends_to_usual() && self.hosts.keys().all(|b| self.link(*a, *b))
+            let host = &self.hosts[a];
+            host.reaches_default_lan() && self.hosts.keys().all(|b| self.link(*a, *b))
         })
     }
 
-    /// The process that an address belongs to now.
+    /// Returns the process that an address belongs to now.
     pub(crate) fn owner(&self, to: SocketAddr, book: &AddressBook) -> Option<Index> {
-        let spot = Endpoint::read(to)?;
-        let owner = book.find(spot.number)?;
-        let has = |lan: Lan| self.lans(owner).contains(&lan);
-        let is_its = match spot.side {
-            Side::Inside(lan) => has(lan) && spot.port == SOCKET_PORT,
-            Side::Outside => self.hosts.get(&owner).is_some_and(|ways| ways.translator.is_some()),
+        let endpoint = Endpoint::read(to)?;
+        let owner = book.find(endpoint.number)?;
+        let is_in_lan = |lan: Lan| self.lans(owner).contains(&lan);
+        let is_owned = match endpoint.side {
+            Side::Inside(lan) => is_in_lan(lan) && endpoint.port == SOCKET_PORT,
+            Side::Outside => self.hosts.get(&owner).is_some_and(|host| host.nat.is_some()),
             Side::Service | Side::Spoofer => false,
         };
-        is_its.then_some(owner)
+        is_owned.then_some(owner)
     }
 
-    /// The road of a datagram that `from`, whose address has this number, sends from `port`. `None` if there
-    /// is none.
+    /// Routes a datagram, given the sender's index, address number and port. Returns `None` if there is no
+    /// route.
     pub(crate) fn find(
         &mut self,
         now: Time,
@@ -241,19 +250,24 @@ impl Topology {
     ) -> Option<Destination> {
         let target = Endpoint::read(to)?;
         let lan = target.lan();
+
         let source = match self.hosts.get_mut(&from) {
-            Some(ways) if !ways.lans.contains(&lan) => {
-                let translator = ways.translator.as_mut().filter(|_| lan == Lan::USUAL)?;
-                Endpoint { number, side: Side::Outside, port: translator.leave(now, port, to) }
+            Some(host) if !host.lans.contains(&lan) => {
+                if lan != Lan::USUAL {
+                    return None;
+                }
+                let nat = host.nat.as_mut()?;
+                Endpoint { number, side: Side::Outside, port: nat.map_outgoing(now, port, to) }
             }
             None if lan != Lan::USUAL => return None,
             _ => Endpoint { port, ..Endpoint::inside(number, lan) },
         };
-        let end = self.end(now, source, target, book)?;
+
+        let end = self.recipient(now, source, target, book)?;
         Some(Destination { source, end })
     }
 
-    /// The end of the road to an address, for a datagram that shows this source.
+    /// Returns the recipient of a datagram with this source and destination.
     pub(crate) fn arrive(
         &mut self,
         now: Time,
@@ -261,33 +275,43 @@ impl Topology {
         to: SocketAddr,
         book: &AddressBook,
     ) -> Option<End> {
-        self.end(now, source, Endpoint::read(to)?, book)
+        self.recipient(now, source, Endpoint::read(to)?, book)
     }
 
-    fn end(&mut self, now: Time, source: Endpoint, target: Endpoint, book: &AddressBook) -> Option<End> {
+    fn recipient(
+        &mut self,
+        now: Time,
+        source: Endpoint,
+        target: Endpoint,
+        book: &AddressBook,
+    ) -> Option<End> {
         if target.side == Side::Service {
             let nodes = self.services.get(&target.number)?;
             let nodes: Vec<Index> = nodes.iter().copied().filter(|node| self.is_usual(*node)).collect();
+            // The service selects a backend by a hash of the source address and port.
             let port = u64::from(source.port) << 32;
             let choice = mix(port | u64::from(source.number.get()), target.number.get().into());
             let node = *nodes.get(usize::try_from(choice.checked_rem(nodes.len() as u64)?).ok()?)?;
-            return Some(End::Process(node, book.of(node)?));
+            return Some(End::Process(node, book.number_of(node)?));
         }
+
         let owner = book.find(target.number)?;
         if target.side == Side::Spoofer {
             return Some(End::Spoofer(owner));
         }
-        let usual = HostNetworks::default();
+
+        let default_host = HostNetworks::default();
         let port = match (target.side, self.hosts.get_mut(&owner)) {
-            (Side::Outside, Some(ways)) => {
-                ways.translator.as_mut()?.enter(now, target.port, source.addr())?
+            (Side::Outside, Some(host)) => {
+                host.nat.as_mut()?.map_incoming(now, target.port, source.addr())?
             }
             (Side::Outside, None) => return None,
             _ => target.port,
         };
-        let ways = self.hosts.get(&owner).unwrap_or(&usual);
-        let is_there = target.side == Side::Outside || ways.lans.contains(&target.lan());
-        (is_there && ways.reads(port)).then_some(End::Process(owner, target.number))
+
+        let host = self.hosts.get(&owner).unwrap_or(&default_host);
+        let is_attached = target.side == Side::Outside || host.lans.contains(&target.lan());
+        (is_attached && host.listens_on(port)).then_some(End::Process(owner, target.number))
     }
 }
 
