@@ -11,7 +11,7 @@ use bruit_maelstrom::{Host, Preset, Settings, Workload, stdio};
 use clap::{Args, Parser, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 
-const USAGE: u8 = 3;
+const EXIT_USAGE: u8 = 3;
 
 /// Runs bruit as a Maelstrom node, or in a Maelstrom-compatible test bench that uses virtual time.
 ///
@@ -26,13 +26,13 @@ const USAGE: u8 = 3;
 #[command(disable_help_subcommand = true, max_term_width = 100)]
 struct Cli {
     #[command(subcommand)]
-    does: Option<Does>,
+    mode: Option<Mode>,
     #[command(flatten)]
     node: NodeArgs,
 }
 
 #[derive(Debug, Subcommand)]
-enum Does {
+enum Mode {
     /// Run a node that exchanges JSON lines on stdin and stdout until end of input. Logs go to stderr.
     Node(NodeArgs),
     /// Simulate Maelstrom's test in this process, in virtual time. The seed determines the run.
@@ -166,7 +166,7 @@ impl BenchArgs {
     }
 
     /// True if no option but `--json` was given.
-    fn is_plain(&self) -> bool {
+    fn has_default_options(&self) -> bool {
         *self == Self { json: self.json, ..Self::default() }
     }
 }
@@ -176,19 +176,21 @@ pub(crate) fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             let _ = error.print();
-            return if error.use_stderr() { ExitCode::from(USAGE) } else { ExitCode::SUCCESS };
+            return if error.use_stderr() { ExitCode::from(EXIT_USAGE) } else { ExitCode::SUCCESS };
         }
     };
-    let done = match cli.does {
+
+    let result = match cli.mode {
         None => node(&cli.node),
-        Some(Does::Node(args)) => node(&args),
-        Some(Does::Bench(args)) => bench(&args, &mut io::stdout().lock()),
+        Some(Mode::Node(args)) => node(&args),
+        Some(Mode::Bench(args)) => bench(&args, &mut io::stdout().lock()),
     };
-    let (code, text) = match done {
+
+    let (code, text) = match result {
         Ok(code) => return code,
         Err(Failure::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => return ExitCode::SUCCESS,
         Err(Failure::Io(error)) => (ExitCode::FAILURE, error.to_string()),
-        Err(Failure::Usage(text)) => (ExitCode::from(USAGE), text),
+        Err(Failure::Usage(text)) => (ExitCode::from(EXIT_USAGE), text),
     };
     eprintln!("bruit-maelstrom: {text}");
     code
@@ -205,12 +207,13 @@ fn node(args: &NodeArgs) -> Result<ExitCode, Failure> {
 
 fn bench(args: &BenchArgs, out: &mut impl Write) -> Result<ExitCode, Failure> {
     let options = args.options();
-    if args.table || args.is_plain() {
+    if args.table || args.has_default_options() {
         let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get);
         let seeds = args.seeds.unwrap_or(1);
         let bar = progress(Table::RUNS as u64 * u64::from(seeds));
         let table = Table::run(&options, seeds.into(), jobs, || bar.inc(1))?;
         bar.finish_and_clear();
+
         if args.json {
             for report in &table.reports {
                 writeln!(out, "{}", serde_json::to_string(report)?)?;
@@ -218,8 +221,9 @@ fn bench(args: &BenchArgs, out: &mut impl Write) -> Result<ExitCode, Failure> {
         } else {
             write!(out, "{table}")?;
         }
-        return Ok(exit(table.verdict()));
+        return Ok(exit_code(table.verdict()));
     }
+
     let report = run(&options)?;
     for line in &report.log {
         eprintln!("{line}");
@@ -229,10 +233,10 @@ fn bench(args: &BenchArgs, out: &mut impl Write) -> Result<ExitCode, Failure> {
     } else {
         writeln!(out, "{report}")?;
     }
-    Ok(exit(report.verdict))
+    Ok(exit_code(report.verdict))
 }
 
-fn exit(verdict: Verdict) -> ExitCode {
+fn exit_code(verdict: Verdict) -> ExitCode {
     match verdict {
         Verdict::Valid => ExitCode::SUCCESS,
         Verdict::Invalid => ExitCode::from(1),
@@ -252,31 +256,34 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn command_line_is_consistent() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn maelstroms_options_are_accepted_and_no_option_means_the_table() {
-        let parse = |line: &str| match Cli::try_parse_from(line.split(' ')).expect("it parses").does {
-            Some(Does::Bench(args)) => args,
-            other => panic!("{other:?}"),
-        };
+    fn bench_accepts_maelstrom_options_and_defaults_to_table() {
+        let parse =
+            |line: &str| match Cli::try_parse_from(line.split(' ')).expect("the arguments are valid").mode {
+                Some(Mode::Bench(args)) => args,
+                other => panic!("{other:?}"),
+            };
+
         let line = "x bench -w broadcast --node-count 5 --latency 10 --rate 50 --time-limit 3 --topology tree4 \
                     --nemesis partition --nemesis-interval 2 --preset relay --seed 7 --availability total";
         let args = parse(line);
-        assert!(!args.is_plain());
+        assert!(!args.has_default_options());
         let options = args.options();
         assert_eq!((options.node_count, options.latency), (5, Duration::from_millis(10)));
         assert_eq!((options.nemesis, options.topology), (Some(Nemesis::Partition), Topology::Tree4));
-        assert!(parse("x bench").is_plain() && parse("x bench --json").is_plain());
+
+        assert!(parse("x bench").has_default_options() && parse("x bench --json").has_default_options());
         assert_eq!(parse("x bench").options(), Options::default());
     }
 
     #[test]
-    fn without_a_command_it_is_a_node() {
-        let cli = Cli::try_parse_from(["x", "--preset", "relay"]).expect("it parses");
-        assert!(cli.does.is_none() && cli.node.preset == Preset::Relay);
+    fn default_subcommand_is_node() {
+        let cli = Cli::try_parse_from(["x", "--preset", "relay"]).expect("the arguments are valid");
+        assert!(cli.mode.is_none() && cli.node.preset == Preset::Relay);
         assert!(Cli::try_parse_from(["x", "--preset", "relay", "bench"]).is_err());
         assert!(Cli::try_parse_from(["x", "bench", "--table", "--preset", "relay"]).is_err());
     }

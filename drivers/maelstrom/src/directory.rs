@@ -1,7 +1,7 @@
 //! The mapping between Maelstrom's names and the core's ids and addresses.
 //!
-//! Ids and addresses are made from the name alone and not from its place in `node_ids`, so that the list may have
-//! another order on each node.
+//! Ids and addresses depend only on the name, not on its position in `node_ids`, because each node may
+//! receive that list in a different order.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,23 +9,23 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bruit_core::{NodeId, virtual_addr};
 
-/// The address that stands for a name.
+/// Returns the virtual address for a node name.
 pub(crate) fn address(name: &str) -> SocketAddr {
     virtual_addr(NodeId::from_name(name).0)
 }
 
-/// The nodes that `init` has named, and the node itself.
+/// The nodes listed in `init`, including the local node.
 #[derive(Clone, Debug)]
 pub(crate) struct Directory {
-    own: SocketAddr,
+    local: SocketAddr,
     names: BTreeMap<SocketAddr, String>,
 }
 
 impl Directory {
-    pub(crate) fn new(own: &str, nodes: &[String]) -> Self {
-        let names = nodes.iter().map(String::as_str).chain([own]);
+    pub(crate) fn new(local: &str, nodes: &[String]) -> Self {
+        let names = nodes.iter().map(String::as_str).chain([local]);
         let names = names.map(|name| (address(name), name.to_owned())).collect();
-        Self { own: address(own), names }
+        Self { local: address(local), names }
     }
 
     /// The number of nodes.
@@ -43,12 +43,12 @@ impl Directory {
         self.names.contains_key(&address(name))
     }
 
-    /// The nodes to join through: the half that follows this node in the ring of addresses. The other half joins through
-    /// this node, so that any two nodes meet, and mostly only once. It matters because Maelstrom counts messages and a
-    /// join takes four.
+    /// Returns the seeds: the half of the nodes that follows this node on the address ring. The other half
+    /// uses this node as a seed, so every pair of nodes makes contact, usually only once. This matters
+    /// because Maelstrom counts messages, and a join takes four.
     pub(crate) fn seeds(&self) -> Vec<SocketAddr> {
-        let behind = self.names.range((Excluded(self.own), Unbounded));
-        let ring = behind.chain(self.names.range(..self.own)).map(|(addr, _)| *addr);
+        let successors = self.names.range((Excluded(self.local), Unbounded));
+        let ring = successors.chain(self.names.range(..self.local)).map(|(addr, _)| *addr);
         ring.take(self.names.len() / 2).collect()
     }
 }
@@ -57,32 +57,33 @@ impl Directory {
 mod tests {
     use super::*;
 
-    fn directory(own: &str, count: usize) -> Directory {
+    fn directory(local: &str, count: usize) -> Directory {
         let nodes: Vec<String> = (0..count).map(|node| format!("n{node}")).collect();
-        Directory::new(own, &nodes)
+        Directory::new(local, &nodes)
     }
 
     #[test]
     fn names_map_to_addresses_and_back() {
-        let one = directory("n1", 3);
-        assert_eq!(one.name(address("n2")), Some("n2"));
-        assert_eq!(one.name(address("c1")), None);
-        assert!(one.has("n1") && !one.has("c1"));
+        let view = directory("n1", 3);
+        assert_eq!(view.name(address("n2")), Some("n2"));
+        assert_eq!(view.name(address("c1")), None);
+        assert!(view.has("n1") && !view.has("c1"));
         assert_eq!(directory("n9", 3).len(), 4, "a node that is not in the list is added");
     }
 
     #[test]
-    fn any_two_nodes_meet_and_none_joins_through_itself() {
+    fn seeds_connect_every_pair_and_exclude_local_node() {
         for count in [1, 2, 3, 5, 24, 25] {
             let all: Vec<Directory> = (0..count).map(|node| directory(&format!("n{node}"), count)).collect();
-            let contacts = |one: &Directory, other: &Directory| one.seeds().contains(&other.own);
-            for one in &all {
-                assert!(!contacts(one, one));
-                for other in all.iter().filter(|other| other.own != one.own) {
-                    assert!(contacts(one, other) || contacts(other, one), "{count}");
+            let contacts = |view: &Directory, other: &Directory| view.seeds().contains(&other.local);
+            for view in &all {
+                assert!(!contacts(view, view));
+                for other in all.iter().filter(|other| other.local != view.local) {
+                    assert!(contacts(view, other) || contacts(other, view), "{count}");
                 }
             }
-            let sum: usize = all.iter().map(|one| one.seeds().len()).sum();
+
+            let sum: usize = all.iter().map(|view| view.seeds().len()).sum();
             assert!(sum <= count * count / 2, "{count}");
         }
     }

@@ -1,12 +1,12 @@
-//! Maelstrom's protocol as a pure state machine: each call takes a line and a time, and returns lines. It has no clock,
-//! no thread and no I/O, so that the program and the bench run identical nodes.
+//! Maelstrom's protocol as a sans-IO state machine: each call takes a line and a time, and returns lines. The
+//! binary and the bench therefore run identical nodes.
 //!
-//! A request is answered in the call that takes it. Any other message is not answered.
+//! The call that handles a request also produces its response. Other messages get no response.
 
 use bruit_core::{ConfigError, Node, Time};
 
 use crate::member::Member;
-use crate::message::{self, Code, DATAGRAM, Message, Refusal};
+use crate::message::{self, Code, DATAGRAM, Message, RequestError};
 use crate::output::Output;
 use crate::settings::Settings;
 use crate::workload::Workload;
@@ -17,10 +17,12 @@ use crate::workload::Workload;
 /// use bruit_core::Time;
 /// use bruit_maelstrom::{Host, Output, Preset, Settings, Workload};
 ///
-/// let (config, workload) = (Preset::Latency.config(), Workload::Broadcast);
+/// let config = Preset::Latency.config();
+/// let workload = Workload::Broadcast;
 /// let mut host = Host::new(Settings { config, workload, epoch: 1, seed: [7; 32] })?;
 /// let mut out = Output::default();
-/// let init = br#"{"src":"c0","dest":"n0","body":{"type":"init","msg_id":1,"node_id":"n0","node_ids":["n0"]}}"#;
+/// let init = br#"{"src":"c0","dest":"n0",
+///     "body":{"type":"init","msg_id":1,"node_id":"n0","node_ids":["n0"]}}"#;
 /// host.on_line(init, Time::ZERO, &mut out);
 /// assert_eq!(out.lines, [r#"{"src":"n0","dest":"c0","body":{"type":"init_ok","in_reply_to":1}}"#]);
 /// # Ok::<(), bruit_core::ConfigError>(())
@@ -28,12 +30,12 @@ use crate::workload::Workload;
 #[derive(Clone, Debug)]
 pub struct Host {
     settings: Settings,
-    /// `None` until `init` has come.
+    /// `None` until `init` is received.
     member: Option<Box<Member>>,
 }
 
-/// The type of an answer and its further field, with the value as JSON text.
-type Answer = (&'static str, Option<(&'static str, String)>);
+/// The type of a response, and an optional extra field whose value is JSON text.
+type Response = (&'static str, Option<(&'static str, String)>);
 
 impl Host {
     /// Creates a node that waits for `init`.
@@ -53,6 +55,7 @@ impl Host {
         if line.trim_ascii().is_empty() {
             return;
         }
+
         match Message::parse(line) {
             Ok(message) => self.on_message(&message, now, out),
             Err(reason) => out.log.push(format!("a line is not a message: {reason}")),
@@ -88,7 +91,8 @@ impl Host {
         if message.is_reply(kind.as_deref()) {
             return out.log.push(format!("{} sent a reply, but nothing was asked", message.src));
         }
-        let answer = match (kind.as_deref(), &mut self.member) {
+
+        let response = match (kind.as_deref(), &mut self.member) {
             (Some("init"), _) => self.on_init(message, now),
             (Some(kind), Some(member)) => {
                 member.start(now, out);
@@ -97,33 +101,34 @@ impl Host {
                 }
                 Self::on_request(member, self.settings.workload, kind, message, now, out)
             }
-            // Another node has started sooner. It sends its datagrams again.
+            // The sender was initialised before this node. It will retransmit the datagram.
             (Some(DATAGRAM), None) => return,
-            (None, _) => Err(Refusal::malformed("the body has no type")),
-            (Some(_), None) => Err(Refusal::new(Code::TemporarilyUnavailable, "init must come first")),
+            (None, _) => Err(RequestError::malformed("the body has no type")),
+            (Some(_), None) => Err(RequestError::new(Code::TemporarilyUnavailable, "init must come first")),
         };
-        self.reply(message, answer, out);
+        self.reply(message, response, out);
     }
 
-    fn on_init(&mut self, message: &Message<'_>, now: Time) -> Result<Answer, Refusal> {
+    fn on_init(&mut self, message: &Message<'_>, now: Time) -> Result<Response, RequestError> {
         let name: Option<String> = message.field("node_id");
-        let name = name.ok_or_else(|| Refusal::malformed("init needs node_id, a string"))?;
+        let name = name.ok_or_else(|| RequestError::malformed("init needs node_id, a string"))?;
         let nodes: Option<Vec<String>> = message.field("node_ids");
-        let nodes = nodes.ok_or_else(|| Refusal::malformed("init needs node_ids, a list of strings"))?;
+        let nodes = nodes.ok_or_else(|| RequestError::malformed("init needs node_ids, a list of strings"))?;
+
         match &self.member {
             None => {
                 let member = Member::new(&self.settings, name, &nodes, now);
-                let member = member.map_err(|error| Refusal::malformed(error.to_string()))?;
+                let member = member.map_err(|error| RequestError::malformed(error.to_string()))?;
                 self.member = Some(Box::new(member));
                 Ok(("init_ok", None))
             }
             Some(member) if member.name() == name => Ok(("init_ok", None)),
-            Some(member) => Err(Refusal::malformed(format!("this node is already {}", member.name()))),
+            Some(member) => Err(RequestError::malformed(format!("this node is already {}", member.name()))),
         }
     }
 
-    /// Takes a message of another node: a datagram, or a message that nodes do not send, which is logged. Neither is
-    /// answered.
+    /// Handles a message from another node. Anything other than a datagram is only logged. Sends no Maelstrom
+    /// reply.
     fn on_peer(member: &mut Member, kind: &str, message: &Message<'_>, now: Time, out: &mut Output) {
         let data: Option<String> = message.field("data");
         match data {
@@ -139,65 +144,70 @@ impl Host {
         message: &Message<'_>,
         now: Time,
         out: &mut Output,
-    ) -> Result<Answer, Refusal> {
-        let needed = |key| message.raw(key).ok_or_else(|| Refusal::malformed(format!("{kind} has no {key}")));
+    ) -> Result<Response, RequestError> {
+        let required =
+            |key| message.raw(key).ok_or_else(|| RequestError::malformed(format!("{kind} has no {key}")));
+
         match kind {
-            "echo" => Ok(("echo_ok", Some(("echo", needed("echo")?.to_owned())))),
+            "echo" => Ok(("echo_ok", Some(("echo", required("echo")?.to_owned())))),
             "generate" => Ok(("generate_ok", Some(("id", message::quote(&member.unique_id()))))),
             // The core chooses its own neighbours, so the topology is not needed.
             "topology" => Ok(("topology_ok", None)),
             "broadcast" => {
-                member.broadcast(needed("message")?, now, out)?;
+                member.broadcast(required("message")?, now, out)?;
                 Ok(("broadcast_ok", None))
             }
             "add" if workload == Workload::GSet => {
-                member.add_element(needed("element")?, now, out)?;
+                member.add_element(required("element")?, now, out)?;
                 Ok(("add_ok", None))
             }
             "add" if workload.is_counter() => {
-                let delta = needed("delta")?.parse::<i64>().ok();
+                let delta = required("delta")?.parse::<i64>().ok();
                 let delta = delta.filter(|delta| *delta >= 0 || workload == Workload::PnCounter);
-                let delta = delta.ok_or_else(|| Refusal::malformed("delta is no number for this counter"))?;
+                let delta =
+                    delta.ok_or_else(|| RequestError::malformed("delta is no number for this counter"))?;
                 member.add_delta(delta, now, out)?;
                 Ok(("add_ok", None))
             }
-            "add" => Err(Refusal::new(
+            "add" => Err(RequestError::new(
                 Code::NotSupported,
                 "start the node with --workload g-set, g-counter or pn-counter",
             )),
             "read" => Ok(("read_ok", Some(read(member, workload)))),
-            other => Err(Refusal::new(
+            other => Err(RequestError::new(
                 Code::NotSupported,
                 format!("this node does not know {}", message::quote(other)),
             )),
         }
     }
 
-    fn reply(&self, message: &Message<'_>, answer: Result<Answer, Refusal>, out: &mut Output) {
-        let own = self.member.as_ref().map(|member| member.name()).or(message.dest.as_deref());
-        let Some(own) = own else {
+    fn reply(&self, message: &Message<'_>, response: Result<Response, RequestError>, out: &mut Output) {
+        let local_name = self.member.as_ref().map(|member| member.name()).or(message.dest.as_deref());
+        let Some(local_name) = local_name else {
             return out.log.push(format!(
                 "{} sent a request without dest before init; it cannot be answered",
                 message.src
             ));
         };
+
         let mut fields = Vec::with_capacity(3);
         fields.extend(message.msg_id().map(|id| ("in_reply_to", id)));
-        match &answer {
+        match &response {
             Ok((kind, field)) => {
                 fields.extend(field.iter().map(|(key, value)| (*key, value.as_str())));
-                out.lines.push(message::line(own, &message.src, kind, &fields));
+                out.lines.push(message::line(local_name, &message.src, kind, &fields));
             }
-            Err(Refusal { code, text }) => {
-                let (code, text) = ((*code as u8).to_string(), message::quote(text));
+            Err(RequestError { code, text }) => {
+                let code = (*code as u8).to_string();
+                let text = message::quote(text);
                 fields.extend([("code", code.as_str()), ("text", text.as_str())]);
-                out.lines.push(message::line(own, &message.src, "error", &fields));
+                out.lines.push(message::line(local_name, &message.src, "error", &fields));
             }
         }
     }
 }
 
-/// The answer to a read: its field, and the value as JSON text.
+/// Returns the field name and the JSON value of a read response.
 fn read(member: &Member, workload: Workload) -> (&'static str, String) {
     match workload {
         Workload::GSet => ("value", member.elements()),

@@ -11,24 +11,25 @@ use bruit_core::{
 };
 
 use crate::directory::{self, Directory};
-use crate::message::{self, Code, Refusal};
+use crate::message::{self, Code, RequestError};
 use crate::output::Output;
 use crate::settings::Settings;
 
-/// The most acknowledged values that wait until the core takes them. Beyond it a broadcast is refused.
+/// The maximum number of acknowledged values queued for the core. Further broadcasts are rejected.
 const WAITING_MAX: usize = 65_536;
-/// The most bytes of acknowledged values that wait. Beyond it a broadcast is refused.
+/// The maximum total size of the queued values. Further broadcasts are rejected.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 
-/// The longest time that values wait until every node is known, which takes about four latencies. A value that is sent sooner
-/// does not reach the unknown nodes, which have to ask for it later: with a latency of 100 ms that costs up to 2 s instead of
-/// 0.6 s. A value that waits behind a cut reaches nobody.
-const GATHERING_MAX: Duration = Duration::from_millis(700);
+/// How long values are held back while the node discovers its peers, which takes about four network delays.
+/// Undiscovered nodes would have to fetch a value through repair, which takes up to 2 s instead of 0.6 s at a
+/// latency of 100 ms. The wait is bounded, because during a partition a held value would reach no node at
+/// all.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The topic of every broadcast value.
 const TOPIC: &str = "value";
 
-/// Values in order, as the inside of a JSON array.
+/// Comma-separated JSON values: an array without its brackets.
 #[derive(Clone, Debug, Default)]
 struct Values(String);
 
@@ -41,31 +42,31 @@ impl Values {
     }
 }
 
-/// The state of getting to know the other nodes.
+/// The progress of peer discovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Gathering {
+enum Discovery {
     /// The node has not joined yet.
     NotStarted,
-    /// Values wait until every node is known, or until this time.
+    /// Values are queued until all nodes are discovered, or until this deadline.
     Until(Time),
-    /// Every node was known once, or the time is over.
+    /// All nodes were discovered, or the deadline has passed.
     Done,
 }
 
-/// A node that `init` has named.
+/// The state of a node after `init`.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     name: String,
     directory: Directory,
     node: Node,
     actions: Outbox,
-    gathering: Gathering,
-    /// The values that the core has delivered here, in the order of delivery.
+    discovery: Discovery,
+    /// The delivered values, in the order of delivery.
     delivered: Values,
-    /// The values that were acknowledged but not taken by the core yet. Reads show them.
+    /// The acknowledged values that the core has not accepted yet. Reads include them.
     waiting: VecDeque<String>,
     waiting_bytes: usize,
-    ids: u64,
+    generated_ids: u64,
 }
 
 impl Member {
@@ -75,20 +76,22 @@ impl Member {
         nodes: &[String],
         now: Time,
     ) -> Result<Self, ConfigError> {
-        let (id, addr) = (NodeId::from_name(&name), directory::address(&name));
-        // The name in the member record is for people only; a name that is too long for it is left out.
-        let shown = if name.len() > NAME_BYTES_MAX { String::new() } else { name.clone() };
-        let boot = Boot::new(id, shown, addr, settings.epoch, settings.seed);
+        let id = NodeId::from_name(&name);
+        let addr = directory::address(&name);
+        // The name in the member record is only for display, so an oversized name is omitted.
+        let display_name = if name.len() > NAME_BYTES_MAX { String::new() } else { name.clone() };
+        let boot = Boot::new(id, display_name, addr, settings.epoch, settings.seed);
+
         Ok(Self {
             directory: Directory::new(&name, nodes),
             node: Node::new(boot, settings.config.clone(), now)?,
             name,
             actions: Outbox::new(),
-            gathering: Gathering::NotStarted,
+            discovery: Discovery::NotStarted,
             delivered: Values::default(),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
-            ids: 0,
+            generated_ids: 0,
         })
     }
 
@@ -104,19 +107,19 @@ impl Member {
         self.directory.has(name)
     }
 
-    /// Joins the other nodes, once. It is called at the first message after `init`, because Maelstrom starts its nodes
-    /// one by one, and one of its versions ignores a node for the rest of the test if that node has sent to another one
+    /// Joins the cluster on the first call. The host calls this at the first message after `init`: Maelstrom
+    /// starts its nodes one by one, and one Maelstrom version permanently ignores a node that sends to a peer
     /// too early.
     pub(crate) fn start(&mut self, now: Time, out: &mut Output) {
-        if self.gathering == Gathering::NotStarted {
-            self.gathering = Gathering::Until(now + GATHERING_MAX);
+        if self.discovery == Discovery::NotStarted {
+            self.discovery = Discovery::Until(now + DISCOVERY_TIMEOUT);
             let mut seeds = self.directory.seeds();
             seeds.truncate(SEEDS_MAX);
             self.step(Event::Command(Command::Join { seeds }), now, out);
         }
     }
 
-    /// Takes a datagram that another node sent in a line.
+    /// Handles a base64-encoded datagram from another node.
     pub(crate) fn on_datagram(&mut self, src: &str, data: &str, now: Time, out: &mut Output) {
         let Some(bytes) = message::decode(data) else {
             return out.log.push(format!("{src} sent data that is not base64"));
@@ -128,23 +131,25 @@ impl Member {
         self.step(Event::Tick, now, out);
     }
 
-    /// Takes a value for all nodes. Reads show it from now on, and it is sent as soon as the core takes it.
-    pub(crate) fn broadcast(&mut self, value: &str, now: Time, out: &mut Output) -> Result<(), Refusal> {
+    /// Broadcasts a value, or queues it until the core accepts it. Reads include the value immediately.
+    pub(crate) fn broadcast(&mut self, value: &str, now: Time, out: &mut Output) -> Result<(), RequestError> {
         let limit = self.node.config().broadcast.payload_bytes_max as usize;
         if value.len() > limit {
             let text = format!("the message has {} bytes, but at most {limit} can be sent", value.len());
-            return Err(Refusal::malformed(text));
+            return Err(RequestError::malformed(text));
         }
-        if self.has_gathered(now) && self.waiting.is_empty() {
+
+        if self.is_discovery_done(now) && self.waiting.is_empty() {
             match self.submit(value, now, out) {
                 Ok(()) => return Ok(()),
                 Err(Rejected::NotJoined | Rejected::Busy { .. }) => {}
-                Err(other) => return Err(Refusal::new(Code::TemporarilyUnavailable, other.to_string())),
+                Err(other) => return Err(RequestError::new(Code::TemporarilyUnavailable, other.to_string())),
             }
         }
+
         if self.waiting.len() >= WAITING_MAX || self.waiting_bytes + value.len() > WAITING_BYTES_MAX {
             let text = format!("{} messages already wait to be sent; try again later", self.waiting.len());
-            return Err(Refusal::new(Code::TemporarilyUnavailable, text));
+            return Err(RequestError::new(Code::TemporarilyUnavailable, text));
         }
         self.waiting_bytes += value.len();
         self.waiting.push_back(value.to_owned());
@@ -154,14 +159,15 @@ impl Member {
     fn submit(&mut self, value: &str, now: Time, out: &mut Output) -> Result<(), Rejected> {
         let command = Command::Broadcast(Broadcast::new(TOPIC, value));
         let answer = self.step(Event::Command(command), now, out);
-        answer.expect("a command is answered in the call that takes it").map(|_| ())
+        answer.expect("every command returns its result in the same call").map(|_| ())
     }
 
-    /// Gives the core as many of the waiting values as it takes.
+    /// Submits queued values until the core rejects one.
     pub(crate) fn submit_waiting(&mut self, now: Time, out: &mut Output) {
-        if !self.has_gathered(now) {
+        if !self.is_discovery_done(now) {
             return;
         }
+
         while let Some(value) = self.waiting.pop_front() {
             if self.submit(&value, now, out).is_err() {
                 return self.waiting.push_front(value);
@@ -170,25 +176,25 @@ impl Member {
         }
     }
 
-    fn has_gathered(&mut self, now: Time) -> bool {
-        if let Gathering::Until(end) = self.gathering
+    fn is_discovery_done(&mut self, now: Time) -> bool {
+        if let Discovery::Until(end) = self.discovery
             && (now >= end || self.node.member_count() >= self.directory.len())
         {
-            self.gathering = Gathering::Done;
+            self.discovery = Discovery::Done;
         }
-        self.gathering == Gathering::Done
+        self.discovery == Discovery::Done
     }
 
     /// The time at which a tick is due.
     pub(crate) fn next_wake(&self) -> Option<Time> {
-        let gathered = match self.gathering {
-            Gathering::Until(end) if !self.waiting.is_empty() => Some(end),
-            Gathering::Until(_) | Gathering::NotStarted | Gathering::Done => None,
+        let discovery_deadline = match self.discovery {
+            Discovery::Until(end) if !self.waiting.is_empty() => Some(end),
+            Discovery::Until(_) | Discovery::NotStarted | Discovery::Done => None,
         };
-        self.node.next_wake().into_iter().chain(gathered).min()
+        self.node.next_wake().into_iter().chain(discovery_deadline).min()
     }
 
-    /// The values known here as a JSON array: the delivered ones in the order of delivery, then the waiting ones.
+    /// Returns the delivered values, followed by the queued values, as a JSON array.
     pub(crate) fn values(&self) -> String {
         let mut values = Values(String::with_capacity(self.delivered.0.len() + self.waiting_bytes + 2));
         values.0.push_str(&self.delivered.0);
@@ -200,8 +206,8 @@ impl Member {
 
     /// A unique id: the node's name, the random number of its boot, and a counter.
     pub(crate) fn unique_id(&mut self) -> String {
-        self.ids += 1;
-        format!("{}-{:x}-{}", self.name, self.node.boot(), self.ids)
+        self.generated_ids += 1;
+        format!("{}-{:x}-{}", self.name, self.node.boot(), self.generated_ids)
     }
 
     pub(crate) fn step(
@@ -212,7 +218,8 @@ impl Member {
     ) -> Option<Result<Answer, Rejected>> {
         let mut actions = mem::take(&mut self.actions);
         self.node.handle_into(event, now, &mut actions);
-        let mut answered = None;
+
+        let mut result = None;
         for action in actions.iter() {
             match action {
                 Action::Send { to, bytes } => match self.directory.name(to) {
@@ -220,16 +227,17 @@ impl Member {
                     // Maelstrom treats a message to an unknown name as a fault of the node.
                     None => out.log.push(format!("no node has the address {to}; the datagram is dropped")),
                 },
-                Action::Answer(answer) => answered = Some(answer),
+                Action::Answer(answer) => result = Some(answer),
                 Action::Notify(notice) => self.on_notice(&notice, out),
-                // Maelstrom runs no copies of a node.
+                // Only a cloned process reseeds, and Maelstrom never clones a node.
                 Action::Reseed => out.log.push("a copy of this node runs; it stops sending".to_owned()),
                 Action::Store { .. } | Action::WakeAt(_) => {}
             }
         }
+
         actions.clear();
         self.actions = actions;
-        answered
+        result
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other notices are only logged")]

@@ -1,5 +1,5 @@
-//! Parsing and writing of the lines of Maelstrom's protocol. Values stay JSON text, so that a client's value comes back
-//! exactly as it was sent, with every digit of a number and every key in its order.
+//! Parses and serialises Maelstrom's JSON lines. Values remain JSON text, so that a client reads back exactly
+//! the digits and the key order that it sent.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use bruit_core::wire;
 use data_encoding::BASE64;
 use serde_json::value::RawValue;
 
-/// The error codes of Maelstrom that this node uses. All are definite: the requested operation was not done and will not
-/// be done.
+/// The Maelstrom error codes that this node uses. All are definite: the operation has not taken effect and
+/// never will.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Code {
     NotSupported = 10,
@@ -18,12 +18,12 @@ pub(crate) enum Code {
 
 /// The reason why a request is not served.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct RequestError {
     pub(crate) code: Code,
     pub(crate) text: String,
 }
 
-impl Refusal {
+impl RequestError {
     pub(crate) fn new(code: Code, text: impl Into<String>) -> Self {
         Self { code, text: text.into() }
     }
@@ -33,7 +33,7 @@ impl Refusal {
     }
 }
 
-/// The fields of a JSON object, each as JSON text. If a field is repeated, its last value counts.
+/// The fields of a JSON object, each as JSON text. The last duplicate of a field wins.
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// A received message: its sender, its receiver and the fields of its body.
@@ -41,14 +41,14 @@ type Fields<'a> = BTreeMap<String, &'a RawValue>;
 pub(crate) struct Message<'a> {
     /// The sender's name.
     pub(crate) src: String,
-    /// The receiver's name, if the line gave one.
+    /// The receiver's name, if present.
     pub(crate) dest: Option<String>,
     /// The fields of the body; `None` if `body` is not an object.
     body: Option<Fields<'a>>,
 }
 
 impl<'a> Message<'a> {
-    /// Parses a line. It fails if there is no sender who could be answered.
+    /// Parses a line. Fails unless the line is a JSON object with a `src` to respond to.
     pub(crate) fn parse(line: &'a [u8]) -> Result<Self, String> {
         let fields: Fields<'a> = serde_json::from_slice(line).map_err(|error| error.to_string())?;
         let name = |key| fields.get(key).and_then(|raw| serde_json::from_str::<String>(raw.get()).ok());
@@ -67,20 +67,21 @@ impl<'a> Message<'a> {
         serde_json::from_str(self.raw(key)?).ok()
     }
 
-    /// True if the message is a reply. A reply is never answered, or two nodes could answer each other forever.
+    /// Returns whether the message is a reply. Responding to replies could cause an endless loop between two
+    /// nodes.
     pub(crate) fn is_reply(&self, kind: Option<&str>) -> bool {
         self.raw("in_reply_to").is_some_and(|text| text != "null") || kind == Some("error")
     }
 
-    /// The id of the message, which its answer repeats in `in_reply_to`.
+    /// Returns the message id, which the response repeats in `in_reply_to`.
     pub(crate) fn msg_id(&self) -> Option<&'a str> {
         self.raw("msg_id").filter(|text| *text != "null")
     }
 }
 
 /// Writes the beginning of a line, up to the type of its body. The names may contain any characters.
-fn open(src: &str, dest: &str, kind: &str, room: usize) -> String {
-    let mut line = String::with_capacity(64 + src.len() + dest.len() + kind.len() + room);
+fn start_line(src: &str, dest: &str, kind: &str, extra_capacity: usize) -> String {
+    let mut line = String::with_capacity(64 + src.len() + dest.len() + kind.len() + extra_capacity);
     for (key, value) in [("{\"src\":", src), (",\"dest\":", dest), (",\"body\":{\"type\":", kind)] {
         line.push_str(key);
         line.push_str(&quote(value));
@@ -88,10 +89,10 @@ fn open(src: &str, dest: &str, kind: &str, room: usize) -> String {
     line
 }
 
-/// Writes a line whose body has these further fields, whose values are JSON text.
+/// Serialises a message. The values in `fields` must be JSON text.
 pub(crate) fn line(src: &str, dest: &str, kind: &str, fields: &[(&str, &str)]) -> String {
-    let room = fields.iter().map(|(key, value)| key.len() + value.len() + 4).sum();
-    let mut line = open(src, dest, kind, room);
+    let extra_capacity = fields.iter().map(|(key, value)| key.len() + value.len() + 4).sum();
+    let mut line = start_line(src, dest, kind, extra_capacity);
     for (key, value) in fields {
         line.push_str(",\"");
         line.push_str(key);
@@ -105,13 +106,13 @@ pub(crate) fn line(src: &str, dest: &str, kind: &str, fields: &[(&str, &str)]) -
 /// The type of the messages that carry a datagram.
 pub(crate) const DATAGRAM: &str = "bruit";
 
-/// The most characters of the text that says what a datagram carries.
+/// The maximum length of a datagram's human-readable summary.
 const SUMMARY_CHARS_MAX: usize = 100;
 
-/// Writes a line that carries a datagram to another node, and says what is in it. The presets of this crate keep it below 2 kB; with the greatest
-/// mtu it would have 88 kB.
+/// Serialises a datagram for another node, with a summary of its contents. The line is below 2 kB with this
+/// crate's presets, and 88 kB with the maximum MTU.
 pub(crate) fn datagram(src: &str, dest: &str, bytes: &[u8]) -> String {
-    let mut line = open(src, dest, DATAGRAM, bytes.len() * 4 / 3 + SUMMARY_CHARS_MAX + 32);
+    let mut line = start_line(src, dest, DATAGRAM, bytes.len() * 4 / 3 + SUMMARY_CHARS_MAX + 32);
     line.push_str(",\"says\":");
     line.push_str(&quote(&summary(bytes)));
     line.push_str(",\"data\":\"");
@@ -131,8 +132,8 @@ fn summary(bytes: &[u8]) -> String {
     }
 }
 
-/// The datagram that a line carries, if it carries one.
-pub(crate) fn carried(line: &str) -> Option<Vec<u8>> {
+/// Extracts the datagram from a line, if there is one.
+pub(crate) fn extract_datagram(line: &str) -> Option<Vec<u8>> {
     let message = Message::parse(line.as_bytes()).ok()?;
     decode(&message.field::<String>("data")?)
 }
@@ -142,7 +143,7 @@ pub(crate) fn decode(data: &str) -> Option<Vec<u8>> {
     BASE64.decode(data.as_bytes()).ok()
 }
 
-/// Writes a text as a JSON string.
+/// Encodes `text` as a JSON string.
 pub(crate) fn quote(text: &str) -> String {
     serde_json::to_string(text).expect("a string is always JSON")
 }
@@ -158,12 +159,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_parsed_and_written() {
+    fn line_is_parsed_and_written() {
         let text = br#" {"id":7,"dest":"n\u0031","src":"c1","body":{"msg_id":3,"type":"echo","echo":{"b":1.50,"a":[ ]}}} "#;
         let message = Message::parse(text).expect("a message");
         assert_eq!((message.src.as_str(), message.dest.as_deref()), ("c1", Some("n1")));
         assert_eq!(message.msg_id(), Some("3"));
         assert_eq!(message.raw("echo"), Some(r#"{"b":1.50,"a":[ ]}"#));
+
         let fields = [("in_reply_to", "3"), ("echo", "null")];
         assert_eq!(
             line("n1", "c\"1", "echo_ok", &fields),
@@ -172,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_a_sender_is_an_error() {
+    fn line_without_a_sender_is_an_error() {
         for text in ["", "x", "[]", "3", "{}", r#"{"src":1,"body":{}}"#, r#"{"src":"c1"} {}"#, "\u{7f}"] {
             assert!(Message::parse(text.as_bytes()).is_err(), "{text}");
         }
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_may_be_missing_or_of_another_type() {
+    fn body_may_be_missing_or_of_another_type() {
         for text in [r#"{"src":"c1"}"#, r#"{"src":"c1","body":[1]}"#, r#"{"src":"c1","body":null}"#] {
             let message = Message::parse(text.as_bytes()).expect("a sender");
             assert_eq!(message.raw("type"), None, "{text}");
@@ -188,15 +190,15 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_becomes_a_line() {
+    fn datagram_round_trips_through_line() {
         let text = datagram("n1", "n2", b"foo");
         assert_eq!(text, r#"{"src":"n1","dest":"n2","body":{"type":"bruit","says":"","data":"Zm9v"}}"#);
-        assert_eq!(carried(&text).as_deref(), Some(b"foo".as_slice()));
-        assert_eq!(carried(&text.replace("Zm9v", "Zm9")), None);
+        assert_eq!(extract_datagram(&text).as_deref(), Some(b"foo".as_slice()));
+        assert_eq!(extract_datagram(&text.replace("Zm9v", "Zm9")), None);
     }
 
     #[test]
-    fn only_one_json_value_on_one_line_is_a_value() {
+    fn payload_must_be_single_line_json_value() {
         assert_eq!(as_value(b" [1, 2] "), Some("[1, 2]"));
         for bytes in [b"".as_slice(), b"1 2", b"[1,\n2]", b"\xff", b"x"] {
             assert_eq!(as_value(bytes), None);

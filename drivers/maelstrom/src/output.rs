@@ -1,4 +1,4 @@
-//! The lines that a node wants written.
+//! The output buffer of a host.
 
 /// The output of a [`Host`](crate::Host). Each call appends lines, and the caller writes and clears them.
 #[derive(Clone, Debug, Default)]

@@ -43,20 +43,23 @@ pub fn apply(config: &Config, overrides: &[Override]) -> Result<Config, String> 
         let value = toml::Value::try_from(without_nulls(value.clone()))
             .map_err(|error| format!("{path}: {error}"))?;
         let nested = |value, key: &str| toml::Value::from(Table::from_iter([(key.to_owned(), value)]));
-        let over = path.rsplit('.').fold(value, nested);
-        config = overlay::apply(&config, over.try_into().expect("a path has at least one key"))?;
+        let patch = path.rsplit('.').fold(value, nested);
+        config = overlay::apply(&config, patch.try_into().expect("a path has at least one key"))?;
     }
+
     if !overrides.is_empty() {
         config.validate().map_err(|error| error.to_string())?;
     }
     Ok(config)
 }
 
-/// Leaves out the settings that are null, which is how JSON says that they are absent.
+/// Removes null fields recursively. JSON uses null for an absent setting, but TOML has no null.
 fn without_nulls(mut value: Value) -> Value {
     if let Value::Object(settings) = &mut value {
         settings.retain(|_, value| !value.is_null());
-        settings.values_mut().for_each(|value| *value = without_nulls(value.take()));
+        for value in settings.values_mut() {
+            *value = without_nulls(value.take());
+        }
     }
     value
 }
@@ -70,37 +73,43 @@ mod tests {
 
     use crate::Preset;
 
-    fn with(texts: &[&str]) -> Result<Config, String> {
+    fn lan_with(texts: &[&str]) -> Result<Config, String> {
         let overrides: Result<Vec<Override>, _> = texts.iter().map(|text| text.parse()).collect();
         apply(&Config::lan("test"), &overrides?)
     }
 
     #[test]
     fn single_settings_are_replaced() {
-        let config = with(&["broadcast.batch=120ms", "mtu=1300", r#"broadcast.first={"push":{"fanout":3}}"#]);
+        let config =
+            lan_with(&["broadcast.batch=120ms", "mtu=1300", r#"broadcast.first={"push":{"fanout":3}}"#]);
         let config = config.expect("all are settings");
         assert_eq!((config.broadcast.batch, config.mtu), (Duration::from_millis(120), 1_300));
         assert_eq!(config.broadcast.first, FirstPhase::Push { fanout: 3 });
-        assert_eq!(with(&["broadcast.first=none"]).expect("a text").broadcast.first, FirstPhase::None);
-        assert_eq!(with(&[]), Ok(Config::lan("test")));
+        assert_eq!(
+            lan_with(&["broadcast.first=none"]).expect("a plain string is accepted").broadcast.first,
+            FirstPhase::None
+        );
+        assert_eq!(lan_with(&[]), Ok(Config::lan("test")));
     }
 
     #[test]
     fn every_setting_can_be_given_as_json() {
         let presets = Preset::ALL.map(Preset::config);
-        for (one, other) in presets.iter().flat_map(|one| presets.iter().map(move |other| (one, other))) {
-            let tree = serde_json::to_value(other).expect("settings are JSON");
-            let broadcast = tree["broadcast"].as_object().expect("it has settings");
+        for (base, target) in presets.iter().flat_map(|base| presets.iter().map(move |target| (base, target)))
+        {
+            let tree = serde_json::to_value(target).expect("settings are JSON");
+            let broadcast = tree["broadcast"].as_object().expect("the section is an object");
             let texts = broadcast.iter().map(|(key, value)| format!("broadcast.{key}={value}"));
-            let overrides: Vec<Override> = texts.map(|text| text.parse().expect("it has a path")).collect();
-            assert_eq!(apply(one, &overrides).as_ref(), Ok(other));
+            let overrides: Vec<Override> =
+                texts.map(|text| text.parse().expect("the override is valid")).collect();
+            assert_eq!(apply(base, &overrides).as_ref(), Ok(target));
         }
     }
 
     #[test]
-    fn an_unknown_setting_or_a_wrong_value_is_refused() {
+    fn unknown_setting_or_a_wrong_value_is_refused() {
         for text in ["mtu", "mtu=9", "mtu=x", "nothing=1", "broadcast.nothing=1", "mtu.x=1"] {
-            assert!(with(&[text]).is_err(), "{text}");
+            assert!(lan_with(&[text]).is_err(), "{text}");
         }
     }
 }

@@ -9,8 +9,8 @@ use bruit_core::{
 
 use crate::workload::Workload;
 
-/// A named configuration for Maelstrom's network, whose links are slow (100 ms) and lose messages only during a
-/// partition. Maelstrom counts messages, not bytes.
+/// A named configuration for Maelstrom's network, whose links are slow (100 ms) and lose messages only during
+/// a partition. Maelstrom counts messages, not bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Preset {
     /// Sends each value directly to every node, for the lowest latency.
@@ -80,8 +80,8 @@ impl Preset {
             Self::Relay => BroadcastConfig::relay(),
             Self::Collected => collected(),
         };
-        // Nodes join one after the other, and a cut may keep one from joining for seconds. It must still get
-        // the values that were sent before.
+
+        // A partition may delay a node's join by seconds, and the node must still receive the earlier values.
         let broadcast = BroadcastConfig { history: History::Cached, ..broadcast };
         Config { membership: membership(), broadcast, ..Config::lan("maelstrom") }
     }
@@ -91,9 +91,10 @@ const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// The failure detector of all presets. It is slow and cheap, because a round trip takes 200 ms and nodes do not crash.
+/// The failure detector of all presets. It is slow and cheap, because a round trip takes 200 ms and nodes do
+/// not crash.
 ///
-/// Its gossip is quick, because membership changes are few and gossip is silent while there are none.
+/// The gossip interval is short, because gossip sends nothing unless the membership changes, which is rare.
 fn membership() -> MembershipConfig {
     MembershipConfig {
         probe_interval: ms(5_000),
@@ -106,29 +107,28 @@ fn membership() -> MembershipConfig {
     }
 }
 
-/// The settings of `latency`. A value goes to all 24 others in one message each, together with the values that its node
-/// takes within 80 ms. About one value in seven then shares its messages with another, for 80 ms more delay. The README has
-/// what that costs.
+/// The `latency` preset. A node batches values for 80 ms and sends each batch directly to the 24 other nodes.
+/// About one value in seven then shares a batch. The README lists the measured costs.
 const fn latency() -> BroadcastConfig {
-    BroadcastConfig { batch: ms(80), ..gathered() }
+    BroadcastConfig { batch: ms(80), ..tuned_base() }
 }
 
-/// The settings of `bandwidth`. A node sends values at most once a second, so that two of three values share their
-/// messages. The README has what that costs.
+/// The `bandwidth` preset. A node sends at most one batch per second, so two of three values share a batch.
+/// The README lists the measured costs.
 const fn bandwidth() -> BroadcastConfig {
-    BroadcastConfig { batch: ms(1_000), ..gathered() }
+    BroadcastConfig { batch: ms(1_000), ..tuned_base() }
 }
 
-/// The settings of `collected`. A longer interval saves messages and costs as much delay; with 160 ms the median is 265 ms.
+/// The `collected` preset. A longer interval saves messages but adds delay. At 160 ms, the median latency is
+/// 265 ms.
 const fn collected() -> BroadcastConfig {
-    BroadcastConfig { first: FirstPhase::Collect { every: ms(160) }, ack_timeout: ms(400), ..gathered() }
+    BroadcastConfig { first: FirstPhase::Collect { every: ms(160) }, ack_timeout: ms(400), ..tuned_base() }
 }
 
-/// The settings that the three presets for this network share. Every second a node asks one other node for the values that it
-/// missed during a partition. Then a value that only one node has when a partition heals is known to all within ten
-/// seconds, which is the time that a test waits before its last reads; asking every two seconds is not enough. No
-/// payload is dropped by age.
-const fn gathered() -> BroadcastConfig {
+/// The base of the three presets that are tuned for Maelstrom. Every second, a node pulls missed values from
+/// one peer. After a heal, a value then spreads from one node to all within the ten seconds before the final
+/// reads. A period of two seconds is too slow for that. Cached payloads do not expire.
+const fn tuned_base() -> BroadcastConfig {
     BroadcastConfig {
         first: FirstPhase::Multicast { group: None },
         repair: Repair::Ask(Rounds {
@@ -140,7 +140,8 @@ const fn gathered() -> BroadcastConfig {
         }),
         request_delay: ms(400),
         request_timeout: ms(500),
-        // Longer than any node is silent under load. Comparing marks is only for the values that pulls do not find.
+        // This exceeds any idle period under load, so high-water marks are reconciled only for values that
+        // pulls miss.
         quiet_after: ms(5_000),
         ..BroadcastConfig::relay()
     }

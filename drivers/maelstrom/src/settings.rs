@@ -1,4 +1,4 @@
-//! The settings of a node that its environment gives.
+//! The settings that a node gets from its environment.
 
 use bruit_core::Config;
 

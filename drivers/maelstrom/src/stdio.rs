@@ -11,11 +11,12 @@ use bruit_driver::Clock;
 use crate::host::Host;
 use crate::output::Output;
 
-/// The most lines that wait for the node. Beyond it the reading thread waits, and with it the writer of the pipe.
+/// The capacity of the input queue. A full queue blocks the reader thread, which applies backpressure to the
+/// pipe.
 const QUEUED_MAX: usize = 1_024;
-/// The most lines taken before the timers have their turn.
+/// The maximum number of lines in a batch. Timers run between batches.
 const BATCH_MAX: usize = 256;
-/// The longest line. The rest of a longer one is skipped.
+/// The maximum line length. The rest of a longer line is skipped.
 const LINE_BYTES_MAX: usize = 8 << 20;
 
 /// Runs the node until stdin ends or stdout is closed.
@@ -35,6 +36,7 @@ pub fn run(mut host: Host) -> io::Result<()> {
 fn serve(host: &mut Host, lines: &Receiver<io::Result<Vec<u8>>>, mut stdout: impl Write) -> io::Result<()> {
     let clock = Clock::start();
     let mut out = Output::default();
+
     loop {
         let mut next = wait(lines, host.next_wake().map(|wake| wake.since(clock.now())));
         for _ in 0..BATCH_MAX {
@@ -45,9 +47,12 @@ fn serve(host: &mut Host, lines: &Receiver<io::Result<Vec<u8>>>, mut stdout: imp
             }
             next = wait(lines, Some(Duration::ZERO));
         }
+
+        // A full batch leaves one line that has been received but not handled.
         if let Ok(line) = next {
             host.on_line(&line?, clock.now(), &mut out);
         }
+
         let now: Time = clock.now();
         if host.next_wake().is_some_and(|wake| wake <= now) {
             host.on_tick(now, &mut out);
@@ -66,11 +71,12 @@ fn wait(
     }
 }
 
-/// Writes the log to stderr and all lines to stdout. One write call for all lines keeps a line from being cut in two.
+/// Writes the log to stderr and the messages to stdout. A single write avoids splitting a line.
 fn write(out: &mut Output, stdout: &mut impl Write) -> io::Result<()> {
     for text in &out.log {
         eprintln!("{text}");
     }
+
     let mut text = String::with_capacity(out.lines.iter().map(|line| line.len() + 1).sum());
     for line in &out.lines {
         text.push_str(line);
@@ -96,13 +102,14 @@ fn read(mut input: impl BufRead, lines: &SyncSender<io::Result<Vec<u8>>>) {
     }
 }
 
-/// Reads the next line without its end. A line that is too long is cut to its beginning, which is not a message.
+/// Reads the next line without its terminator. An oversized line is truncated, so it fails to parse.
 fn read_line(input: &mut impl BufRead) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
     let limit = LINE_BYTES_MAX as u64;
     if input.by_ref().take(limit).read_until(b'\n', &mut line)? == 0 {
         return Ok(None);
     }
+
     if line.last() == Some(&b'\n') {
         line.pop();
     } else if line.len() == LINE_BYTES_MAX {
@@ -117,10 +124,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_end_with_the_input_and_long_ones_are_cut() {
+    fn read_line_handles_eof_and_truncates_long_lines() {
         let mut text = b"one\n\ntwo\n".to_vec();
         text.extend(vec![b'x'; LINE_BYTES_MAX + 5]);
         text.extend(b"\nthree");
+
         let mut input = text.as_slice();
         let mut lines = Vec::new();
         while let Some(line) = read_line(&mut input).expect("a slice can be read") {

@@ -1,15 +1,15 @@
-//! Histories for the tests of the checkers, written as a sequence of operations.
+//! A builder for the histories that the checker tests use.
 
 use bruit_core::Time;
 
 use super::history::{Add, History, Moment, Read};
 
-pub(super) struct Story {
+pub(super) struct HistoryBuilder {
     history: History,
     millis: u64,
 }
 
-impl Story {
+impl HistoryBuilder {
     pub(super) fn new() -> Self {
         Self { history: History::default(), millis: 0 }
     }
@@ -18,7 +18,7 @@ impl Story {
         self.history.moment(Time::from_millis(self.millis))
     }
 
-    /// Lets this many milliseconds pass.
+    /// Advances the clock by `millis` milliseconds.
     pub(super) fn wait(mut self, millis: u64) -> Self {
         self.millis += millis;
         self
@@ -26,7 +26,8 @@ impl Story {
 
     /// Adds a broadcast that is acknowledged.
     pub(super) fn add(mut self, element: u64) -> Self {
-        let (invoked, ok) = (self.moment(), self.moment());
+        let invoked = self.moment();
+        let ok = self.moment();
         self.history.adds.push(Add { element, invoked, ok: Some(ok) });
         self
     }
@@ -39,15 +40,16 @@ impl Story {
     }
 
     pub(super) fn read(self, node: usize, elements: &[u64]) -> Self {
-        self.reads(node, elements, false)
+        self.push_read(node, elements, false)
     }
 
     pub(super) fn final_read(self, node: usize, elements: &[u64]) -> Self {
-        self.reads(node, elements, true)
+        self.push_read(node, elements, true)
     }
 
-    fn reads(mut self, node: usize, elements: &[u64], is_final: bool) -> Self {
-        let (invoked, ok) = (self.moment(), self.moment());
+    fn push_read(mut self, node: usize, elements: &[u64], is_final: bool) -> Self {
+        let invoked = self.moment();
+        let ok = self.moment();
         let array = format!("{elements:?}");
         self.history.reads.push(Read::new(node, invoked, ok, is_final, &array));
         self

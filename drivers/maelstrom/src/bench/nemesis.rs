@@ -1,12 +1,12 @@
-//! Cuts of the network with the shapes of Jepsen's partition nemesis. A cut says which nodes drop whose messages.
+//! Network partitions with the shapes of Jepsen's partition nemesis.
 
 use bruit_sim::Random;
 
-/// A cut: for each receiver and each sender, true if the sender's messages are dropped.
+/// Whether messages are dropped, indexed by receiver and then by sender. Jepsen calls this a grudge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Grudges(Vec<Vec<bool>>);
+pub(super) struct DropMatrix(Vec<Vec<bool>>);
 
-/// The shape of a cut.
+/// The shape of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
     /// Isolates one node.
@@ -15,14 +15,14 @@ pub(super) enum Target {
     MinorityThird,
     /// Separates the smaller half from the rest.
     Majority,
-    /// Lets each node hear a majority, a different one for each.
+    /// Connects each node to a different majority.
     MajoritiesRing,
 }
 
 impl Target {
     const ALL: [Self; 4] = [Self::One, Self::MinorityThird, Self::Majority, Self::MajoritiesRing];
 
-    pub(super) fn draw(random: &mut Random) -> Self {
+    pub(super) fn random(random: &mut Random) -> Self {
         Self::ALL[random.position(Self::ALL.len())]
     }
 
@@ -35,22 +35,22 @@ impl Target {
         }
     }
 
-    /// Draws a cut of this shape among `count` nodes.
-    pub(super) fn cut(self, count: usize, random: &mut Random) -> Grudges {
+    /// Generates a random partition of this shape among `count` nodes.
+    pub(super) fn partition(self, count: usize, random: &mut Random) -> DropMatrix {
         let mut nodes: Vec<usize> = (0..count).collect();
         random.shuffle(&mut nodes);
         match self {
-            Self::One => Grudges::split(&nodes, 1),
-            Self::MinorityThird => Grudges::split(&nodes, count.saturating_sub(1) / 3),
-            Self::Majority => Grudges::split(&nodes, count / 2),
-            Self::MajoritiesRing if count <= 5 => Grudges::ring(&nodes),
-            Self::MajoritiesRing => Grudges::majorities(count, random),
+            Self::One => DropMatrix::split(&nodes, 1),
+            Self::MinorityThird => DropMatrix::split(&nodes, count.saturating_sub(1) / 3),
+            Self::Majority => DropMatrix::split(&nodes, count / 2),
+            Self::MajoritiesRing if count <= 5 => DropMatrix::ring(&nodes),
+            Self::MajoritiesRing => DropMatrix::majorities(count, random),
         }
     }
 }
 
-impl Grudges {
-    /// No cut: every node hears every node.
+impl DropMatrix {
+    /// Returns a fully connected network.
     pub(super) fn none(count: usize) -> Self {
         Self(vec![vec![false; count]; count])
     }
@@ -62,46 +62,50 @@ impl Grudges {
 
     /// Separates the first `size` of `nodes` from the rest.
     fn split(nodes: &[usize], size: usize) -> Self {
-        let mut grudges = Self::none(nodes.len());
-        for (place, node) in nodes.iter().enumerate() {
-            for (other_place, other) in nodes.iter().enumerate() {
-                grudges.0[*node][*other] = (place < size) != (other_place < size);
+        let mut drop_matrix = Self::none(nodes.len());
+        for (position, node) in nodes.iter().enumerate() {
+            for (other_position, other) in nodes.iter().enumerate() {
+                drop_matrix.0[*node][*other] = (position < size) != (other_position < size);
             }
         }
-        grudges
+        drop_matrix
     }
 
-    /// Arranges the nodes in a ring in which each hears the majority around it.
+    /// Arranges the nodes in a ring, where each node receives only from the nearest majority.
     fn ring(nodes: &[usize]) -> Self {
-        let (count, majority) = (nodes.len(), nodes.len() / 2 + 1);
-        let mut grudges = Self(vec![vec![true; count]; count]);
+        let count = nodes.len();
+        let majority = nodes.len() / 2 + 1;
+        let mut drop_matrix = Self(vec![vec![true; count]; count]);
         for start in 0..count {
-            let heard = |place: usize| nodes[(start + place) % count];
-            for place in 0..majority {
-                grudges.0[heard(majority / 2)][heard(place)] = false;
+            let node_at = |position: usize| nodes[(start + position) % count];
+            for position in 0..majority {
+                drop_matrix.0[node_at(majority / 2)][node_at(position)] = false;
             }
         }
-        grudges
+        drop_matrix
     }
 
-    /// Adds links between the nodes with the fewest links until each hears a majority.
+    /// Links the nodes with the lowest degree until each node is connected to a majority.
     fn majorities(count: usize, random: &mut Random) -> Self {
         let majority = count / 2 + 1;
-        let mut grudges = Self(vec![vec![true; count]; count]);
+        let mut drop_matrix = Self(vec![vec![true; count]; count]);
         let mut degrees = vec![1; count];
         for node in 0..count {
-            grudges.0[node][node] = false;
+            drop_matrix.0[node][node] = false;
         }
+
         loop {
             let mut order: Vec<usize> = (0..count).collect();
             random.shuffle(&mut order);
             order.sort_by_key(|node| degrees[*node]);
-            let Some(&node) = order.first().filter(|node| degrees[**node] < majority) else { return grudges };
-            let other = order.into_iter().find(|other| grudges.0[node][*other]);
-            let other =
-                other.expect("a node that hears less than a majority does not hear at least one node");
+            let Some(&node) = order.first().filter(|node| degrees[**node] < majority) else {
+                return drop_matrix;
+            };
+
+            let other = order.into_iter().find(|other| drop_matrix.0[node][*other]);
+            let other = other.expect("a node without a majority has a blocked link");
             for (from, to) in [(node, other), (other, node)] {
-                grudges.0[to][from] = false;
+                drop_matrix.0[to][from] = false;
                 degrees[to] += 1;
             }
         }
@@ -112,34 +116,34 @@ impl Grudges {
 mod tests {
     use super::*;
 
-    /// The number of nodes that each node hears, itself included, in ascending order.
-    fn heard(grudges: &Grudges) -> Vec<usize> {
-        let mut heard: Vec<_> =
-            grudges.0.iter().map(|row| row.iter().filter(|drops| !**drops).count()).collect();
-        heard.sort_unstable();
-        heard
+    /// Returns the number of senders that reach each node, including the node itself, in ascending order.
+    fn in_degrees(drop_matrix: &DropMatrix) -> Vec<usize> {
+        let mut in_degrees: Vec<_> =
+            drop_matrix.0.iter().map(|row| row.iter().filter(|drops| !**drops).count()).collect();
+        in_degrees.sort_unstable();
+        in_degrees
     }
 
     #[test]
-    fn cuts_have_their_shapes() {
+    fn partitions_have_expected_shapes() {
         let mut random = Random::new(1, 0, 0);
-        let mut of = |target: Target, count| heard(&target.cut(count, &mut random));
-        assert_eq!(of(Target::One, 5), [1, 4, 4, 4, 4]);
-        assert_eq!(of(Target::Majority, 5), [2, 2, 3, 3, 3]);
-        assert_eq!(of(Target::MinorityThird, 25)[..9], [8, 8, 8, 8, 8, 8, 8, 8, 17]);
-        assert_eq!(of(Target::MajoritiesRing, 5), [3; 5]);
-        let ring = of(Target::MajoritiesRing, 25);
-        assert!(ring.iter().all(|heard| (13..=14).contains(heard)), "{ring:?}");
-        assert_eq!(of(Target::MajoritiesRing, 1), [1]);
+        let mut degrees_of = |target: Target, count| in_degrees(&target.partition(count, &mut random));
+        assert_eq!(degrees_of(Target::One, 5), [1, 4, 4, 4, 4]);
+        assert_eq!(degrees_of(Target::Majority, 5), [2, 2, 3, 3, 3]);
+        assert_eq!(degrees_of(Target::MinorityThird, 25)[..9], [8, 8, 8, 8, 8, 8, 8, 8, 17]);
+        assert_eq!(degrees_of(Target::MajoritiesRing, 5), [3; 5]);
+        let ring = degrees_of(Target::MajoritiesRing, 25);
+        assert!(ring.iter().all(|in_degrees| (13..=14).contains(in_degrees)), "{ring:?}");
+        assert_eq!(degrees_of(Target::MajoritiesRing, 1), [1]);
     }
 
     #[test]
-    fn every_node_hears_itself() {
+    fn no_node_is_partitioned_from_itself() {
         for seed in 0..20 {
             let mut random = Random::new(seed, 0, 0);
             let count = 1 + random.position(12);
-            let grudges = Target::draw(&mut random).cut(count, &mut random);
-            assert!((0..count).all(|node| !grudges.drops(node, node)));
+            let drop_matrix = Target::random(&mut random).partition(count, &mut random);
+            assert!((0..count).all(|node| !drop_matrix.drops(node, node)));
         }
     }
 }

@@ -65,17 +65,24 @@ impl std::str::FromStr for Availability {
 
     /// Reads `total`, or a fraction such as `0.99` with at most six decimal places.
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("`{text}` is neither `total` nor a fraction from 0 to 1");
+        let invalid = || format!("`{text}` is neither `total` nor a fraction from 0 to 1");
         if text == "total" {
             return Ok(Self(1_000_000));
         }
-        let (whole, part) = text.split_once('.').unwrap_or((text, ""));
+
+        let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
         let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-        if whole.is_empty() || whole.len() > 1 || part.len() > 6 || !is_digits(whole) || !is_digits(part) {
-            return Err(wrong());
+        if whole.is_empty()
+            || whole.len() > 1
+            || fraction.len() > 6
+            || !is_digits(whole)
+            || !is_digits(fraction)
+        {
+            return Err(invalid());
         }
-        let millionths = format!("{whole}{part:0<6}").parse().map_err(|_| wrong())?;
-        if millionths > 1_000_000 { Err(wrong()) } else { Ok(Self(millionths)) }
+
+        let millionths = format!("{whole}{fraction:0<6}").parse().map_err(|_| invalid())?;
+        if millionths > 1_000_000 { Err(invalid()) } else { Ok(Self(millionths)) }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The report of a run, for people and as JSON.
+//! The report of a run, as text and as JSON.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,10 +10,10 @@ use super::history::History;
 use super::options::Options;
 use super::rules::{self, Rule, Violation};
 use super::set_full::{self, SetFull};
-use super::world::{Exchange, NetStats};
+use super::world::{NetStats, Router};
 use crate::workload::Workload;
 
-/// The most violations and errors that a report lists. Further ones are only counted.
+/// The maximum number of violations and errors that a report lists. Additional violations are only counted.
 const LISTED_MAX: usize = 10;
 
 /// The verdict on a run.
@@ -48,7 +48,7 @@ pub struct Cut {
     #[serde(serialize_with = "millis")]
     pub made: Time,
     /// When the partition healed.
-    #[serde(serialize_with = "millis_if")]
+    #[serde(serialize_with = "optional_millis")]
     pub healed: Option<Time>,
 }
 
@@ -58,7 +58,7 @@ fn millis<S: Serializer>(time: &Time, serializer: S) -> Result<S::Ok, S::Error> 
 }
 
 #[expect(clippy::ref_option, reason = "serde passes a reference")]
-fn millis_if<S: Serializer>(time: &Option<Time>, serializer: S) -> Result<S::Ok, S::Error> {
+fn optional_millis<S: Serializer>(time: &Option<Time>, serializer: S) -> Result<S::Ok, S::Error> {
     time.map(Time::as_millis).serialize(serializer)
 }
 
@@ -99,57 +99,62 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn new(options: &Options, history: &History, exchange: &Exchange, cuts: Vec<Cut>) -> Self {
-        let mut violations = rules::check_answers(history);
-        let (mut lost, mut workload) = (std::collections::BTreeSet::new(), None);
+    pub(super) fn new(options: &Options, history: &History, router: &Router, cuts: Vec<Cut>) -> Self {
+        let mut violations = rules::check_responses(history);
+        let mut lost = std::collections::BTreeSet::new();
+        let mut workload = None;
         if options.workload.is_counter() {
-            let grows = options.workload == Workload::GCounter;
-            violations.extend(rules::check_totals(history, options.node_count, grows));
+            let is_grow_only = options.workload == Workload::GCounter;
+            violations.extend(rules::check_totals(history, options.node_count, is_grow_only));
         }
         if options.workload.is_set() {
-            let (further, missing) = rules::check_reads(history, options.node_count);
-            violations.extend(further);
+            let (read_violations, missing) = rules::check_reads(history, options.node_count);
+            violations.extend(read_violations);
             let result = set_full::check(history);
             lost.extend(missing.0);
             lost.extend(&result.lost);
             workload = Some(result);
         }
         violations.extend(availability(options, history));
+
         let mut errors = history.errors.clone();
-        errors.extend(exchange.refused.iter().map(|line| format!("Maelstrom would refuse {line:.80}")));
-        let verdict = if !violations.is_empty() || !lost.is_empty() || !exchange.refused.is_empty() {
+        errors.extend(router.refused.iter().map(|line| format!("Maelstrom would refuse {line:.80}")));
+
+        let verdict = if !violations.is_empty() || !lost.is_empty() || !router.refused.is_empty() {
             Verdict::Invalid
         } else if workload.as_ref().is_some_and(|result| result.stable_count == 0) {
             Verdict::Unknown
         } else {
             Verdict::Valid
         };
+
         let violation_count = violations.len();
         violations.truncate(LISTED_MAX);
         errors.truncate(LISTED_MAX);
         Self {
             options: options.clone(),
-            net: exchange.stats,
+            net: router.stats,
             invoke_count: history.invoked,
             ok_count: history.ok,
-            msgs_per_op: per_op(exchange.stats.servers.msg_count, history.invoked),
-            kinds: exchange.kinds.clone(),
+            msgs_per_op: per_op(router.stats.servers.msg_count, history.invoked),
+            kinds: router.kinds.clone(),
             workload,
             lost_count: lost.len(),
             violations,
             violation_count,
             errors,
             cuts,
-            log: exchange.log.clone().unwrap_or_default(),
+            log: router.log.clone().unwrap_or_default(),
             verdict,
         }
     }
 }
 
 fn availability(options: &Options, history: &History) -> Option<Violation> {
-    let wanted = options.availability?;
-    let (ok, invoked) = (history.ok as u64, history.invoked as u64);
-    (ok * 1_000_000 < invoked * u64::from(wanted.0)).then(|| Violation {
+    let required = options.availability?;
+    let ok = history.ok as u64;
+    let invoked = history.invoked as u64;
+    (ok * 1_000_000 < invoked * u64::from(required.0)).then(|| Violation {
         rule: Rule::Availability,
         text: format!("{ok} of {invoked} operations succeeded"),
     })
@@ -164,14 +169,17 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { options, net, .. } = self;
         writeln!(f, "operations  {} invoked, {} ok", self.invoke_count, self.ok_count)?;
-        for (who, count) in [("all", net.all), ("clients", net.clients), ("servers", net.servers)] {
-            let (sent, received, unique) = (count.send_count, count.recv_count, count.msg_count);
-            writeln!(f, "{who:<11} {sent} sent, {received} received, {unique} unique")?;
+        for (category, count) in [("all", net.all), ("clients", net.clients), ("servers", net.servers)] {
+            let sent = count.send_count;
+            let received = count.recv_count;
+            let unique = count.msg_count;
+            writeln!(f, "{category:<11} {sent} sent, {received} received, {unique} unique")?;
         }
         writeln!(f, "msgs-per-op {:.2} between servers", self.msgs_per_op)?;
         for (kind, count) in self.kinds.iter().flatten() {
             writeln!(f, "  {kind:<11} {count}")?;
         }
+
         if let Some(result) = &self.workload {
             let SetFull { attempt_count, stable_count, stale_count, lost, never_read, stable_latencies: q } =
                 result;
@@ -188,6 +196,7 @@ impl fmt::Display for Report {
                 q.min, q.median, q.p95, q.p99, q.max
             )?;
         }
+
         for cut in &self.cuts {
             let healed = cut.healed.map_or_else(|| "never".to_owned(), |time| time.to_string());
             writeln!(f, "partition   {} at {}, healed at {healed}", cut.target, cut.made)?;
@@ -201,6 +210,7 @@ impl fmt::Display for Report {
         if self.violation_count > self.violations.len() {
             writeln!(f, "            and {} more", self.violation_count - self.violations.len())?;
         }
+
         write!(f, "{} (preset {}, seed {})", self.verdict, options.preset.name(), options.seed)
     }
 }

@@ -1,4 +1,5 @@
-//! Rules that Maelstrom's own checker does not check: it pools the reads of all nodes and ignores duplicates.
+//! Additional rules. Maelstrom's checker misses their violations, because it pools the reads of all nodes and
+//! ignores duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,32 +45,35 @@ fn violation(rule: Rule, text: String) -> Violation {
     Violation { rule, text }
 }
 
-/// The elements that were known before the end and that a node lacked in its final read.
+/// The known elements that are missing from the final read of at least one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Missing(pub(super) BTreeSet<u64>);
 
 /// Checks the reads of `nodes` nodes.
 pub(super) fn check_reads(history: &History, nodes: usize) -> (Vec<Violation>, Missing) {
     let mut violations = Vec::new();
-    each_read(history, &mut violations);
-    vanished(history, &mut violations);
-    let missing = final_reads(history, nodes, &mut violations);
+    check_read_contents(history, &mut violations);
+    check_monotonic_reads(history, &mut violations);
+    let missing = check_final_reads(history, nodes, &mut violations);
     (violations, missing)
 }
 
-fn each_read(history: &History, violations: &mut Vec<Violation>) {
-    // Elements are broadcast in the order of the adds, so each read needs only those invoked since the last one.
-    let (mut attempted, mut adds) = (Elements::default(), history.adds.iter().peekable());
+fn check_read_contents(history: &History, violations: &mut Vec<Violation>) {
+    // Adds and reads are both in history order, so one pass collects the elements that precede each read.
+    let mut attempted = Elements::default();
+    let mut adds = history.adds.iter().peekable();
     for read in &history.reads {
         while let Some(add) = adds.next_if(|add| add.invoked.index < read.ok.index) {
             attempted.insert(add.element);
         }
+
         let at = format!("a read at n{} after {}", read.node, read.ok.time);
         if let Some(element) = read.duplicate {
             violations.push(violation(Rule::NoDuplicates, format!("{at} shows {element} twice")));
         }
-        let invented = read.elements.first_beyond(&attempted).map(|element| element.to_string());
-        if let Some(value) = invented.or_else(|| read.foreign.clone()) {
+
+        let invented = read.elements.first_missing_from(&attempted).map(|element| element.to_string());
+        if let Some(value) = invented.or_else(|| read.invalid_value.clone()) {
             violations.push(violation(
                 Rule::NothingInvented,
                 format!("{at} shows {value:.80}, which was not broadcast"),
@@ -78,48 +82,50 @@ fn each_read(history: &History, violations: &mut Vec<Violation>) {
     }
 }
 
-fn vanished(history: &History, violations: &mut Vec<Violation>) {
+fn check_monotonic_reads(history: &History, violations: &mut Vec<Violation>) {
     let mut last: BTreeMap<usize, &Elements> = BTreeMap::new();
     for read in &history.reads {
         let before = last.insert(read.node, &read.elements);
-        if let Some(element) = before.and_then(|before| before.first_beyond(&read.elements)) {
+        if let Some(element) = before.and_then(|before| before.first_missing_from(&read.elements)) {
             let text = format!("a read at n{} after {} no longer shows {element}", read.node, read.ok.time);
             violations.push(violation(Rule::NothingVanishes, text));
         }
     }
 }
 
-fn final_reads(history: &History, nodes: usize, violations: &mut Vec<Violation>) -> Missing {
+fn check_final_reads(history: &History, nodes: usize, violations: &mut Vec<Violation>) -> Missing {
     let mut missing = Missing::default();
     let known: Vec<_> = history
         .adds
         .iter()
         .filter_map(|add| known(add, &history.reads).map(|moment| (add.element, moment)))
         .collect();
+
     for node in 0..nodes {
         let Some(read) = history.reads.iter().find(|read| read.is_final && read.node == node) else {
             violations.push(violation(Rule::FinalReads, format!("n{node} did not answer its final read")));
             continue;
         };
-        let lacks: Vec<u64> = known
+
+        let absent: Vec<u64> = known
             .iter()
             .filter(|(element, moment)| {
                 moment.index < read.invoked.index && !read.elements.contains(*element)
             })
             .map(|(element, _)| *element)
             .collect();
-        if let Some(first) = lacks.first() {
+        if let Some(first) = absent.first() {
             let text =
-                format!("the final read at n{node} lacks {} known elements, {first} first", lacks.len());
+                format!("the final read at n{node} lacks {} known elements, {first} first", absent.len());
             violations.push(violation(Rule::FinalReads, text));
         }
-        missing.0.extend(lacks);
+        missing.0.extend(absent);
     }
     missing
 }
 
-/// Checks the reads of a counter at `nodes` nodes, which only `grows` or falls as well.
-pub(super) fn check_totals(history: &History, nodes: usize, grows: bool) -> Vec<Violation> {
+/// Checks the counter reads of `nodes` nodes. With `is_grow_only`, the counter must also never decrease.
+pub(super) fn check_totals(history: &History, nodes: usize, is_grow_only: bool) -> Vec<Violation> {
     let sum: i64 = history.deltas.iter().filter(|delta| delta.is_ok).map(|delta| delta.number).sum();
     let mut violations = Vec::new();
     for node in 0..nodes {
@@ -129,8 +135,9 @@ pub(super) fn check_totals(history: &History, nodes: usize, grows: bool) -> Vec<
             let text = format!("the final read at n{node} is {last:?}, and the sum is {sum}");
             violations.push(violation(Rule::FinalTotals, text));
         }
+
         let values: Vec<i64> = reads().filter_map(|read| read.value).collect();
-        if let Some(pair) = values.windows(2).find(|pair| grows && pair[1] < pair[0]) {
+        if let Some(pair) = values.windows(2).find(|pair| is_grow_only && pair[1] < pair[0]) {
             let text = format!("a read at n{node} is {}, after {}", pair[1], pair[0]);
             violations.push(violation(Rule::NothingFalls, text));
         }
@@ -138,8 +145,8 @@ pub(super) fn check_totals(history: &History, nodes: usize, grows: bool) -> Vec<
     violations
 }
 
-/// Checks the answers to `echo` and `generate`.
-pub(super) fn check_answers(history: &History) -> Vec<Violation> {
+/// Checks the responses to `echo` and `generate`.
+pub(super) fn check_responses(history: &History) -> Vec<Violation> {
     let mut violations: Vec<_> =
         history.wrong_echoes.iter().map(|text| violation(Rule::EchoIsEqual, text.clone())).collect();
     let mut seen = BTreeSet::new();
@@ -151,61 +158,66 @@ pub(super) fn check_answers(history: &History) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::Story;
+    use super::super::fixture::HistoryBuilder;
     use super::super::history::{Delta, Total};
     use super::*;
 
     #[track_caller]
-    fn check(story: Story, expected: &[Rule]) -> Missing {
-        let (violations, missing) = check_reads(&story.history(), 2);
+    fn check(builder: HistoryBuilder, expected: &[Rule]) -> Missing {
+        let (violations, missing) = check_reads(&builder.history(), 2);
         let rules: Vec<Rule> = violations.iter().map(|violation| violation.rule).collect();
         assert_eq!(rules, expected, "{violations:?}");
         missing
     }
 
-    fn ended(story: Story, elements: &[u64]) -> Story {
-        story.final_read(0, elements).final_read(1, elements)
+    fn with_final_reads(builder: HistoryBuilder, elements: &[u64]) -> HistoryBuilder {
+        builder.final_read(0, elements).final_read(1, elements)
     }
 
     #[test]
-    fn a_good_history_passes() {
-        let story = Story::new().add(0).read(0, &[0]).read(1, &[]).failed_add(1).add(2).read(1, &[2, 0]);
-        check(ended(story, &[2, 0]), &[]);
+    fn valid_history_passes() {
+        let builder =
+            HistoryBuilder::new().add(0).read(0, &[0]).read(1, &[]).failed_add(1).add(2).read(1, &[2, 0]);
+        check(with_final_reads(builder, &[2, 0]), &[]);
     }
 
     #[test]
-    fn a_known_element_that_one_node_lacks_at_the_end_is_lost() {
-        let story = Story::new().add(0).add(1).final_read(0, &[0, 1]).final_read(1, &[0]);
-        assert_eq!(check(story, &[Rule::FinalReads]).0, BTreeSet::from([1]));
-        let seen_only = Story::new().failed_add(0).read(0, &[0]).final_read(0, &[0]).final_read(1, &[]);
+    fn known_element_missing_from_final_read_is_lost() {
+        let builder = HistoryBuilder::new().add(0).add(1).final_read(0, &[0, 1]).final_read(1, &[0]);
+        assert_eq!(check(builder, &[Rule::FinalReads]).0, BTreeSet::from([1]));
+        let seen_only =
+            HistoryBuilder::new().failed_add(0).read(0, &[0]).final_read(0, &[0]).final_read(1, &[]);
         check(seen_only, &[Rule::FinalReads]);
     }
 
     #[test]
-    fn a_node_without_a_final_read_fails() {
-        check(Story::new().add(0).final_read(1, &[0]), &[Rule::FinalReads]);
+    fn missing_final_read_is_violation() {
+        check(HistoryBuilder::new().add(0).final_read(1, &[0]), &[Rule::FinalReads]);
     }
 
     #[test]
-    fn an_element_twice_in_one_read_is_a_duplicate() {
-        check(ended(Story::new().add(0).read(1, &[0, 0]), &[0]), &[Rule::NoDuplicates]);
+    fn duplicate_element_in_read_is_violation() {
+        check(with_final_reads(HistoryBuilder::new().add(0).read(1, &[0, 0]), &[0]), &[Rule::NoDuplicates]);
     }
 
     #[test]
-    fn an_element_that_was_never_or_not_yet_broadcast_is_invented() {
-        check(ended(Story::new().add(0).read(1, &[0, 7]).add(7), &[0, 7]), &[Rule::NothingInvented]);
+    fn element_read_before_its_broadcast_is_violation() {
+        check(
+            with_final_reads(HistoryBuilder::new().add(0).read(1, &[0, 7]).add(7), &[0, 7]),
+            &[Rule::NothingInvented],
+        );
         let both = [Rule::NothingInvented, Rule::NothingInvented];
-        check(ended(Story::new().add(0), &[0, 9]), &both);
+        check(with_final_reads(HistoryBuilder::new().add(0), &[0, 9]), &both);
     }
 
     #[test]
-    fn an_element_that_a_node_showed_before_must_not_vanish() {
-        let story = Story::new().add(0).add(1).read(1, &[0, 1]).read(0, &[0]).read(1, &[1]);
-        check(ended(story, &[0, 1]), &[Rule::NothingVanishes]);
+    fn non_monotonic_read_is_violation() {
+        let builder = HistoryBuilder::new().add(0).add(1).read(1, &[0, 1]).read(0, &[0]).read(1, &[1]);
+        check(with_final_reads(builder, &[0, 1]), &[Rule::NothingVanishes]);
     }
 
     #[test]
-    fn a_counter_ends_at_the_sum_of_what_was_acknowledged_and_does_not_fall() {
+    fn counter_must_be_monotonic_and_end_at_acknowledged_sum() {
         let mut history = History::default();
         history.deltas =
             [(4, true), (1, true), (7, false)].map(|(number, is_ok)| Delta { number, is_ok }).into();
@@ -216,6 +228,7 @@ mod tests {
             let violations = check_totals(&history, 2, true);
             violations.into_iter().map(|violation| violation.rule).collect::<Vec<_>>()
         };
+
         assert_eq!(check(&[(0, 4, false), (0, 5, true), (1, 5, true)]), []);
         assert_eq!(check(&[(0, 5, true), (1, 12, true)]), [Rule::FinalTotals]);
         assert_eq!(check(&[(0, 5, true)]), [Rule::FinalTotals], "node 1 was not read");
@@ -227,7 +240,8 @@ mod tests {
         let mut history = History::default();
         history.ids = ["a", "b", "a"].map(str::to_owned).to_vec();
         history.wrong_echoes.push("x".to_owned());
-        let rules: Vec<Rule> = check_answers(&history).into_iter().map(|violation| violation.rule).collect();
+        let rules: Vec<Rule> =
+            check_responses(&history).into_iter().map(|violation| violation.rule).collect();
         assert_eq!(rules, [Rule::EchoIsEqual, Rule::IdsAreUnique]);
     }
 }

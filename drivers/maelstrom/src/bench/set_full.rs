@@ -1,5 +1,5 @@
-//! Jepsen's checker `set-full`, which Maelstrom applies to broadcasts. It takes the reads of all clients together and
-//! decides for each element when it was known, when it was last seen and when it was last missed.
+//! Jepsen's `set-full` checker, which Maelstrom applies to broadcasts. It pools the reads of all clients, and
+//! determines when each element became known, was last present, and was last absent.
 //!
 //! | word | meaning for an element |
 //! |---|---|
@@ -8,7 +8,7 @@
 //! | absent | the latest invoked read that does not show it |
 //! | stable | present was invoked after absent |
 //! | lost | it is known, and absent was invoked after both known and present |
-//! | stable latency | the time from known until absent was invoked, in whole milliseconds; 0 if it was never absent |
+//! | stable latency | whole milliseconds from known to the invocation of absent; 0 if never absent |
 
 use serde::Serialize;
 
@@ -57,32 +57,34 @@ impl Quantiles {
     /// The quantiles of these values. Like Jepsen, it takes the value at index ⌊n·q⌋.
     fn of(mut values: Vec<u64>) -> Self {
         values.sort_unstable();
-        let at = |hundredths: usize| {
-            let place = (values.len() * hundredths / 100).min(values.len().saturating_sub(1));
-            values.get(place).copied().unwrap_or(0)
+        let at = |percentile: usize| {
+            let index = (values.len() * percentile / 100).min(values.len().saturating_sub(1));
+            values.get(index).copied().unwrap_or(0)
         };
         Self { min: at(0), median: at(50), p95: at(95), p99: at(99), max: at(100) }
     }
 }
 
 /// The result for one element.
-enum Fate {
+enum Outcome {
     /// The element is stable, with this stable latency in milliseconds.
     Stable(u64),
     Lost,
     NeverRead,
 }
 
-/// The point at which an element is known.
+/// Returns when an element was first acknowledged or read.
 pub(super) fn known(add: &Add, reads: &[Read]) -> Option<Moment> {
     let seen = reads.iter().find(|read| read.elements.contains(add.element)).map(|read| read.ok);
     [add.ok, seen].into_iter().flatten().min_by_key(|moment| moment.index)
 }
 
-fn fate(add: &Add, reads: &[Read]) -> Fate {
+fn classify(add: &Add, reads: &[Read]) -> Outcome {
     let known = known(add, reads);
-    let (mut present, mut absent): (Option<Moment>, Option<Moment>) = (None, None);
-    // A read that ended before the element existed says nothing about it.
+    let mut present: Option<Moment> = None;
+    let mut absent: Option<Moment> = None;
+
+    // Ignore the reads that completed before the element was added.
     let start = reads.partition_point(|read| read.ok.index < add.invoked.index);
     for read in &reads[start..] {
         let last = if read.elements.contains(add.element) { &mut present } else { &mut absent };
@@ -90,14 +92,17 @@ fn fate(add: &Add, reads: &[Read]) -> Fate {
             *last = Some(read.invoked);
         }
     }
+
     let index = |moment: Option<Moment>| moment.map_or(0, |moment| moment.index);
     match (known, present, absent) {
         (Some(known), Some(present), absent) if index(absent) < present.index => {
             let missed = absent.map_or(0, |absent| absent.time.since(known.time).as_millis());
-            Fate::Stable(u64::try_from(missed).unwrap_or(u64::MAX))
+            Outcome::Stable(u64::try_from(missed).unwrap_or(u64::MAX))
         }
-        (Some(known), present, Some(absent)) if known.index.max(index(present)) < absent.index => Fate::Lost,
-        _ => Fate::NeverRead,
+        (Some(known), present, Some(absent)) if known.index.max(index(present)) < absent.index => {
+            Outcome::Lost
+        }
+        _ => Outcome::NeverRead,
     }
 }
 
@@ -106,12 +111,13 @@ pub(super) fn check(history: &History) -> SetFull {
     let mut result = SetFull { attempt_count: history.adds.len(), ..SetFull::default() };
     let mut latencies = Vec::with_capacity(history.adds.len());
     for add in &history.adds {
-        match fate(add, &history.reads) {
-            Fate::Stable(latency) => latencies.push(latency),
-            Fate::Lost => result.lost.push(add.element),
-            Fate::NeverRead => result.never_read.push(add.element),
+        match classify(add, &history.reads) {
+            Outcome::Stable(latency) => latencies.push(latency),
+            Outcome::Lost => result.lost.push(add.element),
+            Outcome::NeverRead => result.never_read.push(add.element),
         }
     }
+
     result.stable_count = latencies.len();
     result.stale_count = latencies.iter().filter(|latency| **latency > 0).count();
     result.stable_latencies = Quantiles::of(latencies);
@@ -120,46 +126,48 @@ pub(super) fn check(history: &History) -> SetFull {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::Story;
+    use super::super::fixture::HistoryBuilder;
     use super::*;
 
     #[test]
-    fn an_element_that_all_later_reads_show_is_stable_at_once() {
-        let result = check(&Story::new().add(0).read(0, &[0]).read(1, &[0]).history());
+    fn element_in_all_later_reads_has_zero_stable_latency() {
+        let result = check(&HistoryBuilder::new().add(0).read(0, &[0]).read(1, &[0]).history());
         assert_eq!((result.stable_count, result.stale_count), (1, 0));
         assert_eq!(result.stable_latencies, Quantiles::default());
     }
 
     #[test]
-    fn the_stable_latency_reaches_to_the_last_read_that_misses_it() {
-        let story = Story::new().add(0).wait(300).read(1, &[]).wait(50).read(0, &[0]).read(1, &[0]);
-        let result = check(&story.history());
+    fn stable_latency_ends_at_last_read_without_element() {
+        let builder =
+            HistoryBuilder::new().add(0).wait(300).read(1, &[]).wait(50).read(0, &[0]).read(1, &[0]);
+        let result = check(&builder.history());
         assert_eq!((result.stale_count, result.stable_latencies.max), (1, 300));
         assert!(result.lost.is_empty());
     }
 
     #[test]
-    fn an_acknowledged_element_that_no_later_read_shows_is_lost() {
-        let result = check(&Story::new().add(0).read(0, &[0]).add(1).read(1, &[0]).history());
+    fn acknowledged_element_missing_from_later_reads_is_lost() {
+        let result = check(&HistoryBuilder::new().add(0).read(0, &[0]).add(1).read(1, &[0]).history());
         assert_eq!((result.lost.as_slice(), result.stable_count), ([1].as_slice(), 1));
     }
 
     #[test]
-    fn an_element_that_was_seen_and_then_missed_is_lost() {
-        let result = check(&Story::new().failed_add(0).read(0, &[0]).read(1, &[]).history());
+    fn element_that_disappears_after_read_is_lost() {
+        let result = check(&HistoryBuilder::new().failed_add(0).read(0, &[0]).read(1, &[]).history());
         assert_eq!(result.lost, [0]);
     }
 
     #[test]
-    fn an_unacknowledged_element_that_no_read_shows_is_not_lost() {
-        let result = check(&Story::new().failed_add(0).read(0, &[]).add(1).history());
+    fn unacknowledged_and_unread_element_is_not_lost() {
+        let result = check(&HistoryBuilder::new().failed_add(0).read(0, &[]).add(1).history());
         assert_eq!((result.lost, result.never_read), (vec![], vec![0, 1]));
     }
 
     #[test]
-    fn it_pools_the_reads_of_all_nodes() {
-        // Node 0 never shows it. A later read at node 1 is enough for this checker, but not for the further rules.
-        let result = check(&Story::new().add(0).read(0, &[]).read(1, &[0]).history());
+    fn checker_pools_reads_of_all_nodes() {
+        // Node 0 never returns the element. A later read at node 1 satisfies this checker, but not the
+        // additional rules.
+        let result = check(&HistoryBuilder::new().add(0).read(0, &[]).read(1, &[0]).history());
         assert_eq!((result.stable_count, result.lost.len()), (1, 0));
     }
 

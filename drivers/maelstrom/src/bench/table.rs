@@ -1,4 +1,5 @@
-//! The table of every preset under each of three conditions: the medians of one run for each seed.
+//! A table that compares all presets under three network conditions. Each row shows the medians over the
+//! seeds.
 
 use std::fmt;
 use std::sync::Mutex;
@@ -11,28 +12,28 @@ use super::run::run;
 use super::set_full::SetFull;
 use crate::preset::Preset;
 
-/// What the network does in the runs of a row.
+/// The network condition of a table row.
 #[derive(Clone, Copy, Debug)]
 enum Condition {
-    Whole,
+    Healthy,
     Partitions,
-    /// Cuts that are twice as frequent, while the latency varies and the nodes join at different moments:
-    /// some nodes are cut off before they have joined.
-    EarlyCuts,
+    /// Twice as many partitions, with variable latency and staggered joins, so that some nodes are isolated
+    /// before they have joined.
+    EarlyPartitions,
 }
 
 impl Condition {
-    const ALL: [Self; 3] = [Self::Whole, Self::Partitions, Self::EarlyCuts];
+    const ALL: [Self; 3] = [Self::Healthy, Self::Partitions, Self::EarlyPartitions];
 
     fn options(self, base: &Options) -> Options {
-        let cut = Options { nemesis: Some(Nemesis::Partition), ..base.clone() };
+        let partitioned = Options { nemesis: Some(Nemesis::Partition), ..base.clone() };
         match self {
-            Self::Whole => Options { nemesis: None, ..cut },
-            Self::Partitions => cut,
-            Self::EarlyCuts => Options {
+            Self::Healthy => Options { nemesis: None, ..partitioned },
+            Self::Partitions => partitioned,
+            Self::EarlyPartitions => Options {
                 latency_dist: LatencyDist::Uniform,
                 nemesis_interval: base.nemesis_interval / 2,
-                ..cut
+                ..partitioned
             },
         }
     }
@@ -64,26 +65,29 @@ impl Table {
     ///
     /// See [`run`].
     pub fn run(base: &Options, seeds: usize, jobs: usize, done: impl Fn() + Sync) -> Result<Self, String> {
-        let each = |preset| Condition::ALL.map(|condition| Options { preset, ..condition.options(base) });
+        let rows_for = |preset| Condition::ALL.map(|condition| Options { preset, ..condition.options(base) });
         let rows: Vec<Options> = Preset::ALL
             .into_iter()
-            .flat_map(each)
+            .flat_map(rows_for)
             .flat_map(|row| (base.seed..).take(seeds).map(move |seed| Options { seed, ..row.clone() }))
             .collect();
-        let (next, reports) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+
+        let next = AtomicUsize::new(0);
+        let reports = Mutex::new(Vec::new());
         thread::scope(|scope| {
             for _ in 0..jobs.max(1) {
                 scope.spawn(|| {
-                    while let Some((place, options)) = claim(&rows, &next) {
+                    while let Some((index, options)) = claim(&rows, &next) {
                         let report = run(options);
-                        reports.lock().expect("no other thread panicked").push((place, report));
+                        reports.lock().expect("no other thread panicked").push((index, report));
                         done();
                     }
                 });
             }
         });
+
         let mut reports = reports.into_inner().expect("no thread panicked");
-        reports.sort_by_key(|(place, _)| *place);
+        reports.sort_by_key(|(index, _)| *index);
         let reports: Result<_, _> = reports.into_iter().map(|(_, report)| report).collect();
         Ok(Self { reports: reports?, seeds })
     }
@@ -96,7 +100,7 @@ impl Table {
     }
 }
 
-/// The median; of an even number the lower of the two in the middle.
+/// Returns the median, or the lower median of an even number of values.
 fn median(numbers: impl Iterator<Item = u64>) -> u64 {
     let mut numbers: Vec<u64> = numbers.collect();
     numbers.sort_unstable();
@@ -104,8 +108,8 @@ fn median(numbers: impl Iterator<Item = u64>) -> u64 {
 }
 
 fn claim<'a>(rows: &'a [Options], next: &AtomicUsize) -> Option<(usize, &'a Options)> {
-    let place = next.fetch_add(1, Ordering::Relaxed);
-    rows.get(place).map(|options| (place, options))
+    let index = next.fetch_add(1, Ordering::Relaxed);
+    rows.get(index).map(|options| (index, options))
 }
 
 impl fmt::Display for Table {
@@ -115,15 +119,17 @@ impl fmt::Display for Table {
             "{:<10} {:<10} {:<9} {:>9} {:>8} {:>8} {:>8} {:>6}  verdict",
             "preset", "nemesis", "latency", "msgs/op", "median", "p95", "max", "lost"
         )?;
+
         for runs in self.reports.chunks(self.seeds.max(1)) {
             let Some(first) = runs.first() else { continue };
-            let latency = |of: fn(&SetFull) -> u64| {
-                median(runs.iter().filter_map(|run| Some(of(run.workload.as_ref()?))))
+            let latency = |quantile: fn(&SetFull) -> u64| {
+                median(runs.iter().filter_map(|run| Some(quantile(run.workload.as_ref()?))))
             };
             let messages = median(
                 runs.iter().map(|run| run.net.servers.msg_count * 100 / (run.invoke_count as u64).max(1)),
             );
             let worst = runs.iter().map(|run| run.verdict).max_by_key(|verdict| *verdict as u8);
+
             writeln!(
                 f,
                 "{:<10} {:<10} {:<9} {:>6}.{:02} {:>8} {:>8} {:>8} {:>6}  {}",

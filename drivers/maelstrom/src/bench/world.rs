@@ -1,5 +1,5 @@
-//! The nodes in the simulator, with Maelstrom's lines as their datagrams. Each line waits for its latency, and is dropped
-//! if a cut separates its ends at the moment when it would arrive.
+//! Runs the nodes in the simulator, with Maelstrom's JSON lines as datagrams. A line is dropped if its sender
+//! and receiver are partitioned at its arrival time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -11,7 +11,7 @@ use bruit_core::{Time, wire};
 use bruit_sim::{Delay, Index, Input, Io, Join, Link, NetworkConfig, Port, Process, Sim, Spawn};
 use serde::{Deserialize, Serialize};
 
-use super::nemesis::Grudges;
+use super::nemesis::DropMatrix;
 use super::options::{LatencyDist, Options};
 use crate::host::Host;
 use crate::output::Output;
@@ -58,33 +58,33 @@ impl NetStats {
 
 /// The sender and the receiver of a line.
 #[derive(Deserialize)]
-struct Ends<'a> {
+struct Endpoints<'a> {
     src: &'a str,
     dest: &'a str,
 }
 
 /// The port on which the nodes receive lines.
-const LINES: Port = Port(1);
+const LINE_PORT: Port = Port(1);
 
-/// A node as a process of the simulator.
-struct Station {
+/// Adapts a [`Host`] to the simulator's process interface.
+struct HostProcess {
     host: Host,
-    exchange: Arc<Mutex<Exchange>>,
+    router: Arc<Mutex<Router>>,
 }
 
-impl Process for Station {
+impl Process for HostProcess {
     fn handle(&mut self, input: Input<'_>, now: Time, io: &mut Io<'_>) {
-        let mut exchange = lock(&self.exchange);
+        let mut router = lock(&self.router);
         match input {
-            Input::Datagram { from, .. } if exchange.drops(from, io.me()) => return,
+            Input::Datagram { from, .. } if router.drops(from, io.me()) => return,
             Input::Datagram { bytes, .. } => {
-                exchange.stats.received(false);
-                self.host.on_line(bytes, now, &mut exchange.out);
+                router.stats.received(false);
+                self.host.on_line(bytes, now, &mut router.out);
             }
-            Input::Tick => self.host.on_tick(now, &mut exchange.out),
+            Input::Tick => self.host.on_tick(now, &mut router.out),
             Input::Start | Input::Command(_) | Input::Stored { .. } => return,
         }
-        exchange.send(now, io);
+        router.send(now, io);
     }
 
     fn next_wake(&self) -> Option<Time> {
@@ -92,17 +92,17 @@ impl Process for Station {
     }
 }
 
-/// What all nodes share: the cuts, and the records of their lines.
+/// The state that all nodes share: the current partition, message statistics and logs.
 #[derive(Debug, Default)]
-pub(super) struct Exchange {
+pub(super) struct Router {
     /// The addresses of the nodes, in ascending order.
     addresses: Vec<SocketAddr>,
-    grudges: Grudges,
+    drop_matrix: DropMatrix,
     out: Output,
-    /// The lines for clients, until `request` returns them.
+    /// The responses to clients that `request` has not returned yet.
     replies: Vec<String>,
     pub(super) stats: NetStats,
-    /// The lines that Maelstrom would have refused, because they are not JSON or have a wrong sender or receiver.
+    /// The lines that Maelstrom would reject: invalid JSON, or a wrong sender or receiver.
     pub(super) refused: Vec<String>,
     /// The lines that the nodes log, if they are kept.
     pub(super) log: Option<Vec<String>>,
@@ -110,11 +110,11 @@ pub(super) struct Exchange {
     pub(super) kinds: Option<BTreeMap<&'static str, u64>>,
 }
 
-impl Exchange {
-    /// True if a cut separates the ends of a line that arrives now.
+impl Router {
+    /// Returns whether the current partition drops messages from `from` to `to`.
     fn drops(&self, from: SocketAddr, to: Index) -> bool {
         let from = self.addresses.binary_search(&from).expect("only nodes send datagrams");
-        self.grudges.drops(from, to.get())
+        self.drop_matrix.drops(from, to.get())
     }
 
     /// Sends the lines that a node has written.
@@ -125,6 +125,7 @@ impl Exchange {
                 self.refused.push(line);
                 continue;
             };
+
             self.stats.sent(to.is_none());
             match to {
                 None => {
@@ -133,10 +134,11 @@ impl Exchange {
                 }
                 Some(to) => {
                     self.count_kinds(&line);
-                    io.send(LINES, self.addresses[to], line.as_bytes());
+                    io.send(LINE_PORT, self.addresses[to], line.as_bytes());
                 }
             }
         }
+
         if let Some(log) = &mut self.log {
             log.extend(self.out.log.iter().map(|text| format!("{now} n{from}: {text}")));
         }
@@ -144,8 +146,9 @@ impl Exchange {
     }
 
     fn count_kinds(&mut self, line: &str) {
-        let (Some(counts), Some(bytes)) = (&mut self.kinds, message::carried(line)) else { return };
+        let (Some(counts), Some(bytes)) = (&mut self.kinds, message::extract_datagram(line)) else { return };
         let Ok(described) = wire::describe(&bytes) else { return };
+
         let kinds: BTreeSet<&str> = described.kinds().map(wire::Kind::name).collect();
         for kind in kinds {
             *counts.entry(kind).or_default() += 1;
@@ -153,44 +156,53 @@ impl Exchange {
         *counts.entry("bytes").or_default() += bytes.len() as u64;
     }
 
-    /// The receiver of a line: a node, or `Some(None)` for a client. `None` if Maelstrom would refuse the line.
+    /// Returns the receiving node, `Some(None)` for a client, or `None` if Maelstrom would reject the line.
     fn receiver(&self, from: usize, line: &str) -> Option<Option<usize>> {
-        let ends: Ends<'_> = serde_json::from_str(line).ok()?;
-        if line.contains('\n') || number(ends.src, 'n')? != from {
+        let endpoints: Endpoints<'_> = serde_json::from_str(line).ok()?;
+        if line.contains('\n') || parse_index(endpoints.src, 'n')? != from {
             return None;
         }
-        match number(ends.dest, 'n') {
+
+        match parse_index(endpoints.dest, 'n') {
             Some(node) if node < self.addresses.len() => Some(Some(node)),
             Some(_) => None,
-            None => number(ends.dest, 'c').filter(|client| *client < self.addresses.len()).map(|_| None),
+            None => {
+                parse_index(endpoints.dest, 'c').filter(|client| *client < self.addresses.len()).map(|_| None)
+            }
         }
     }
 }
 
-/// The simulator with the nodes, and what they share.
+/// The simulator and the shared state of its nodes.
 #[derive(Debug)]
 pub(super) struct World {
-    sim: Sim<Station>,
-    exchange: Arc<Mutex<Exchange>>,
+    sim: Sim<HostProcess>,
+    router: Arc<Mutex<Router>>,
 }
 
-/// The reason why the simulator never objects.
-const CONTRACT: &str = "no node wants another tick right after a tick";
+/// The `expect` message for simulator calls, which fail only if a node violates this contract.
+const TICK_CONTRACT: &str = "a node never requests two ticks at the same instant";
 
 impl World {
     pub(super) fn new(options: &Options) -> Result<Self, String> {
         let config = overrides::apply(&options.preset.config_for(options.workload), &options.overrides)?;
-        let exchange = Arc::new(Mutex::new(Exchange {
-            grudges: Grudges::none(options.node_count),
+        let router = Arc::new(Mutex::new(Router {
+            drop_matrix: DropMatrix::none(options.node_count),
             log: options.log.then(Vec::new),
             kinds: options.kinds.then(BTreeMap::new),
-            ..Exchange::default()
+            ..Router::default()
         }));
-        let (workload, shared) = (options.workload, Arc::clone(&exchange));
+
+        let workload = options.workload;
+        let shared = Arc::clone(&router);
         let mut sim = Sim::new(options.seed, move |boot| {
             let settings = Settings { config: config.clone(), workload, epoch: 1, seed: boot.seed };
-            Station { host: Host::new(settings).expect("it was validated"), exchange: Arc::clone(&shared) }
+            HostProcess {
+                host: Host::new(settings).expect("the config is valid"),
+                router: Arc::clone(&shared),
+            }
         });
+
         let mean = options.latency;
         let delay = match options.latency_dist {
             LatencyDist::Constant => Delay::Constant(mean),
@@ -198,54 +210,57 @@ impl World {
             LatencyDist::Exponential => Delay::Exponential { floor: Duration::ZERO, mean },
         };
         let link = Link { mtu: u32::MAX, ..Link::with_delay(delay) };
-        sim.set_network(NetworkConfig::uniform(link)).expect(CONTRACT);
+        sim.set_network(NetworkConfig::uniform(link)).expect(TICK_CONTRACT);
+
         for _ in 0..options.node_count {
-            let index = sim.spawn(Spawn::new().join(Join::Never)).expect(CONTRACT);
-            lock(&exchange).addresses.push(sim.cluster().addr(index));
+            let index = sim.spawn(Spawn::new().join(Join::Never)).expect(TICK_CONTRACT);
+            lock(&router).addresses.push(sim.cluster().addr(index));
         }
-        Ok(Self { sim, exchange })
+        Ok(Self { sim, router })
     }
 
     pub(super) const fn now(&self) -> Time {
         self.sim.now()
     }
 
-    pub(super) fn exchange(&self) -> MutexGuard<'_, Exchange> {
-        lock(&self.exchange)
+    pub(super) fn router(&self) -> MutexGuard<'_, Router> {
+        lock(&self.router)
     }
 
-    /// Replaces the cuts of the network.
-    pub(super) fn cut(&self, grudges: Grudges) {
-        self.exchange().grudges = grudges;
+    /// Replaces the current partition.
+    pub(super) fn set_partition(&self, drop_matrix: DropMatrix) {
+        self.router().drop_matrix = drop_matrix;
     }
 
     /// Runs the nodes until the given time.
     pub(super) fn run_until(&mut self, until: Time) {
-        self.sim.run_for(until.since(self.now())).expect(CONTRACT);
+        self.sim.run_for(until.since(self.now())).expect(TICK_CONTRACT);
     }
 
-    /// Delivers a client's request and returns the answers. They come at once, because clients have no latency.
+    /// Delivers a client request and returns the responses, which are immediate because clients have no
+    /// latency.
     pub(super) fn request(&mut self, client: usize, node: usize, body: &str) -> Vec<String> {
-        let handled = self.sim.at(Index::new(node), |station, now, io| {
-            let mut exchange = lock(&station.exchange);
-            exchange.stats.sent(true);
-            exchange.stats.received(true);
-            let id = exchange.stats.all.msg_count;
+        let handled = self.sim.at(Index::new(node), |process, now, io| {
+            let mut router = lock(&process.router);
+            router.stats.sent(true);
+            router.stats.received(true);
+
+            let id = router.stats.all.msg_count;
             let line = format!(r#"{{"id":{id},"src":"c{client}","dest":"n{node}","body":{body}}}"#);
-            station.host.on_line(line.as_bytes(), now, &mut exchange.out);
-            exchange.send(now, io);
-            mem::take(&mut exchange.replies)
+            process.host.on_line(line.as_bytes(), now, &mut router.out);
+            router.send(now, io);
+            mem::take(&mut router.replies)
         });
-        handled.expect(CONTRACT)
+        handled.expect(TICK_CONTRACT)
     }
 }
 
-/// The nodes of a run share one thread, so that nobody waits here.
-fn lock(exchange: &Mutex<Exchange>) -> MutexGuard<'_, Exchange> {
-    exchange.lock().expect("a panic ends the run")
+/// Locks the shared state. There is no contention, because all nodes of a run use one thread.
+fn lock(router: &Mutex<Router>) -> MutexGuard<'_, Router> {
+    router.lock().expect("a panic ends the run")
 }
 
-/// The number in a name such as `n7`.
-fn number(name: &str, prefix: char) -> Option<usize> {
+/// Parses the index in a name such as `n7`.
+fn parse_index(name: &str, prefix: char) -> Option<usize> {
     name.strip_prefix(prefix)?.parse().ok()
 }
