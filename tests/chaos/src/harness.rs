@@ -33,7 +33,9 @@ pub(crate) fn run(options: Options) -> io::Result<ExitCode> {
         Some(Internal::Worker(options)) => worker::run(options)
             .map(|()| ExitCode::SUCCESS)
             .map_err(|error| io::Error::other(error.to_string())),
-        Some(Internal::Exec { program, args }) => Err(processes::exec_tethered(program, args)),
+        Some(Internal::Exec { program, args }) => {
+            Err(processes::exec_with_parent_death_signal(program, args))
+        }
         None => test(&options),
     }
 }
@@ -42,6 +44,7 @@ fn test(options: &Options) -> io::Result<ExitCode> {
     let default = std::env::current_exe()?.with_file_name("bruit");
     let bruit = find_binary(options.bruit.as_ref().unwrap_or(&default))?;
     let other = options.other.as_deref().map(find_binary).transpose()?;
+
     let wall_clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seed = options.seed.unwrap_or(wall_clock.as_secs());
     let dir = tempfile::Builder::new().prefix("bruit-chaos-").tempdir()?;
@@ -53,7 +56,10 @@ fn test(options: &Options) -> io::Result<ExitCode> {
     } else {
         Network::namespaces(&context)?
     };
-    let (agents, preset, path) = (context.agents, options.preset.name(), dir.path().display());
+
+    let agents = context.agents;
+    let preset = options.preset.name();
+    let path = dir.path().display();
     context.log(&format!("seed {seed}, {agents} agents {network}, preset {preset}, logs in {path}"));
     context.log(&context.settings.to_string());
     let outcome = Runner::new(Arc::clone(&context), network, options.duration).and_then(Runner::run);
@@ -61,10 +67,11 @@ fn test(options: &Options) -> io::Result<ExitCode> {
 
     let findings = context.oracle().report.total_findings();
     context.log(&format!("summary of seed {seed}\n{}", context.oracle().report.to_string().trim_end()));
-    let error = outcome.err().filter(|_| !context.is_interrupted());
+    let error = if context.is_interrupted() { None } else { outcome.err() };
     if findings > 0 || error.is_some() || options.keep {
         context.log(&format!("logs and state directories are kept in {}", dir.keep().display()));
     }
+
     match error {
         Some(error) => Err(error),
         None if findings > 0 => Ok(ExitCode::FAILURE),

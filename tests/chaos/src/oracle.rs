@@ -93,15 +93,17 @@ impl Oracle {
         }
     }
 
-    /// Makes overlapping jobs the only finding, and expects no jobs from these agents.
-    pub(crate) fn judge_only_exclusion(&mut self, without_jobs: &[AgentId]) {
+    /// Restricts the findings to overlapping jobs, and expects no jobs from the agents in `without_jobs`.
+    pub(crate) fn check_only_exclusion(&mut self, without_jobs: &[AgentId]) {
         self.report.only = Some(Check::OverlappingJobs);
         self.progress.without_jobs = without_jobs.to_vec();
     }
 
     /// Checks one event. Only the events of jobs may be recorded later than they happened.
     pub(crate) fn record(&mut self, at: Time, event: Event) {
-        let (world, report) = (&self.world, &mut self.report);
+        let world = &self.world;
+        let report = &mut self.report;
+
         match event {
             Event::Changed(change) => self.on_change(at, change),
             Event::JobStarted(job) if job.is_shard() => {
@@ -142,8 +144,8 @@ impl Oracle {
                 self.progress.succeeded(at, Task::Broadcast { sender, receiver });
                 self.broadcasts.on_delivery(world, report, at, sender, receiver, message);
             }
-            Event::QueryEnded { asker, responders, started } => {
-                self.progress.on_query(world, report, asker, &responders, started..at);
+            Event::QueryEnded { requester, responders, started } => {
+                self.progress.on_query(world, report, requester, &responders, started..at);
             }
         }
     }
@@ -173,7 +175,7 @@ impl Oracle {
         self.progress.check(&self.world, &mut self.report, now);
         self.broadcasts.check(&self.world, &mut self.report, now);
         self.shards.check(&self.world, &mut self.report, now);
-        for job in self.shards.of_present_workers(&self.world) {
+        for job in self.shards.live_jobs(&self.world) {
             self.locks.on_running(&self.world, &mut self.report, now, job);
         }
     }

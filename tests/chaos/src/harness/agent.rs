@@ -43,7 +43,7 @@ impl Agent {
         agent
     }
 
-    /// With `--other`, makes every second agent use the other of the two binaries from its next start.
+    /// With `--other`, switches every second agent between the two binaries, effective at its next start.
     /// With `--other-voters`, each agent keeps its binary.
     pub(super) fn switch_binary(&mut self) {
         let Some(other) = &self.context.other else { return };
@@ -77,13 +77,13 @@ impl Agent {
         None
     }
 
-    /// Ends a fault whose time is over, and reports unexpected exits.
+    /// Ends an expired fault, and reports unexpected exits.
     pub(super) fn poll(&mut self, network: &Network) -> io::Result<()> {
         let now = self.context.now();
         self.state = match self.take_state() {
             State::Down { until } if now >= until => State::Running(self.start(network)?),
             State::Paused { child, pids, until } if now >= until => {
-                // Recording first ensures that whatever the host launches from now on has no excuse.
+                // Record the resume first, so that the pause cannot excuse a job that is launched afterwards.
                 self.record(Change::Resumed(self.id));
                 signal(pids, Signal::CONT);
                 lock(&self.context.clients[self.id.0]).binary = Some(self.binary.clone());
@@ -108,22 +108,25 @@ impl Agent {
             },
             state @ (State::Down { .. } | State::Paused { .. }) => state,
         };
+
         self.worker.poll()?;
         if self.is_running() { self.worker.start(network) } else { Ok(()) }
     }
 
-    fn on_failure(&mut self, what: &str) -> State {
+    fn on_failure(&mut self, reason: &str) -> State {
         self.worker.stop();
-        self.context.find(Check::AgentExit, format!("{0} {what}; see {0}.log", self.id));
+        self.context.add_finding(Check::AgentExit, format!("{0} {reason}; see {0}.log", self.id));
         self.record(Change::Killed(self.id));
         State::Down { until: self.context.now() + self.context.limits.lease }
     }
 
     fn start(&self, network: &Network) -> io::Result<Child> {
-        let (context, id) = (&self.context, self.id);
+        let context = &self.context;
+        let id = self.id;
         let voters: Vec<_> = (0..VOTERS).map(|voter| AgentId(voter).to_string()).collect();
         let seeds: Vec<_> = network.addrs.iter().map(ToString::to_string).collect();
         let log = open_log(&context.path(id, "log"))?;
+
         let mut command = network.command(context, id, self.binary.as_os_str());
         command.args(["agent", "--cluster", "chaos", "--name", &id.to_string()]);
         command.args(["--preset", context.preset.name(), "--on-query", "echo=cat"]);
@@ -132,6 +135,7 @@ impl Agent {
         context.settings.configure(context, &self.binary, &mut command);
         disks::attach(context, id, &mut command);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+
         let child = context.children.spawn(&mut command)?;
         self.record(Change::Started(id));
         lock(&context.clients[id.0]).binary = Some(self.binary.clone());
@@ -142,6 +146,7 @@ impl Agent {
     fn freeze(&self, child: &Child, scope: Scope) -> BTreeSet<u32> {
         let mut clients = lock(&self.context.clients[self.id.0]);
         clients.binary = None;
+
         let mut roots = vec![child.id()];
         roots.extend(self.worker.pid());
         if scope == Scope::Host {
@@ -160,7 +165,9 @@ impl Agent {
 
     pub(super) fn kill(&mut self, scope: Scope, downtime: Duration) -> io::Result<()> {
         let Some(mut child) = self.take_running() else { return Ok(()) };
-        // The oracle must know of the fault before its effects, and of the death after the last response.
+
+        // Record `Stopping` before the kill has any effect, and `Killed` only after the agent's last
+        // response.
         self.record(Change::Stopping(self.id));
         signal(self.freeze(&child, scope), Signal::KILL);
         child.wait()?;
@@ -175,6 +182,7 @@ impl Agent {
         if !self.is_running() {
             return Ok(());
         }
+
         self.kill(Scope::Host, downtime)?;
         self.record(Change::Wiped(self.id));
         self.worker.wipe()?;
@@ -190,6 +198,7 @@ impl Agent {
         {
             return;
         }
+
         let Some(child) = self.take_running() else { return };
         self.record(Change::Stopping(self.id));
         lock(&self.context.clients[self.id.0]).binary = None;

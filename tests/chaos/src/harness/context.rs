@@ -48,7 +48,7 @@ pub(super) struct Context {
     pub(super) other: Option<PathBuf>,
     /// The agents of `--other-voters`.
     pub(super) other_voters: &'static [AgentId],
-    /// This program. Unlike its original path, this one survives a rebuild during the run.
+    /// The path of this executable in `/proc`, which stays valid if the binary is rebuilt during the run.
     pub(super) program: PathBuf,
     /// The value of [`monotonic`] at the start of the run.
     pub(super) origin: Duration,
@@ -74,13 +74,15 @@ impl Context {
         for signal in [SIGINT, SIGTERM, SIGHUP] {
             signal_hook::flag::register(signal, Arc::clone(&interrupted))?;
         }
+
         let agents = usize::from(options.agents);
         let limits = Limits::new(options.preset.lease());
         let other_voters: &[AgentId] = if options.other_voters { &[AgentId(1), AgentId(3)] } else { &[] };
         let mut oracle = Oracle::new(agents, limits);
         if options.other_voters {
-            oracle.judge_only_exclusion(other_voters);
+            oracle.check_only_exclusion(other_voters);
         }
+
         Ok(Self {
             seed,
             agents,
@@ -130,8 +132,8 @@ impl Context {
         oracle.record(self.now(), event);
     }
 
-    pub(super) fn find(&self, check: Check, evidence: String) {
-        self.oracle().report.find(self.now(), check, evidence);
+    pub(super) fn add_finding(&self, check: Check, evidence: String) {
+        self.oracle().report.add_finding(self.now(), check, evidence);
     }
 
     /// Prints a line, and appends it to the log file with the wall-clock time that the agents' logs use.

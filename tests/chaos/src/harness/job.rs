@@ -1,4 +1,4 @@
-//! The command that runs under a lock, the witness of a shard, and the log that both write.
+//! The command that runs under a lock, its counterpart for shards, and their shared log.
 //!
 //! A job logs its token and takes a kernel `flock` on a file named after the lock. The kernel releases the
 //! `flock` when the job exits for any reason, so a refusal proves that two jobs run concurrently.
@@ -21,7 +21,7 @@ use crate::options::JobOptions;
 use crate::oracle::{AgentId, Event, Job, Launch, SHARD_PREFIX, Time};
 
 const LOG: &str = "jobs.log";
-/// How often a job logs that it still runs. It cannot log its end, which may be SIGKILL.
+/// How often a job logs a heartbeat. A job cannot log its exit, because it may receive SIGKILL.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 pub(super) fn run(options: &JobOptions) -> io::Result<()> {
@@ -35,7 +35,7 @@ pub(super) fn run(options: &JobOptions) -> io::Result<()> {
     // The parent is the supervisor, which checks the grant before it starts the job.
     let at = monotonic().saturating_sub(parent_age().unwrap_or_default());
     let launch = Launch { at, ttl: Duration::from_millis(options.ttl_ms) };
-    let Start { job, file, mut has_flock } =
+    let StartedJob { job, file, mut has_flock } =
         start(&options.dir, &lock, AgentId(options.agent), &token, launch)?;
 
     let mut heartbeat = monotonic() + HEARTBEAT;
@@ -58,22 +58,22 @@ pub(super) fn identity(lock: &str, agent: AgentId, token: &str) -> String {
     format!("{lock} {} {token} {}", agent.0, monotonic().as_micros())
 }
 
-/// Logs an event with the present time.
+/// Logs an event with the current time.
 pub(super) fn append(dir: &Path, kind: &str, fields: &str) -> io::Result<()> {
     let line = format!("{kind} {} {fields}\n", monotonic().as_micros());
     open_log(&dir.join(LOG))?.write_all(line.as_bytes())
 }
 
 /// A job whose start has been logged.
-struct Start {
+struct StartedJob {
     /// The identity of the job in the log.
     job: String,
     file: File,
     has_flock: bool,
 }
 
-/// Logs the start of a job, tries to take its `flock`, and logs a refusal.
-fn start(dir: &Path, lock: &str, agent: AgentId, token: &str, launch: Launch) -> io::Result<Start> {
+/// Logs the start of a job and tries to take its `flock`. Logs an overlap if another job holds the `flock`.
+fn start(dir: &Path, lock: &str, agent: AgentId, token: &str, launch: Launch) -> io::Result<StartedJob> {
     let job = identity(lock, agent, token);
     let mut log = open_log(&dir.join(LOG))?;
     let launch = format!("launch {} {} {job}", launch.at.as_micros(), launch.ttl.as_millis());
@@ -87,7 +87,7 @@ fn start(dir: &Path, lock: &str, agent: AgentId, token: &str, launch: Launch) ->
         let holder = fs::read_to_string(&path)?;
         log.write_all(format!("overlap {} {job} {}\n", attempted.as_micros(), holder.trim()).as_bytes())?;
     }
-    Ok(Start { job, file, has_flock })
+    Ok(StartedJob { job, file, has_flock })
 }
 
 /// Holds the `flock` of a shard while a worker works on it.
@@ -107,12 +107,14 @@ impl ShardWitness {
         token: u64,
         launch: Launch,
     ) -> io::Result<Self> {
-        let Start { job, file, has_flock } =
+        let StartedJob { job, file, has_flock } =
             start(dir, &format!("{SHARD_PREFIX}{shard}"), agent, &token.to_string(), launch)?;
         let file = Arc::new(Mutex::new(Some(file)));
+
         if !has_flock {
             // Take over when the holder stops, so that an overlap with the next owner is detected too.
-            let (file, job) = (Arc::clone(&file), job.clone());
+            let file = Arc::clone(&file);
+            let job = job.clone();
             let is_refused =
                 move || lock(&file).as_ref().is_some_and(|file| matches!(try_acquire(file, &job), Ok(false)));
             thread::spawn(move || {
@@ -187,10 +189,11 @@ fn parse(line: &str, origin: Duration) -> Option<(Time, Event)> {
         let agent = AgentId(agent.parse().ok()?);
         Some(Job { lock: lock.to_owned(), agent, token: token.parse().ok()?, started: time(started)? })
     };
+
     match line.split_whitespace().collect::<Vec<_>>().as_slice() {
         ["start", fields @ ..] => job(fields).map(|job| (job.started, Event::JobStarted(job))),
         ["launch", at, ttl, fields @ ..] => {
-            // The parent of an orphan is older than the test.
+            // An orphan's new parent may have started before the test, so the launch time is clamped to zero.
             let launch =
                 Launch { at: time(at).unwrap_or_default(), ttl: Duration::from_millis(ttl.parse().ok()?) };
             Some((launch.at, Event::Launched(job(fields)?, launch)))

@@ -53,6 +53,7 @@ const OPERATIONS: [(Operation, u64); 9] = [
 pub(super) fn start(context: &Arc<Context>) {
     let flood = (flooder(context), (Worker::flood as Operation, 15));
     let workers = context.agent_ids().flat_map(|agent| OPERATIONS.map(|operation| (agent, operation)));
+
     for (stream, (agent, (operation, pause_ms))) in (1..).zip(workers.chain([flood])) {
         let mut worker =
             Worker { context: Arc::clone(context), agent, random: Random::new(context.seed, stream) };
@@ -81,18 +82,21 @@ impl Worker {
         self.context.agent_ids().find(|agent| name.as_str() == Some(&agent.to_string()))
     }
 
-    fn corrupt(&self, what: &str, content: &Value) {
+    fn report_corruption(&self, kind: &str, content: &Value) {
         let content = content.to_string();
-        self.context
-            .find(Check::CorruptData, format!("{} returned a corrupt {what}: {content:.200}", self.agent));
+        self.context.add_finding(
+            Check::CorruptData,
+            format!("{} returned a corrupt {kind}: {content:.200}", self.agent),
+        );
     }
 
     fn write(&mut self) -> io::Result<()> {
-        // A write to an agent that is down would only burden the ledger.
+        // Check that the agent responds, so that the ledger does not fill up with writes that cannot succeed.
         self.call(&json!({"do": "pending"}))?;
         if !self.context.writes_enabled.load(Ordering::Relaxed) {
             return Ok(());
         }
+
         let (key, write, kind) = self.begin_write();
         let value = (kind == WriteKind::Put).then(|| json!({"text": payload::encode(write)}));
         let started = self.context.now();
@@ -101,10 +105,11 @@ impl Worker {
         Ok(())
     }
 
-    /// Chooses a write and enters it in the ledger atomically, so that no other thread chooses the same key.
+    /// Chooses a write and records it under one lock, so that no other thread chooses the same key.
     fn begin_write(&mut self) -> (u64, u64, WriteKind) {
         let mut oracle = self.context.oracle();
         let write = NEXT_WRITE.fetch_add(1, Ordering::Relaxed);
+
         // Some keys are never written again, and must survive the whole run.
         let keys: Vec<_> =
             oracle.ledger.replicated_keys(self.context.agents).filter(|key| key % 16 != 1).collect();
@@ -113,6 +118,7 @@ impl Worker {
             2 if keys.len() > LIVE_KEYS => (keys[0], WriteKind::Put),
             _ => (write, WriteKind::Put),
         };
+
         oracle.record(self.context.now(), Event::WriteStarted { key, write, kind });
         (key, write, kind)
     }
@@ -121,12 +127,13 @@ impl Worker {
         let started = self.context.now();
         let response = self.call(&json!({"do": "kv_list", "prefix": ""}))?;
         let entries = response["kv_entries"].as_array().ok_or(io::ErrorKind::InvalidData)?;
+
         let decode = |entry: &Value| {
             Some((entry["key"].as_str()?.parse().ok()?, payload::decode(entry["value"]["text"].as_str()?)?))
         };
         match entries.iter().map(|entry| decode(entry).ok_or(entry)).collect::<Result<Table, _>>() {
             Ok(table) => self.context.record(Event::Listed { agent: self.agent, table, started }),
-            Err(entry) => self.corrupt("KV entry", entry),
+            Err(entry) => self.report_corruption("KV entry", entry),
         }
         Ok(())
     }
@@ -154,8 +161,8 @@ impl Worker {
             let payload = json!({"text": "x".repeat(FLOOD_MESSAGE_BYTES)});
             self.call(&json!({"do": "broadcast", "topic": "flood", "payload": payload}))?;
             self.context.oracle().report.count("broadcasts of 8 KiB that fill the caches");
-            let mut left = lock(&self.context.flood_bytes);
-            *left = left.saturating_sub(FLOOD_MESSAGE_BYTES);
+            let mut remaining = lock(&self.context.flood_bytes);
+            *remaining = remaining.saturating_sub(FLOOD_MESSAGE_BYTES);
         }
         Ok(())
     }
@@ -163,11 +170,13 @@ impl Worker {
     fn listen(&mut self) -> io::Result<()> {
         let request = json!({"do": "listen", "topic": "checked"});
         let mut responses = control::send(&self.context, self.agent, &request, None)?;
+
         loop {
             let response = responses.read()?;
             if response.get("listening").or(response.get("missed")).is_some() {
                 self.context.record(Event::Listening(self.agent));
             }
+
             let Some(delivered) = response.get("delivered") else { continue };
             let number = delivered["payload"]["text"].as_str().and_then(payload::decode);
             match (number.map(Time::from_micros), self.agent_named(&delivered["name"])) {
@@ -176,7 +185,7 @@ impl Worker {
                 }
                 // A message can arrive before its sender's name is known.
                 (Some(_), None) => self.context.record(Event::Listening(self.agent)),
-                (None, _) => self.corrupt("broadcast", delivered),
+                (None, _) => self.report_corruption("broadcast", delivered),
             }
         }
     }
@@ -186,26 +195,29 @@ impl Worker {
         let payload = json!({"text": started.as_micros().to_string()});
         let mut request =
             json!({"name": "echo", "payload": payload, "zone": "", "tags": {}, "within_ms": QUERY_WITHIN_MS});
-        // Half of the queries name all agents, unless some agents may lack direct queries.
+
+        // Half of the queries are direct queries, except with `--other`, whose binary may not support them.
         if self.context.other.is_none() && started.as_micros().is_multiple_of(2) {
             let members: Vec<String> = self.context.agent_ids().map(|agent| agent.to_string()).collect();
             request = json!({"do": "query_to", "members": members, "query": request});
         } else {
             request["do"] = json!("query");
         }
+
         let mut responses = control::send(&self.context, self.agent, &request, Some(TIMEOUT))?;
         let mut responders = BTreeSet::new();
         loop {
             let response = responses.read()?;
             if response.get("query_ended").is_some() {
-                self.context.record(Event::QueryEnded { asker: self.agent, responders, started });
+                self.context.record(Event::QueryEnded { requester: self.agent, responders, started });
                 return Ok(());
             }
+
             match response["answered"].get("answer") {
                 Some(answer) if *answer == payload => {
                     responders.extend(self.agent_named(&response["answered"]["member"]))
                 }
-                Some(_) => self.corrupt("query response", &response),
+                Some(_) => self.report_corruption("query response", &response),
                 None => {}
             }
         }
@@ -213,7 +225,8 @@ impl Worker {
 
     fn contend(&mut self, name: &str) -> io::Result<()> {
         let hold = self.random.duration(Duration::from_millis(200)..Duration::from_millis(1500));
-        // A new leader inherits reservations in whole leases. These TTLs need one, two and three.
+        // A new leader rounds inherited reservations up to whole leases. These TTLs take one, two and three
+        // leases.
         let tenths = [7, 14, 21][self.random.pick(0..3)];
         let ttl = self.random.one_in(2).then_some(self.context.limits.lease * tenths / 10);
         self.run_job(name, hold, ttl)
@@ -225,25 +238,31 @@ impl Worker {
     }
 
     fn run_job(&mut self, name: &str, hold: Duration, ttl: Option<Duration>) -> io::Result<()> {
-        let (context, agent) = (&self.context, self.agent);
+        let context = &self.context;
+        let agent = self.agent;
         if context.other_voters.contains(&agent) {
             return Ok(());
         }
+
         let mut clients = lock(&context.clients[agent.0]);
         let Some(binary) = &clients.binary else { return Ok(()) };
+
         let mut command = Command::new(binary);
         command.args(["lock", name, "--control"]).arg(context.path(agent, "sock"));
         // An earlier release has no --ttl.
-        let ttl = ttl.filter(|_| *binary == context.bruit);
+        let ttl = if *binary == context.bruit { ttl } else { None };
         command.args(ttl.map(|ttl| format!("--ttl={}ms", ttl.as_millis())));
         command.arg("--").arg(&context.program).arg("job").arg(&context.dir);
         command.args([agent.0.to_string(), hold.as_millis().to_string()]);
         command.arg(ttl.unwrap_or(context.limits.default_ttl()).as_millis().to_string());
-        command.args(self.random.one_in(2).then_some("--ignore-sigterm"));
+        if self.random.one_in(2) {
+            command.arg("--ignore-sigterm");
+        }
         command
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(open_log(&context.path(agent, "locks.log"))?);
+
         let mut child = context.children.spawn(&mut command)?;
         clients.pids.push(child.id());
         drop(clients);
@@ -251,6 +270,7 @@ impl Worker {
         let status = child.wait();
         lock(&context.clients[agent.0]).pids.retain(|&pid| pid != child.id());
         let code = status?.code();
+
         if ttl.is_some() && code == Some(0) {
             context.oracle().report.count("jobs that completed with a short TTL");
         }

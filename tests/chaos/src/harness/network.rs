@@ -12,7 +12,7 @@ use std::process::{Child, Command, Stdio};
 use super::context::Context;
 use crate::oracle::{AgentId, Links};
 
-/// The queueing discipline of a thin link. Its full queue delays a packet by a quarter of a second.
+/// The queueing discipline of a rate-limited link. A full queue delays a packet by 250 ms.
 const THIN_LINK: &str = "tbf rate 2mbit burst 4000 limit 65536";
 
 #[derive(Debug)]
@@ -23,7 +23,8 @@ impl Namespace {
         let mut command = Command::new("unshare");
         command.args(["--net", "cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut holder = context.children.spawn(&mut command)?;
-        // The echo proves that the process has left the machine's namespace.
+
+        // Once `cat` echoes a byte, `unshare` has created the namespace.
         let echo = holder.stdin.as_mut().expect("stdin is piped").write_all(b"\n");
         echo.and_then(|()| holder.stdout.as_mut().expect("stdout is piped").read_exact(&mut [0])).map_err(
             |_| {
@@ -65,11 +66,12 @@ pub(super) struct Network {
 
 impl Network {
     pub(super) fn loopback(agents: usize) -> io::Result<Self> {
-        // An address of its own keeps other programs from taking an agent's port while the agent is down.
+        // A unique loopback address keeps other programs from taking an agent's port while the agent is down.
         let [.., high, low] = std::process::id().to_be_bytes();
         let bind = |host| UdpSocket::bind((Ipv4Addr::new(127, high, low, host), 0));
         let two_ports = |host| {
-            let (agent, worker) = (bind(host)?, bind(host)?);
+            let agent = bind(host)?;
+            let worker = bind(host)?;
             Ok((agent.local_addr()?, worker.local_addr()?))
         };
         let (addrs, worker_addrs) = (2..).take(agents).map(two_ports).collect::<io::Result<_>>()?;
@@ -82,16 +84,18 @@ impl Network {
             (1..).take(context.agents).map(|host| ([10, 0, 0, host], 7946).into()).collect();
         let switch = Namespace::new(context)?;
         switch.run(context, IP, "link add name switch up type bridge\n")?;
+
         let mut namespaces = Vec::new();
         for (index, addr) in addrs.iter().enumerate() {
             let host = Namespace::new(context)?;
-            let cable = format!("link add name port{index} type veth peer name eth0 netns {}", host.0.id());
-            switch.run(context, IP, &format!("{cable}\nlink set dev port{index} master switch up\n"))?;
+            let veth = format!("link add name port{index} type veth peer name eth0 netns {}", host.0.id());
+            switch.run(context, IP, &format!("{veth}\nlink set dev port{index} master switch up\n"))?;
             let address = format!("address add {}/24 dev eth0", addr.ip());
             host.run(context, IP, &format!("{address}\nlink set dev eth0 up\nlink set dev lo up\n"))?;
             namespaces.push(host);
         }
         namespaces.push(switch);
+
         let worker_addrs = addrs.iter().map(|addr| SocketAddr::new(addr.ip(), addr.port() + 1)).collect();
         let network = Self { addrs, worker_addrs, namespaces };
         // Fail early if nft or tc is missing.
@@ -119,7 +123,7 @@ impl Network {
         self.set_rates(context, links)
     }
 
-    /// Replaces the rate limits. A queueing discipline limits only what is sent, so both ends need one.
+    /// Replaces the rate limits. A queueing discipline limits only egress, so both ends of a link need one.
     fn set_rates(&self, context: &Context, links: &Links) -> io::Result<()> {
         const TC: [&str; 3] = ["tc", "-batch", "-"];
         let Some((switch, hosts)) = self.namespaces.split_last() else { return Ok(()) };
@@ -142,6 +146,7 @@ impl Network {
             if links.loss_percent > 0 {
                 rules.push(format!("numgen random mod 100 < {} drop", links.loss_percent));
             }
+
             let chain =
                 format!("chain input {{\ntype filter hook input priority 0\n{}\n}}", rules.join("\n"));
             let script = format!("table ip chaos\ndelete table ip chaos\ntable ip chaos {{\n{chain}\n}}\n");

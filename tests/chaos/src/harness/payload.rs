@@ -1,4 +1,4 @@
-//! The content of KV values and broadcasts. It follows from a number, so a reader can verify it.
+//! The payloads of KV values and broadcasts. Each is derived from a number, so a reader can verify it.
 
 /// Returns the payload of a number. Most are short; one in 16 needs several datagrams.
 pub(super) fn encode(number: u64) -> String {
@@ -10,7 +10,7 @@ pub(super) fn encode(number: u64) -> String {
     format!("{number:015} ").repeat(repeats)
 }
 
-/// Returns the number of an intact payload.
+/// Returns the number that a payload encodes, or `None` if the payload is corrupt.
 pub(super) fn decode(payload: &str) -> Option<u64> {
     payload.split(' ').next()?.parse().ok().filter(|&number| encode(number) == payload)
 }

@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 use super::context::{Context, lock};
 
 /// Replaces this process with a command that the kernel kills when the parent exits, even by SIGKILL.
-pub(super) fn exec_tethered(program: &OsStr, args: &[OsString]) -> io::Error {
+pub(super) fn exec_with_parent_death_signal(program: &OsStr, args: &[OsString]) -> io::Error {
     match process::set_parent_process_death_signal(Some(Signal::KILL)) {
         Ok(()) => Command::new(program).args(args).exec(),
         Err(error) => error.into(),
@@ -57,7 +57,7 @@ fn children_of(parents: &BTreeSet<u32>) -> Vec<u32> {
     process_table().into_iter().filter(|(_, parent)| parents.contains(parent)).map(|(pid, _)| pid).collect()
 }
 
-fn own_children() -> Vec<u32> {
+fn direct_children() -> Vec<u32> {
     children_of(&BTreeSet::from([std::process::id()]))
 }
 
@@ -92,12 +92,13 @@ struct Registry {
 impl Children {
     /// Starts a command in its own process group, so that Ctrl-C reaches only the test.
     pub(super) fn spawn(&self, command: &mut Command) -> io::Result<Child> {
-        // Such variables would configure the agents.
+        // Inherited `BRUIT_*` variables would change the agents' configuration.
         for (name, _) in
             std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"BRUIT_"))
         {
             command.env_remove(name);
         }
+
         let mut registry = lock(&self.0);
         if registry.closed {
             return Err(io::Error::other("the test has ended"));
@@ -109,7 +110,7 @@ impl Children {
         Ok(child)
     }
 
-    /// Runs a command to its end, and fails unless it succeeds.
+    /// Runs a command to completion, and fails unless it succeeds.
     pub(super) fn run(&self, command: &mut Command) -> io::Result<()> {
         let status = self.spawn(command)?.wait()?;
         if !status.success() {
@@ -121,9 +122,13 @@ impl Children {
     /// Reaps the adopted orphans that have exited.
     pub(super) fn reap_orphans(&self) {
         let mut registry = lock(&self.0);
-        let children = own_children();
+        let children = direct_children();
         registry.pids.retain(|pid| children.contains(pid));
-        children.into_iter().filter(|pid| !registry.pids.contains(pid)).for_each(reap);
+        for pid in children {
+            if !registry.pids.contains(&pid) {
+                reap(pid);
+            }
+        }
     }
 }
 
@@ -143,13 +148,15 @@ impl Drop for Cleanup {
     fn drop(&mut self) {
         lock(&self.0.children.0).closed = true;
         loop {
-            let descendants = freeze(own_children());
+            let descendants = freeze(direct_children());
             if descendants.is_empty() {
                 return;
             }
             signal(descendants.iter().copied(), Signal::KILL);
             thread::sleep(Duration::from_millis(20));
-            descendants.into_iter().for_each(reap);
+            for pid in descendants {
+                reap(pid);
+            }
         }
     }
 }

@@ -41,7 +41,8 @@ fn converge(context: &Context, voter: AgentId, vote: &Value, deadline: Time) {
     }
 }
 
-/// Returns whether the agent's roster has this vote. If not, requests it, which only the leader accepts.
+/// Returns whether the agent's roster lists `vote` for `voter`. Otherwise requests that change, which only
+/// the leader accepts.
 fn ensure_vote(context: &Context, agent: AgentId, voter: AgentId, vote: &Value) -> bool {
     let mut response =
         control::call(context, agent, &json!({"do": "roster"}), READ_TIMEOUT).unwrap_or_default();

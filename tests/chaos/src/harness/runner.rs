@@ -66,10 +66,12 @@ impl Runner {
         if self.network.supports_faults() {
             schedule.add_network_faults();
         }
+
         load::start(&self.context);
         if !self.wait_until_healthy()? {
             return Err(io::Error::other("the cluster did not become healthy; see the agents' logs"));
         }
+
         while self.context.now() < self.end {
             self.steady_phase(&mut schedule)?;
             self.storm(&schedule.storm())?;
@@ -85,6 +87,7 @@ impl Runner {
             |runner: &Self| *lock(&runner.context.flood_bytes) == 0 || runner.context.now() >= runner.end;
         let settled = self.context.now() + self.context.limits.settle;
         self.wait_until(self.context.limits.progress, flooded)?;
+
         let Some(step) = schedule.steady() else { return self.wait(schedule.steady_duration()) };
         if matches!(step.fault, Fault::Network(fault) if fault.is_single_link()) {
             // In a settled cluster, the oracle also checks that breaking the link loses nothing.
@@ -97,7 +100,9 @@ impl Runner {
         if self.context.now() < self.end {
             self.context.log("storm");
         }
-        steps.iter().try_for_each(|step| self.execute(step))?;
+        for step in steps {
+            self.execute(step)?;
+        }
         self.wait_for_recovery()
     }
 
@@ -105,16 +110,19 @@ impl Runner {
         self.context.log("final check");
         let since = self.context.now();
         self.wait_until(limit, |runner| runner.context.oracle().has_progressed(since))?;
+
         self.context.writes_enabled.store(false, Ordering::Relaxed);
         // Writes that are in flight must complete before the final listings.
         let since = self.context.now() + self.context.limits.lease;
         self.context.record(Event::WritesEnded);
         self.wait_until(limit, |runner| runner.context.oracle().has_converged(since))?;
+
         // A worker that was killed repeatedly backs off for up to 64 leases after its locks have expired.
         let backoff = self.context.limits.lease * (4 + 64);
         self.wait_until(backoff + self.context.limits.progress, |runner| {
             runner.context.oracle().are_shards_balanced()
         })?;
+
         let shares = self.context.oracle().finish_shards(self.context.now());
         self.context.log(&format!("shards per worker: {shares:?}"));
         self.context.log(&format!("delayed fsyncs: {}", disks::delayed_fsyncs(&self.context)));
@@ -126,6 +134,7 @@ impl Runner {
         if self.context.now() >= self.end {
             return Ok(());
         }
+
         if matches!(step.fault, Fault::Wipe | Fault::WipeMajority | Fault::RollingRestart) {
             // Wiped voters that meet no member with the roster would start a new cluster generation, and the
             // documented procedure for a rolling restart begins with a healthy cluster. A wipe during a
@@ -136,18 +145,23 @@ impl Runner {
         if step.awaits_jobs {
             self.wait_for_jobs()?;
         }
+
         let mut order = step.order.clone();
         let leader = self.leader();
         order.sort_by_key(|agent| !self.agents[agent.0].is_running());
         if step.targets_leader {
             order.sort_by_key(|&agent| Some(agent) != leader);
         }
+
         let names: Vec<_> = order.iter().map(ToString::to_string).collect();
         let leader = leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
-        let (fault, duration, names) = (step.fault, step.duration, names.join(" "));
+        let fault = step.fault;
+        let duration = step.duration;
+        let names = names.join(" ");
         self.context
             .log(&format!("fault {fault:?} for {duration:.1?}, targets in order: {names}, leader: {leader}"));
         self.context.oracle().report.count("faults");
+
         self.inject(fault, &order, duration)?;
         self.wait(step.gap)
     }
@@ -160,9 +174,15 @@ impl Runner {
             Fault::Pause(scope) => first.pause(scope, duration),
             Fault::Wipe => first.wipe(duration)?,
             Fault::KillAll => {
-                self.agents.iter_mut().try_for_each(|agent| agent.kill(Scope::Agent, duration))?
+                for agent in &mut self.agents {
+                    agent.kill(Scope::Agent, duration)?;
+                }
             }
-            Fault::StopAll => self.agents.iter_mut().for_each(|agent| agent.stop(duration)),
+            Fault::StopAll => {
+                for agent in &mut self.agents {
+                    agent.stop(duration);
+                }
+            }
             Fault::WipeMajority => {
                 for voter in order.iter().filter(|agent| agent.0 < VOTERS).take(VOTERS / 2 + 1) {
                     self.agents[voter.0].wipe(duration)?;
@@ -203,24 +223,29 @@ impl Runner {
         Ok(())
     }
 
-    /// Sends a request to an agent that runs, without delaying the schedule for long.
-    fn ask(&self, agent: AgentId, request: &str) -> Option<serde_json::Value> {
-        let call =
-            || control::call(&self.context, agent, &json!({"do": request}), Duration::from_secs(1)).ok();
-        self.agents[agent.0].is_running().then(call)?.map(|mut response| response[request].take())
+    /// Sends a request to a running agent, with a short timeout so that the schedule is not delayed.
+    fn request(&self, agent: AgentId, request: &str) -> Option<serde_json::Value> {
+        if !self.agents[agent.0].is_running() {
+            return None;
+        }
+
+        let mut response =
+            control::call(&self.context, agent, &json!({"do": request}), Duration::from_secs(1)).ok()?;
+        Some(response[request].take())
     }
 
     fn leader(&self) -> Option<AgentId> {
         let leads = |agent: &AgentId| {
-            self.ask(*agent, "leader").is_some_and(|view| view["leader"] == agent.to_string())
+            self.request(*agent, "leader").is_some_and(|view| view["leader"] == agent.to_string())
         };
         self.context.agent_ids().find(leads)
     }
 
-    /// Waits for a limited time until all agents are healthy. The oracle reports an agent that never is.
+    /// Waits for a limited time until all agents are healthy. The oracle reports agents that stay unhealthy.
     fn wait_until_healthy(&mut self) -> io::Result<bool> {
         self.wait_until(self.context.limits.progress * 2, |runner| {
-            let is_healthy = |agent| runner.ask(agent, "health").is_some_and(|view| view["healthy"] == true);
+            let is_healthy =
+                |agent| runner.request(agent, "health").is_some_and(|view| view["healthy"] == true);
             runner.agents.iter().all(Agent::is_running) && runner.context.agent_ids().all(is_healthy)
         })
     }
@@ -246,7 +271,8 @@ impl Runner {
     fn wait_for_roster(&mut self) -> io::Result<()> {
         let Some(change) = self.roster_change.take() else { return Ok(()) };
         if !self.wait_until(self.context.limits.progress * 2, |_| change.is_finished())? {
-            self.context.find(Check::RosterProgress, "a demoted voter did not regain its vote".to_owned());
+            self.context
+                .add_finding(Check::RosterProgress, "a demoted voter did not regain its vote".to_owned());
         }
         Ok(())
     }
@@ -274,18 +300,23 @@ impl Runner {
         if self.context.is_interrupted() {
             return Err(io::ErrorKind::Interrupted.into());
         }
+
         let now = self.context.now();
         if now > due + STALL {
             self.context.log(&format!("the machine stalled for {:.1?}", now - due));
             self.context.record(Event::Changed(Change::Stalled));
         }
+
         if self.heal_at.take_if(|&mut at| now >= at).is_some() {
             self.set_links(Links::default())?;
         }
         if self.restore_disks_at.take_if(|&mut at| now >= at).is_some() {
             disks::set(&self.context, &[], Duration::ZERO)?;
         }
-        self.agents.iter_mut().try_for_each(|agent| agent.poll(&self.network))?;
+
+        for agent in &mut self.agents {
+            agent.poll(&self.network)?;
+        }
         self.jobs.poll(&self.context)?;
         self.context.oracle().check_deadlines(now);
         self.print_updates(now);
@@ -298,6 +329,7 @@ impl Runner {
         for finding in findings {
             self.context.log(&format!("FINDING {finding}"));
         }
+
         if now >= self.next_progress_line {
             self.next_progress_line = now + PROGRESS_INTERVAL;
             let line = self.context.oracle().report.progress_line();

@@ -33,6 +33,7 @@ impl NetworkFault {
         let between = |left: &[AgentId], right: &[AgentId]| {
             left.iter().flat_map(|&a| right.iter().flat_map(move |&b| [(a, b), (b, a)])).collect()
         };
+
         let blocked = match self {
             Self::Partition(size) => between(&order[..size], &order[size..]),
             Self::Bridge => between(&order[..2], &order[3..]),
@@ -155,12 +156,14 @@ impl Schedule {
             let faults = [&PROCESS_FAULTS[..], &self.storm_disk_faults(), &self.network_faults].concat();
             self.storm_deck = self.random.shuffled(faults);
         }
+
         let lease = self.limits.lease;
         let fault = self.storm_deck.pop().expect("the deck has been refilled");
         // A lock expires after about four leases, so faults that end no process must often last longer.
         let is_long =
             matches!(fault, Fault::Pause(_) | Fault::Network(_) | Fault::SlowDisks(..) | Fault::RosterChange);
         let longest = if is_long { lease * 8 } else { lease * 3 };
+
         Step {
             fault,
             order: self.order(),
@@ -171,7 +174,7 @@ impl Schedule {
         }
     }
 
-    /// Returns disks that are too slow for progress: on a few hosts, and on all.
+    /// Returns two disk faults that are too slow for progress: one on two hosts, and one on all hosts.
     fn storm_disk_faults(&self) -> [Fault; 2] {
         [Fault::SlowDisks(2, self.limits.lease * 2), Fault::SlowDisks(self.agents, self.limits.lease / 2)]
     }
@@ -186,6 +189,7 @@ impl Schedule {
             faults.push(Some(Fault::SlowDisks(self.agents, self.limits.tolerated_write())));
             self.steady_deck = self.random.shuffled(faults);
         }
+
         let duration = self.steady_duration();
         Some(Step {
             fault: self.steady_deck.pop().flatten()?,
@@ -197,7 +201,7 @@ impl Schedule {
         })
     }
 
-    /// Returns a time in which an overdue task is certain to be noticed.
+    /// Returns a phase duration that is long enough for the oracle to detect an overdue task.
     pub(super) fn steady_duration(&self) -> Duration {
         self.limits.progress + Duration::from_secs(8)
     }
@@ -218,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_seed_determines_the_schedule() {
+    fn seed_determines_the_schedule() {
         assert_eq!(storms(1), storms(1));
         assert_ne!(storms(1), storms(2));
     }

@@ -1,4 +1,4 @@
-//! The sharded service of the example `shards`, which runs beside each agent as a member of its own.
+//! Runs the service of the `shards` example as a separate member on each agent's host.
 
 mod audit;
 // A symbolic link to the example, which `cargo package` replaces with the file.
@@ -30,7 +30,8 @@ const STATE: &str = "worker-state";
 pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Error>> {
     let stop = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(SIGTERM, Arc::clone(&stop))?;
-    let (agent, dir) = (AgentId(options.agent), &options.dir);
+    let agent = AgentId(options.agent);
+    let dir = &options.dir;
     let config = match options.preset {
         Preset::Local => Config::local("chaos"),
         Preset::Lan => Config::lan("chaos"),
@@ -54,14 +55,15 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
     let storage = dir.join("shards");
     fs::create_dir_all(&storage)?;
     service::run((bruit.clone(), notices), &shards, &storage, &stop, |shard, token, _| {
-        // A pause may have followed the service's own check of the token, whose time is not known.
+        // The process may have been paused since the service checked the token, so check it again at a known
+        // time.
         let launch = Launch { at: monotonic(), ttl };
         let is_valid = audit::valid_token(&bruit, shard) == Some(token);
         is_valid.then(|| or_exit(ShardWitness::start(dir, agent, shard, token, launch)))
     })
 }
 
-/// Ends the process after an error, because a witness that fails must not go unnoticed.
+/// Exits the process on an error, so that the test notices when shard monitoring fails.
 fn or_exit<T>(result: io::Result<T>) -> T {
     result.unwrap_or_else(|error| {
         eprintln!("cannot witness the shards: {error}");
@@ -69,7 +71,7 @@ fn or_exit<T>(result: io::Result<T>) -> T {
     })
 }
 
-/// The worker process of one host. It suffers every fault of the host's agent.
+/// The worker process of one host. Every fault of the host's agent also applies to the worker.
 #[derive(Debug)]
 pub(super) struct Worker {
     context: Arc<Context>,
@@ -93,7 +95,9 @@ impl Worker {
         if self.child.is_some() {
             return Ok(());
         }
-        let (context, agent) = (&self.context, self.agent);
+
+        let context = &self.context;
+        let agent = self.agent;
         let log = open_log(&context.path(agent, "worker.log"))?;
         let mut command = network.command(context, agent, context.program.as_os_str());
         command.arg("worker").arg(&context.dir).args([&agent.0.to_string(), context.preset.name()]);
@@ -119,8 +123,11 @@ impl Worker {
             }
             (Some(status), _) => format!("failed ({status})"),
         };
-        self.context
-            .find(Check::AgentExit, format!("the worker on {0} {failure}; see {0}.worker.log", self.agent));
+
+        self.context.add_finding(
+            Check::AgentExit,
+            format!("the worker on {0} {failure}; see {0}.worker.log", self.agent),
+        );
         self.kill()
     }
 

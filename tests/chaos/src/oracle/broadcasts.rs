@@ -17,7 +17,7 @@ struct Stream {
 
 #[derive(Debug, Default)]
 pub(super) struct Broadcasts {
-    /// By sender and receiver.
+    /// The streams, keyed by sender and receiver.
     streams: BTreeMap<(AgentId, AgentId), Stream>,
 }
 
@@ -60,11 +60,12 @@ impl Broadcasts {
         if world.is_same_boot(sender, message) && world.is_same_boot(receiver, message) {
             stream.established.get_or_insert(at);
         }
+
         stream.pending.remove(&message);
         if !stream.delivered.insert(message) {
             let evidence =
                 format!("{receiver} twice delivered the message that {sender} sent at {message:.2?}");
-            report.find(at, Check::DuplicateBroadcast, evidence);
+            report.add_finding(at, Check::DuplicateBroadcast, evidence);
         }
     }
 
@@ -75,7 +76,7 @@ impl Broadcasts {
                 if is_overdue {
                     let missing = format!("the message that {sender} sent at {sent:.2?}");
                     let evidence = format!("{receiver} did not deliver {missing}; {}", world.describe());
-                    report.find(now, Check::BroadcastNotDelivered, evidence);
+                    report.add_finding(now, Check::BroadcastNotDelivered, evidence);
                 }
                 !is_overdue
             });

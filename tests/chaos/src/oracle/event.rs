@@ -95,7 +95,7 @@ pub(crate) enum Change {
     SlowDisks(Duration),
     /// The voter whose vote the test is removing and restoring. `None` once all agents list the vote again.
     Demoted(Option<AgentId>),
-    /// The machine did not run the test for a while, so it probably did not run the agents either.
+    /// The test process was not scheduled for a while, so the agents probably stalled too.
     Stalled,
 }
 
@@ -115,7 +115,7 @@ pub(crate) enum Event {
     },
     /// A worker has stopped its work on a shard.
     ShardEnded(Job),
-    /// The kernel refused `job` the `flock` of its lock.
+    /// `job` could not take the `flock` of its lock, because another job held it.
     Overlap {
         job: Job,
         holder: Option<Job>,
@@ -157,7 +157,7 @@ pub(crate) enum Event {
         message: Time,
     },
     QueryEnded {
-        asker: AgentId,
+        requester: AgentId,
         responders: BTreeSet<AgentId>,
         started: Time,
     },

@@ -18,16 +18,17 @@ struct Write {
     confirmed: Option<(AgentId, Time)>,
     /// When each witness was first known to have the write.
     witnesses: BTreeMap<AgentId, Time>,
-    /// Whether a finding already names the write.
+    /// Whether the write has already been reported in a finding.
     reported: bool,
 }
 
 impl Write {
-    /// Returns why `agent` must have had this write at `at`, if it must.
+    /// If `agent` must have had this write at `at`, returns the check that requires it and the evidence.
     fn obligation(&self, world: &World, agent: AgentId, at: Time) -> Option<(Check, String)> {
         if let Some(&seen) = self.witnesses.get(&agent) {
             return (seen < at).then(|| (Check::WriteLost, format!("it had the write at {seen:.2?}")));
         }
+
         let is_source = |&(&witness, &seen): &(&AgentId, &Time)| {
             world.is_overdue(seen, at) && world.are_connected(witness, agent)
         };
@@ -92,6 +93,7 @@ impl Ledger {
         let write = self.keys.entry(key).or_default().iter_mut().find(|write| write.number == number);
         let write = write.expect("the load records a write before it sends it");
         write.confirmed = Some((agent, period.end));
+
         if !world.has_lost_state_since(agent, period.start) {
             write.witnesses.entry(agent).or_insert(period.end);
         }
@@ -108,31 +110,35 @@ impl Ledger {
         if world.has_lost_state_since(agent, period.start) {
             return;
         }
+
         report.count("KV listings");
         for key in table.keys().filter(|key| !self.keys.contains_key(key)) {
-            report.find(
+            report.add_finding(
                 period.end,
                 Check::CorruptData,
                 format!("{agent} lists key {key}, which was never written"),
             );
         }
+
         for (key, writes) in &mut self.keys {
             let Some(applied) = applied(writes, table.get(key).copied()) else {
-                report.find(
+                report.add_finding(
                     period.end,
                     Check::CorruptData,
                     format!("{agent} has a foreign value for key {key}"),
                 );
                 continue;
             };
+
             add_witness(&mut writes[..applied], agent, period.end);
             for write in writes[applied..].iter_mut().filter(|write| !write.reported) {
                 let Some((check, reason)) = write.obligation(world, agent, period.start) else { continue };
                 let missing = format!("write {} ({:?} of key {key})", write.number, write.kind);
-                report.find(period.end, check, format!("{agent} is missing {missing}, but {reason}"));
+                report.add_finding(period.end, check, format!("{agent} is missing {missing}, but {reason}"));
                 write.reported = true;
             }
         }
+
         self.tables.insert(agent, (period.start, table));
     }
 
@@ -160,8 +166,9 @@ impl Ledger {
     /// Compares the final tables, and accounts for each confirmed write that none of them reflects.
     pub(super) fn finish(&self, report: &mut Report, now: Time) {
         if let Some(difference) = self.difference() {
-            report.find(now, Check::TablesDiffer, difference);
+            report.add_finding(now, Check::TablesDiffer, difference);
         }
+
         for (key, writes) in &self.keys {
             let applied =
                 self.tables.values().filter_map(|(_, table)| applied(writes, table.get(key).copied()));
@@ -172,7 +179,7 @@ impl Ledger {
                 } else {
                     let evidence =
                         format!("no agent has the write to key {key} that {writer} confirmed at {at:.2?}");
-                    report.find(now, Check::WriteLost, evidence);
+                    report.add_finding(now, Check::WriteLost, evidence);
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! Jobs of one lock never overlap, their tokens increase, and a healthy holder keeps its lock.
 //!
-//! The one excuse is a job that was paused until its grant had expired. It must end soon after the resume.
+//! The only exception is a job that was paused until its grant expired. That job must exit soon after it
+//! resumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::{AgentId, Check, Job, Launch, Report, Time};
 pub(super) struct Locks {
     /// For each lock, the job whose token the next job must exceed.
     latest: BTreeMap<String, Job>,
-    /// By lock and token.
+    /// The launch of each job, keyed by lock and token.
     launches: BTreeMap<(String, u64), Launch>,
     /// The grants whose jobs were excused, and must therefore end soon after their pause.
     excused: BTreeSet<(String, u64)>,
@@ -31,7 +32,11 @@ impl Locks {
             if self.has_expired_in_pause(world, &job, earlier, job.started) {
                 return self.excuse(report, &job);
             }
-            report.find(job.started, Check::TokenOrder, format!("{}: {job} followed {earlier}", job.lock));
+            report.add_finding(
+                job.started,
+                Check::TokenOrder,
+                format!("{}: {job} followed {earlier}", job.lock),
+            );
         }
         self.latest.insert(job.lock.clone(), job);
     }
@@ -52,7 +57,7 @@ impl Locks {
         }
 
         let holder = holder.map_or_else(|| "an unidentified job".to_owned(), Job::to_string);
-        report.find(
+        report.add_finding(
             at,
             Check::OverlappingJobs,
             format!("{}: {job} ran concurrently with {holder}", job.lock),
@@ -63,7 +68,7 @@ impl Locks {
     pub(super) fn on_running(&mut self, world: &World, report: &mut Report, at: Time, job: &Job) {
         if !world.was_paused(job, at) && self.excused.remove(&job.grant()) {
             let evidence = format!("{}: {job} kept running after its pause, on an expired grant", job.lock);
-            report.find(at, Check::OverlappingJobs, evidence);
+            report.add_finding(at, Check::OverlappingJobs, evidence);
         }
     }
 
@@ -97,17 +102,18 @@ fn earliest_takeover(pause: &Pause, ttl: Duration) -> Time {
     pause.period.start + (ttl / 6).min(Duration::from_secs(1)) / 2
 }
 
-/// No pause excuses this: the higher token was granted before the node was asked for its own.
+/// Reports a stale token. A pause is no excuse, because the higher token was granted before the node was
+/// queried.
 pub(super) fn on_stale_token(report: &mut Report, at: Time, job: &Job, recorded: u64) {
     let Job { lock, agent, token, .. } = job;
     let evidence =
         format!("{lock}: token {token} was still valid on {agent} after token {recorded} was used");
-    report.find(at, Check::StaleToken, evidence);
+    report.add_finding(at, Check::StaleToken, evidence);
 }
 
 pub(super) fn on_lost(world: &World, report: &mut Report, at: Time, agent: AgentId, lock: &str) {
     report.count("lost locks and shards");
     if world.is_stable(agent, at) {
-        report.find(at, Check::LockLost, format!("{agent} lost {lock}; {}", world.describe()));
+        report.add_finding(at, Check::LockLost, format!("{agent} lost {lock}; {}", world.describe()));
     }
 }

@@ -14,7 +14,7 @@ pub(super) enum Task {
     Read(AgentId),
     Health(AgentId),
     Broadcast { sender: AgentId, receiver: AgentId },
-    Query { asker: AgentId, responder: AgentId },
+    Query { requester: AgentId, responder: AgentId },
 }
 
 impl Task {
@@ -27,8 +27,8 @@ impl Task {
             Self::Broadcast { sender, receiver } => {
                 (Check::BroadcastNotDelivered, format!("{receiver} delivered no broadcast from {sender}"))
             }
-            Self::Query { asker, responder } => {
-                (Check::QueryUnanswered, format!("{asker} got no query response from {responder}"))
+            Self::Query { requester, responder } => {
+                (Check::QueryUnanswered, format!("{requester} got no query response from {responder}"))
             }
         }
     }
@@ -43,9 +43,10 @@ pub(super) fn required(world: &World, without_jobs: &[AgentId]) -> Vec<Task> {
         }
         tasks.extend([Task::Write(agent), Task::Read(agent), Task::Health(agent)]);
     }
+
     for (from, to) in world.pairs().filter(|&(from, to)| from != to && world.are_connected(from, to)) {
         tasks.push(Task::Broadcast { sender: from, receiver: to });
-        tasks.push(Task::Query { asker: from, responder: to });
+        tasks.push(Task::Query { requester: from, responder: to });
     }
     tasks
 }
@@ -73,10 +74,11 @@ impl Progress {
             if self.writes_ended && matches!(task, Task::Write(_)) {
                 continue;
             }
+
             let (check, failure) = task.failure();
             let last = self.last.entry(task).or_default();
             if world.is_overdue(*last, now) {
-                report.find(
+                report.add_finding(
                     now,
                     check,
                     format!("{failure} since {:.2}s; {}", last.as_secs_f64(), world.describe()),
@@ -97,21 +99,23 @@ impl Progress {
         &mut self,
         world: &World,
         report: &mut Report,
-        asker: AgentId,
+        requester: AgentId,
         responders: &BTreeSet<AgentId>,
         period: Range<Time>,
     ) {
         report.count("queries");
         for &responder in responders {
-            self.succeeded(period.end, Task::Query { asker, responder });
+            self.succeeded(period.end, Task::Query { requester, responder });
         }
+
         if !world.is_settled(period.start) {
             return;
         }
         report.count("queries that required every response");
-        for silent in world.agents().filter(|agent| *agent != asker && !responders.contains(agent)) {
-            let evidence = format!("{silent} did not respond to a query from {asker}; {}", world.describe());
-            report.find(period.end, Check::QueryUnanswered, evidence);
+        for silent in world.agents().filter(|agent| *agent != requester && !responders.contains(agent)) {
+            let evidence =
+                format!("{silent} did not respond to a query from {requester}; {}", world.describe());
+            report.add_finding(period.end, Check::QueryUnanswered, evidence);
         }
     }
 }

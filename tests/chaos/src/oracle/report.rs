@@ -1,4 +1,4 @@
-//! The result of a run: findings, excuses, and how much there was to check.
+//! The result of a run: findings, excused anomalies, and activity counts.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -52,10 +52,11 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn find(&mut self, at: Time, check: Check, evidence: String) {
+    pub(crate) fn add_finding(&mut self, at: Time, check: Check, evidence: String) {
         if self.only.is_some_and(|only| only != check) {
             return self.count("failures of checks that this run does not judge");
         }
+
         let count = self.findings.entry(check).or_default();
         *count += 1;
         if *count <= DESCRIBED_MAX {
@@ -67,12 +68,12 @@ impl Report {
         *self.excuses.entry(excuse).or_default() += 1;
     }
 
-    pub(crate) fn count(&mut self, what: &'static str) {
-        *self.counts.entry(what).or_default() += 1;
+    pub(crate) fn count(&mut self, activity: &'static str) {
+        *self.counts.entry(activity).or_default() += 1;
     }
 
-    pub(crate) fn counted(&self, what: &str) -> u64 {
-        self.counts.get(what).copied().unwrap_or(0)
+    pub(crate) fn counted(&self, activity: &str) -> u64 {
+        self.counts.get(activity).copied().unwrap_or(0)
     }
 
     pub(crate) fn total_findings(&self) -> u64 {
@@ -85,7 +86,7 @@ impl Report {
 
     pub(crate) fn progress_line(&self) -> String {
         let counts = ["faults", "jobs", "shard starts", "confirmed writes", "broadcasts", "queries"]
-            .map(|what| format!("{} {what}", self.counted(what)));
+            .map(|activity| format!("{} {activity}", self.counted(activity)));
         format!("{}, {} findings", counts.join(", "), self.total_findings())
     }
 }
@@ -93,17 +94,22 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "Activity:")?;
-        for (what, count) in &self.counts {
-            writeln!(f, "{count:8}  {what}")?;
+        for (activity, count) in &self.counts {
+            writeln!(f, "{count:8}  {activity}")?;
         }
+
         writeln!(f, "Excused:")?;
         for (excuse, text) in EXCUSES {
             writeln!(f, "{:8}  {text}", self.excuses.get(&excuse).unwrap_or(&0))?;
         }
+
         writeln!(f, "Findings: {}", self.total_findings())?;
         for (check, count) in &self.findings {
             writeln!(f, "{count:8}  {check:?}")?;
         }
-        self.descriptions.iter().try_for_each(|description| writeln!(f, "  {description}"))
+        for description in &self.descriptions {
+            writeln!(f, "  {description}")?;
+        }
+        Ok(())
     }
 }

@@ -8,7 +8,8 @@ use super::{Check, Job, Report, SHARDS, Time};
 
 #[derive(Debug, Default)]
 pub(super) struct Shards {
-    /// The work that has started and not logged its end, by shard and token. It includes that of killed workers.
+    /// The jobs that have started and not logged their end, keyed by shard and token. Includes jobs of killed
+    /// workers.
     running: BTreeMap<(String, u64), Job>,
     /// For each shard that has had an owner: when work on it last ended, or it was reported as overdue.
     idle_since: BTreeMap<String, Time>,
@@ -31,29 +32,30 @@ impl Shards {
             return;
         }
 
-        let owned: BTreeSet<_> = self.of_present_workers(world).map(|job| job.lock.clone()).collect();
+        let owned: BTreeSet<_> = self.live_jobs(world).map(|job| job.lock.clone()).collect();
         for (shard, since) in &mut self.idle_since {
             if !owned.contains(shard) && world.is_overdue(*since, now) {
-                report.find(now, Check::LockProgress, format!("{shard} has no owner; {}", world.describe()));
+                report.add_finding(
+                    now,
+                    Check::LockProgress,
+                    format!("{shard} has no owner; {}", world.describe()),
+                );
                 *since = now;
             }
         }
     }
 
-    pub(super) fn of_present_workers<'a>(&'a self, world: &'a World) -> impl Iterator<Item = &'a Job> {
+    pub(super) fn live_jobs<'a>(&'a self, world: &'a World) -> impl Iterator<Item = &'a Job> {
         self.running.values().filter(|job| world.is_same_boot(job.agent, job.started))
     }
 
     /// Returns the number of shards on each host.
     pub(super) fn shares(&self, world: &World) -> Vec<usize> {
-        world
-            .agents()
-            .map(|agent| self.of_present_workers(world).filter(|job| job.agent == agent).count())
-            .collect()
+        world.agents().map(|agent| self.live_jobs(world).filter(|job| job.agent == agent).count()).collect()
     }
 
     fn unowned(&self, world: &World) -> usize {
-        let mut owned: Vec<_> = self.of_present_workers(world).map(|job| &job.lock).collect();
+        let mut owned: Vec<_> = self.live_jobs(world).map(|job| &job.lock).collect();
         owned.dedup();
         usize::from(SHARDS) - owned.len()
     }
@@ -68,7 +70,7 @@ impl Shards {
         if !self.are_balanced(world) {
             let evidence =
                 format!("{} shards have no owner; shares {:?}", self.unowned(world), self.shares(world));
-            report.find(now, Check::ShardsUnbalanced, evidence);
+            report.add_finding(now, Check::ShardsUnbalanced, evidence);
         }
     }
 }

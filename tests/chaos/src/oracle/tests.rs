@@ -78,7 +78,7 @@ impl History {
         self.event(at, Event::LockLost { agent: A, lock: SHARED_LOCKS[0].to_owned() })
     }
 
-    /// `A` confirms a write whose number is its time.
+    /// Records a write that `A` confirms. The time `at` also serves as the write's number.
     fn write(self, at: u64, kind: WriteKind) -> Self {
         self.event(at, Event::WriteStarted { key: KEY, write: at, kind })
             .event(at, Event::WriteConfirmed { agent: A, key: KEY, write: at, started: secs(at) })
@@ -110,7 +110,7 @@ impl History {
 
     fn query_without(self, at: u64, silent: AgentId) -> Self {
         let responders = agents().filter(|&agent| agent != silent).collect();
-        self.event(at, Event::QueryEnded { asker: A, responders, started: secs(at) })
+        self.event(at, Event::QueryEnded { requester: A, responders, started: secs(at) })
     }
 
     /// Checks the time limits at a moment when all tasks except the `stuck` ones have just succeeded.
@@ -152,7 +152,7 @@ fn jobs_of_one_lock_must_not_overlap() {
 }
 
 #[test]
-fn an_overlap_excuses_only_if_the_paused_job_has_the_smaller_token() {
+fn overlap_is_excused_only_if_paused_job_has_smaller_token() {
     let paused = |agent, scope| cluster().change(2, Change::Paused(agent, scope));
     paused(A, Scope::Host).overlap(9, 4).excuses(Excuse::PausedJob);
     paused(A, Scope::Host).overlap(9, 5).fails(Check::OverlappingJobs);
@@ -162,7 +162,7 @@ fn an_overlap_excuses_only_if_the_paused_job_has_the_smaller_token() {
 }
 
 #[test]
-fn a_resumed_job_must_stop_soon() {
+fn resumed_job_must_stop_soon() {
     let resumed = || cluster().change(2, Change::Paused(A, Scope::Host)).change(12, Change::Resumed(A));
     resumed().overlap(13, 4).excuses(Excuse::PausedJob);
     resumed().overlap(20, 4).fails(Check::OverlappingJobs);
@@ -193,10 +193,11 @@ fn every_task_has_a_time_limit_even_across_a_bridge() {
         (Task::Read(A), Check::AgentUnavailable),
         (Task::Health(A), Check::AgentUnavailable),
         (Task::Broadcast { sender: A, receiver: B }, Check::BroadcastNotDelivered),
-        (Task::Query { asker: A, responder: B }, Check::QueryUnanswered),
+        (Task::Query { requester: A, responder: B }, Check::QueryUnanswered),
     ] {
         let stuck = [task];
         let bridged = || cluster().block(10, A, agents().filter(|agent| ![A, C].contains(agent)));
+
         bridged().check(49, &stuck).holds();
         bridged().check(51, &stuck).fails(check);
         bridged().change(45, Change::Stalled).check(51, &stuck).holds();
@@ -205,14 +206,14 @@ fn every_task_has_a_time_limit_even_across_a_bridge() {
 }
 
 #[test]
-fn a_confirmed_write_must_reach_every_connected_agent() {
+fn confirmed_write_must_reach_every_connected_agent() {
     cluster().put(1).list(40, B, None).list(42, B, Some(1)).holds();
     cluster().put(1).list(42, B, None).fails(Check::WriteNotReplicated);
     cluster().put(1).isolate(1, B).list(42, B, None).holds();
 }
 
 #[test]
-fn an_agent_must_not_return_to_an_older_value() {
+fn agent_must_not_return_to_an_older_value() {
     cluster().put(1).list(2, A, None).fails(Check::WriteLost);
     cluster().put(1).put(2).list(3, B, Some(2)).list(4, B, Some(1)).fails(Check::WriteLost);
     let deleted = cluster().put(1).list(2, B, Some(1)).write(3, WriteKind::Delete).list(4, B, None);
@@ -220,7 +221,7 @@ fn an_agent_must_not_return_to_an_older_value() {
 }
 
 #[test]
-fn a_lost_write_excuses_only_if_just_killed_or_wiped_agents_had_it() {
+fn lost_write_is_excused_only_if_all_its_holders_lost_state() {
     cluster().put(20).crash(21, A).finish(30, None).excuses(Excuse::UnreplicatedWrite);
     cluster().put(1).wipe(21, A).finish(30, None).excuses(Excuse::UnreplicatedWrite);
     cluster().put(20).crash(21, A).finish(30, Some(20)).holds();
@@ -228,7 +229,7 @@ fn a_lost_write_excuses_only_if_just_killed_or_wiped_agents_had_it() {
 }
 
 #[test]
-fn a_write_that_had_time_to_reach_the_disk_must_survive_a_restart() {
+fn write_that_had_time_to_reach_the_disk_must_survive_a_restart() {
     cluster().put(1).crash(21, A).finish(30, None).fails(Check::WriteLost);
     let stopped = cluster().put(1).change(1, Change::Stopping(A)).change(2, Change::Stopped(A));
     stopped.change(3, Change::Started(A)).crash(4, A).finish(30, None).fails(Check::WriteLost);
@@ -237,20 +238,20 @@ fn a_write_that_had_time_to_reach_the_disk_must_survive_a_restart() {
 }
 
 #[test]
-fn a_value_must_come_from_a_write_to_its_key() {
+fn value_must_come_from_a_write_to_its_key() {
     cluster().list(2, A, Some(9)).fails(Check::CorruptData);
     cluster().put(1).list(2, A, Some(9)).fails(Check::CorruptData);
 }
 
 #[test]
-fn the_final_tables_must_be_equal() {
+fn final_tables_must_be_equal() {
     let mut history = cluster().put(1).list(2, A, Some(1)).list(2, B, None);
     history.0.finish(secs(3));
     history.fails(Check::TablesDiffer);
 }
 
 #[test]
-fn a_broadcast_must_be_delivered_exactly_once() {
+fn broadcast_must_be_delivered_exactly_once() {
     let sent = || cluster().deliver(1, 1).send(2);
     sent().deliver(3, 2).check(50, &[]).holds();
     sent().deliver(3, 2).deliver(4, 2).fails(Check::DuplicateBroadcast);
@@ -265,10 +266,10 @@ fn a_broadcast_must_be_delivered_exactly_once() {
 }
 
 #[test]
-fn with_voters_of_another_release_only_an_overlap_is_a_finding() {
+fn mixed_release_run_reports_only_overlaps() {
     let mixed = || {
         let mut history = cluster();
-        history.0.judge_only_exclusion(&[C]);
+        history.0.check_only_exclusion(&[C]);
         history
     };
     mixed().lose_lock(36).holds();
@@ -279,14 +280,14 @@ fn shard(at: u64, agent: AgentId, number: u16, token: u64) -> Job {
     Job { lock: format!("{SHARD_PREFIX}{number}"), ..job(at, agent, token) }
 }
 
-/// A cluster whose workers have equal shares. `A` owns shard 0, and has the one remaining shard.
+/// Returns a cluster with balanced shards. `A` owns shard 0, and has one shard more than the other workers.
 fn sharded() -> History {
     let start = |number| Event::JobStarted(shard(1, AgentId(usize::from(number) % AGENTS), number, 4));
     (0..SHARDS).fold(cluster(), |history, number| history.event(1, start(number)))
 }
 
 #[test]
-fn a_shard_has_one_owner_unless_the_one_with_the_lower_token_is_paused() {
+fn shard_overlap_is_excused_only_if_stale_owner_is_paused() {
     let overlap = |token| Event::Overlap { job: shard(9, B, 0, token), holder: Some(shard(1, A, 0, 4)) };
     let paused = || sharded().change(2, Change::Paused(A, Scope::Agent));
     sharded().event(9, overlap(5)).assert(&[Check::OverlappingJobs], &[]);
@@ -295,7 +296,7 @@ fn a_shard_has_one_owner_unless_the_one_with_the_lower_token_is_paused() {
 }
 
 #[test]
-fn the_tokens_of_a_shard_increase() {
+fn tokens_of_a_shard_increase() {
     sharded().event(9, Event::JobStarted(shard(9, B, 0, 5))).holds();
     sharded().event(9, Event::JobStarted(shard(9, B, 0, 3))).assert(&[Check::TokenOrder], &[]);
 }
@@ -315,7 +316,7 @@ fn all_shards_are_owned_and_balanced_at_the_end() {
 }
 
 #[test]
-fn a_shard_must_not_stay_without_an_owner() {
+fn shard_must_not_stay_without_an_owner() {
     let ended = || sharded().event(9, Event::ShardEnded(shard(1, A, 0, 4)));
     ended().check(48, &[]).holds();
     ended().check(50, &[]).fails(Check::LockProgress);
@@ -323,7 +324,7 @@ fn a_shard_must_not_stay_without_an_owner() {
 }
 
 #[test]
-fn only_a_disk_beyond_the_progress_condition_excuses_a_loss() {
+fn loss_is_excused_only_if_disk_delay_exceeds_tolerance() {
     let slow = |millis| cluster().change(0, Change::SlowDisks(Duration::from_millis(millis)));
     slow(400).lose_lock(36).fails(Check::LockLost);
     slow(401).lose_lock(36).holds();
@@ -332,7 +333,7 @@ fn only_a_disk_beyond_the_progress_condition_excuses_a_loss() {
 }
 
 #[test]
-fn a_demoted_voter_does_not_count_towards_a_quorum() {
+fn demoted_voter_does_not_count_towards_a_quorum() {
     let stuck = [Task::Write(A)];
     let two_down = || cluster().change(1, Change::Killed(B)).change(1, Change::Killed(C));
     two_down().change(1, Change::Demoted(Some(B))).check(50, &stuck).fails(Check::AgentUnavailable);

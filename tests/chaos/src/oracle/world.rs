@@ -1,4 +1,4 @@
-//! The faults that are in force, and what the checks may therefore demand.
+//! Tracks the active faults, which determine the guarantees that the checks can require.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use super::{AgentId, Change, Job, Limits, Links, Scope, Time, VOTERS};
 #[derive(Debug)]
 pub(super) struct Pause {
     scope: Scope,
-    /// A pause that is in force ends at `Time::MAX`.
+    /// An ongoing pause ends at `Time::MAX`.
     pub(super) period: Range<Time>,
     /// Whether the host was [stable](World::is_stable) when the pause began.
     pub(super) was_stable: bool,
@@ -16,7 +16,7 @@ pub(super) struct Pause {
 
 #[derive(Debug, Default)]
 struct Host {
-    /// Since when the agent has run without interruption, if it runs.
+    /// When the agent last started or resumed. `None` while it is not running.
     running_since: Option<Time>,
     /// When the agent's process started, unless it has since been killed or asked to stop.
     booted: Option<Time>,
@@ -24,7 +24,7 @@ struct Host {
     lost_state: Time,
     /// The agent's disk contains everything that the agent had at this time.
     durable_until: Time,
-    /// Since when no fault has affected the agent, the voters or the paths between them.
+    /// The start of the current period without faults of the agent, the voters or the links between them.
     undisturbed_since: Option<Time>,
     pauses: Vec<Pause>,
 }
@@ -36,12 +36,13 @@ pub(super) struct World {
     links: Links,
     /// How long one write takes on the slowest disk.
     write_time: Duration,
-    /// Since when the disks have kept up with the load. `Time::MAX` while they do not.
+    /// The start of the current period in which the disks keep up with the load, or `Time::MAX` if they do
+    /// not.
     disks_keep_up_since: Time,
     /// The voter that may have no vote at present.
     demoted: Option<AgentId>,
     last_change: Time,
-    /// Since when all agents have run, without loss and with at most one broken link.
+    /// The start of the current period with all agents running, no loss, and at most one broken link.
     intact_since: Option<Time>,
 }
 
@@ -132,7 +133,7 @@ impl World {
         self.write_time <= self.limits.tolerated_write()
     }
 
-    /// Returns whether a fault is in force that may cost any member its locks.
+    /// Returns whether an active fault may cause any member to lose its locks.
     fn has_general_fault(&self) -> bool {
         self.links.loss_percent > 0 || !self.do_disks_keep_up() || self.demoted.is_some()
     }
@@ -200,7 +201,7 @@ impl World {
         self.hosts[agent.0].durable_until
     }
 
-    /// Returns the pauses that affect jobs like this one. Every pause includes the worker.
+    /// Returns the pauses that affect `job`. Shard jobs run in the worker, which every pause includes.
     pub(super) fn pauses_of(&self, job: &Job) -> impl Iterator<Item = &Pause> {
         self.hosts[job.agent.0].pauses.iter().filter(|pause| pause.scope == Scope::Host || job.is_shard())
     }
@@ -215,7 +216,8 @@ impl World {
     /// Describes the network and disk faults for a finding.
     pub(super) fn describe(&self) -> String {
         let blocked: Vec<_> = self.links.blocked.iter().map(|(from, to)| format!("{from}>{to}")).collect();
-        let (blocked, loss) = (blocked.join(" "), self.links.loss_percent);
+        let blocked = blocked.join(" ");
+        let loss = self.links.loss_percent;
         let thin = self.links.thin.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         format!(
             "last fault change at {:.2?}, blocked links [{blocked}], thin links [{thin}], {loss}% loss, \

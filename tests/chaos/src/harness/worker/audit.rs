@@ -12,7 +12,7 @@ use crate::harness::job::{self, JobLog};
 use crate::oracle::{AgentId, Event, SHARD_PREFIX};
 
 pub(super) const SET: &str = "chaos";
-/// Shorter than any pause, so that a round immediately follows each resume.
+/// The audit interval. It is shorter than any pause, so an audit runs immediately after each resume.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the token with which the node allows writes to a shard now.

@@ -1,4 +1,4 @@
-//! Histories that break a guarantee of locks during or after a fault, which must not excuse them.
+//! Histories in which a fault must not excuse a violation of the lock guarantees.
 
 use super::*;
 
@@ -22,7 +22,7 @@ impl History {
 }
 
 #[test]
-fn a_paused_holder_keeps_its_lock_for_its_ttl() {
+fn paused_holder_keeps_its_lock_for_its_ttl() {
     let taken_over = |at| paused().collide(shard(99, A, 1, 1), shard(at, B, 1, 2));
     taken_over(101).fails(Check::OverlappingJobs);
     taken_over(105).fails(Check::OverlappingJobs);
@@ -34,14 +34,14 @@ fn a_paused_holder_keeps_its_lock_for_its_ttl() {
 }
 
 #[test]
-fn the_ttl_of_an_isolated_holder_begins_before_its_pause() {
+fn ttl_of_an_isolated_holder_begins_before_its_pause() {
     let isolated = || cluster().isolate(94, A).change(100, Change::Paused(A, Scope::Host));
     isolated().collide(job(90, A, 1), job(102, B, 2)).excuses(Excuse::PausedJob);
     isolated().collide(job(90, A, 1), job(100, B, 2)).fails(Check::OverlappingJobs);
 }
 
 #[test]
-fn a_resumed_owner_must_not_keep_working_beside_its_successor() {
+fn resumed_owner_must_not_keep_working_beside_its_successor() {
     let owner = || shard(99, A, 1, 1);
     let replaced = || resumed().collide(owner(), shard(109, B, 1, 2));
     replaced().event(113, Event::ShardEnded(owner())).check(172, &[]).excuses(Excuse::PausedJob);
@@ -56,7 +56,7 @@ fn a_resumed_owner_must_not_keep_working_beside_its_successor() {
 }
 
 #[test]
-fn a_job_must_not_be_launched_on_a_grant_that_expired_in_a_pause() {
+fn job_must_not_be_launched_on_a_grant_that_expired_in_a_pause() {
     let launched = |at| resumed().launch(at, job(116, A, 1), 6).collide(job(109, B, 2), job(116, A, 1));
     launched(99).excuses(Excuse::PausedJob);
     launched(112).assert(&[Check::OverlappingJobs, Check::TokenOrder], &[]);
@@ -64,7 +64,7 @@ fn a_job_must_not_be_launched_on_a_grant_that_expired_in_a_pause() {
 }
 
 #[test]
-fn a_pause_does_not_excuse_jobs_that_began_after_it() {
+fn pause_does_not_excuse_jobs_that_began_after_it() {
     resumed().collide(job(114, A, 1), job(115, B, 2)).fails(Check::OverlappingJobs);
 }
 
@@ -76,7 +76,7 @@ fn tokens_must_increase_after_wipes() {
 }
 
 #[test]
-fn the_failure_of_a_non_voter_must_not_cost_another_agent_its_lock() {
+fn failure_of_a_non_voter_must_not_cost_another_agent_its_lock() {
     let non_voter = AgentId(VOTERS);
     let six = || {
         let history = History(Oracle::new(VOTERS + 1, Limits::new(secs(2))));
@@ -88,6 +88,6 @@ fn the_failure_of_a_non_voter_must_not_cost_another_agent_its_lock() {
 }
 
 #[test]
-fn no_pause_excuses_a_token_that_is_valid_after_a_higher_one_was_used() {
+fn pause_does_not_excuse_stale_token() {
     resumed().event(112, Event::StaleToken { job: shard(99, A, 1, 1), recorded: 2 }).fails(Check::StaleToken);
 }
