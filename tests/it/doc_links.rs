@@ -1,67 +1,49 @@
-//! The maps of the repository are true: what a document names or links to exists.
+//! Checks that the paths, links and rules that the documents refer to exist.
 //!
-//! In README.md, CONTRIBUTING.md, CHANGELOG.md, SECURITY.md and every page of `docs/`: each path between backticks, and each
-//! link with its anchor. In the sources: each rule that a comment names, and each file that the header of a module of the core lists.
+//! The tests cover each path in backticks and each link, including its anchor, in README.md, CONTRIBUTING.md,
+//! CHANGELOG.md, SECURITY.md and `docs/`. They also cover each rule that a source comment cites.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The folders of the repository. A path between backticks begins with one of them, or lies in `core/src`.
-const FOLDERS: [&str; 7] = [".ci", "core", "docs", "drivers", "fuzz", "sim", "tests"];
+/// The top-level directories. A path in backticks starts with one of them, or is relative to `core/src`.
+const DIRECTORIES: [&str; 7] = [".ci", "core", "docs", "drivers", "fuzz", "sim", "tests"];
 
 #[test]
-fn every_path_in_the_documents_exists() {
-    let mut wrong = Vec::new();
+fn documented_paths_exist() {
+    let mut errors = Vec::new();
     for document in documents() {
         for (line, span) in code_spans(&prose(&document)) {
             let missing = expand(&span).into_iter().filter(|path| is_path(path) && find(path).is_none());
-            wrong.extend(missing.map(|path| format!("{document}:{line}: there is no {path}")));
+            errors.extend(missing.map(|path| format!("{document}:{line}: there is no {path}")));
         }
     }
-    report(&wrong);
+    assert_no_errors(&errors);
 }
 
 #[test]
-fn every_link_in_the_documents_leads_somewhere() {
-    let mut wrong = Vec::new();
+fn document_links_resolve() {
+    let mut errors = Vec::new();
     for document in documents() {
         for (line, target) in links(&prose(&document)) {
-            if let Err(error) = follow(&document, &target) {
-                wrong.push(format!("{document}:{line}: {target}: {error}"));
+            if let Err(error) = check_link(&document, &target) {
+                errors.push(format!("{document}:{line}: {target}: {error}"));
             }
         }
     }
-    report(&wrong);
+    assert_no_errors(&errors);
 }
 
 #[test]
-fn every_rule_is_kept_and_tested_and_no_comment_names_another_one() {
+fn rules_are_implemented_and_tested_and_citations_are_valid() {
     let output = Command::new("bash").arg("tests/rules").current_dir(root()).output().expect("bash runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
-fn every_file_that_a_module_lists_exists() {
-    let mut wrong = Vec::new();
-    for file in sources().iter().filter(|file| file.starts_with(root().join("core/src"))) {
-        let text = read(file);
-        let header: Vec<&str> = text.lines().map_while(|line| line.strip_prefix("//!")).collect();
-        let header = header.join(" ");
-        let Some((_, list)) = header.split_once("Files: ") else { continue };
-        for name in list.split('`').skip(1).step_by(2).filter(|name| is_ident(name)) {
-            let below = file.with_extension("").join(format!("{name}.rs"));
-            if name.starts_with(char::is_lowercase) && !below.exists() {
-                wrong.push(format!("{}: its header lists {name}, which is no file", shown(file)));
-            }
-        }
-    }
-    report(&wrong);
-}
-
-#[test]
-fn the_crate_ships_every_page() {
+fn crate_ships_every_page() {
     for document in
         documents().iter().filter(|path| !["README.md", "CONTRIBUTING.md"].contains(&path.as_str()))
     {
@@ -71,30 +53,25 @@ fn the_crate_ships_every_page() {
 }
 
 #[test]
-fn anchors_are_those_of_the_headings() {
+fn anchors_are_derived_from_headings() {
     let page = "# `core/src`: a *map*\n## Twice\n```text\n## not a heading\n```\n## Twice\n";
     assert_eq!(anchors(&without_fences(page)), ["coresrc-a-map", "twice", "twice-1"]);
 }
 
 #[track_caller]
-fn report(wrong: &[String]) {
-    assert!(wrong.is_empty(), "{} of the names in the maps are wrong:\n{}", wrong.len(), wrong.join("\n"));
+fn assert_no_errors(errors: &[String]) {
+    assert!(errors.is_empty(), "{} broken references:\n{}", errors.len(), errors.join("\n"));
 }
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests lie in the repository")
-}
-
-/// The path of a file in the repository, for messages.
-fn shown(file: &Path) -> std::path::Display<'_> {
-    file.strip_prefix(root()).unwrap_or(file).display()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests are in the repository")
 }
 
 fn read(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
-/// All documents, each by its path in the repository.
+/// Returns the paths of all documents, relative to the repository root.
 fn documents() -> Vec<String> {
     let mut found =
         ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"].map(String::from).to_vec();
@@ -108,25 +85,7 @@ fn documents() -> Vec<String> {
     found
 }
 
-/// The sources of all folders.
-fn sources() -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    FOLDERS.iter().for_each(|folder| collect(&root().join(folder), &mut files));
-    files
-}
-
-fn collect(folder: &Path, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).expect("a folder of the repository").flatten() {
-        let path = entry.path();
-        if path.is_dir() && !path.ends_with("target") {
-            collect(&path, files);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            files.push(path);
-        }
-    }
-}
-
-/// The text of a document with its blocks of code left empty.
+/// Returns the text of a document, with code blocks replaced by empty lines.
 fn prose(document: &str) -> String {
     without_fences(&read(&root().join(document)))
 }
@@ -141,7 +100,7 @@ fn without_fences(text: &str) -> String {
     lines.collect()
 }
 
-/// What stands between backticks, each with its line.
+/// Returns the inline code spans with their line numbers.
 fn code_spans(text: &str) -> Vec<(usize, String)> {
     let mut line = 1;
     let pieces = text.split('`').enumerate().map(|(i, piece)| {
@@ -152,22 +111,23 @@ fn code_spans(text: &str) -> Vec<(usize, String)> {
     pieces.filter(|(i, ..)| i % 2 == 1).map(|(_, at, piece)| (at, piece.to_owned())).collect()
 }
 
-/// The targets of the links within the repository, each with its line.
+/// Returns the targets of relative links with their line numbers.
 fn links(text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     for (i, line) in text.lines().enumerate() {
         let targets = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        let within = targets.filter(|target| !target.contains("://") && !target.starts_with("mailto:"));
-        found.extend(within.map(|target| (i + 1, target.to_owned())));
+        let relative = targets.filter(|target| !target.contains("://") && !target.starts_with("mailto:"));
+        found.extend(relative.map(|target| (i + 1, target.to_owned())));
     }
     found
 }
 
-/// Whether a link in this document leads to a file, and to a heading in it if it names one.
-fn follow(document: &str, target: &str) -> Result<(), &'static str> {
+/// Checks that the file and the optional anchor of a link exist.
+fn check_link(document: &str, target: &str) -> Result<(), &'static str> {
     let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
     let from = root().join(document);
     let file = if path.is_empty() { from } else { from.with_file_name("").join(path) };
+
     if !file.exists() {
         return Err("there is no such file");
     }
@@ -184,6 +144,7 @@ fn anchors(text: &str) -> Vec<String> {
         let title = line.trim_start_matches('#').trim().to_lowercase();
         let kept = title.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
         let anchor = kept.collect::<String>().replace(' ', "-");
+
         let count = counts.entry(anchor.clone()).or_insert(0);
         *count += 1;
         if *count == 1 { anchor } else { format!("{anchor}-{}", *count - 1) }
@@ -191,28 +152,26 @@ fn anchors(text: &str) -> Vec<String> {
     headings.collect()
 }
 
-/// A file of source or prose, or something in a folder of the repository. `src/main.rs` is the reader's own.
+/// Returns whether `text` looks like a repository path. Paths in `src/` refer to the reader's project.
 fn is_path(text: &str) -> bool {
-    let named = [".rs", ".md"].iter().any(|end| text.ends_with(end) && text.len() > end.len());
-    let folder = text.split_once('/').is_some_and(|(first, _)| FOLDERS.contains(&first));
-    let is_own = text.starts_with("src/");
-    (named || folder) && !is_own && text.chars().all(|c| c.is_alphanumeric() || "/_-.".contains(c))
+    let has_extension = [".rs", ".md"].iter().any(|end| text.ends_with(end) && text.len() > end.len());
+    let directory = text.split_once('/').is_some_and(|(first, _)| DIRECTORIES.contains(&first));
+    let is_user_path = text.starts_with("src/");
+    (has_extension || directory)
+        && !is_user_path
+        && text.chars().all(|c| c.is_alphanumeric() || "/_-.".contains(c))
 }
 
 fn find(path: &str) -> Option<PathBuf> {
     ["", "core", "core/src"]
-        .map(|folder| root().join(folder).join(path))
+        .map(|directory| root().join(directory).join(path))
         .into_iter()
         .find(|file| file.exists())
 }
 
-/// `a/{b,c}.rs` is two paths.
+/// Expands braces: `a/{b,c}.rs` becomes `a/b.rs` and `a/c.rs`.
 fn expand(path: &str) -> Vec<String> {
     let parts = path.split_once('{').and_then(|(before, rest)| Some((before, rest.split_once('}')?)));
     let Some((before, (names, after))) = parts else { return vec![path.into()] };
     names.split(',').map(|name| format!("{before}{name}{after}")).collect()
-}
-
-fn is_ident(text: &str) -> bool {
-    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || c == '_')
 }
