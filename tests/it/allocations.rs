@@ -1,4 +1,5 @@
-//! A counting allocator shows that a settled node allocates nothing, and that `Config::small` bounds the heap.
+//! A counting allocator shows that a node allocates nothing in the steady state, and that `Config::small`
+//! bounds the heap.
 
 #[path = "../no_std/src/cluster.rs"]
 #[expect(unreachable_pub, reason = "the firmware exports these items")]
@@ -13,8 +14,8 @@ use bruit_core::{Action, Config, Event, Node, NodeId, Outbox, Time, virtual_addr
 use crate::support::lan;
 use workload::{Cluster, Heap};
 
-/// The allocator of the system, which counts the allocations of the present thread.
-struct Counting;
+/// Wraps the system allocator and counts the allocations of the current thread.
+struct CountingAllocator;
 
 thread_local! {
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
@@ -22,10 +23,10 @@ thread_local! {
 }
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 fn count(bytes: usize) {
-    // A thread that is ending has no counter any more.
+    // The counters may already be destroyed while a thread exits.
     let _ = ALLOCATIONS.try_with(|count| count.set(count.get() + 1));
     let _ = HEAP.try_with(|heap| heap.set(heap.get().plus(bytes.cast_signed())));
 }
@@ -34,12 +35,12 @@ fn count_freed(bytes: usize) {
     let _ = HEAP.try_with(|heap| heap.set(heap.get().plus(-bytes.cast_signed())));
 }
 
-#[expect(unsafe_code, reason = "an allocator is unsafe; this one only counts, and calls that of the system")]
+#[expect(unsafe_code, reason = "`GlobalAlloc` is an unsafe trait")]
 // SAFETY: every call goes unchanged to the allocator of the system.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
-        // SAFETY: the caller's promises are the system allocator's.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`, which is all that `System` requires.
         unsafe { System.alloc(layout) }
     }
 
@@ -58,14 +59,14 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// The datagrams under way, in reused buffers.
-struct Wire {
+/// The datagrams in flight, in reused buffers.
+struct Network {
     free: Vec<Vec<u8>>,
     queue: std::collections::VecDeque<(usize, usize, Vec<u8>)>,
 }
 
-impl Wire {
-    fn take(&mut self, from: usize, out: &Outbox) {
+impl Network {
+    fn enqueue_sends(&mut self, from: usize, out: &Outbox) {
         for action in out.iter() {
             if let Action::Send { to, bytes } = action {
                 let Some(to) = (0..).take(64).find(|i| virtual_addr(*i as u64 + 1) == to) else { continue };
@@ -78,57 +79,63 @@ impl Wire {
     }
 }
 
-/// Lets eight nodes run until `end`; returns the allocations inside `handle_into`.
-fn run(nodes: &mut [Node], wire: &mut Wire, out: &mut Outbox, end: Time) -> u64 {
+/// Runs the nodes until `end`. Returns the number of allocations inside `handle_into`.
+fn run(nodes: &mut [Node], network: &mut Network, out: &mut Outbox, end: Time) -> u64 {
     let mut allocations = 0;
     loop {
         let wakes = nodes.iter().enumerate().filter_map(|(i, node)| Some((node.next_wake()?, i)));
-        let Some((now, at)) = wakes.min().filter(|(wake, _)| *wake <= end) else { return allocations };
+        let Some((now, index)) = wakes.min().filter(|(wake, _)| *wake <= end) else { return allocations };
+
         let mut handle = |node: &mut Node, event: Event<'_>, out: &mut Outbox| {
             out.clear();
             let before = ALLOCATIONS.get();
             node.handle_into(event, now, out);
             allocations += ALLOCATIONS.get() - before;
         };
-        handle(&mut nodes[at], Event::Tick, out);
-        wire.take(at, out);
-        while let Some((from, to, bytes)) = wire.queue.pop_front() {
+
+        handle(&mut nodes[index], Event::Tick, out);
+        network.enqueue_sends(index, out);
+
+        while let Some((from, to, bytes)) = network.queue.pop_front() {
             handle(
                 &mut nodes[to],
                 Event::Datagram { from: virtual_addr(from as u64 + 1), bytes: &bytes },
                 out,
             );
-            wire.take(to, out);
-            wire.free.push(bytes);
+            network.enqueue_sends(to, out);
+            network.free.push(bytes);
         }
     }
 }
 
 #[test]
-fn a_settled_cluster_allocates_nothing() {
+fn steady_state_cluster_does_not_allocate() {
     let boot = |i: u64| {
         bruit_core::Boot::new(NodeId(i), format!("n{i}"), virtual_addr(i), 1, [i.to_le_bytes()[0]; 32])
     };
     let mut nodes: Vec<Node> =
-        (1..=8).map(|i| Node::new(boot(i), lan(), Time::ZERO).expect("valid")).collect();
-    let mut wire = Wire { free: Vec::new(), queue: std::collections::VecDeque::new() };
+        (1..=8).map(|i| Node::new(boot(i), lan(), Time::ZERO).expect("the config is valid")).collect();
+    let mut network = Network { free: Vec::new(), queue: std::collections::VecDeque::new() };
     let mut out = Outbox::new();
+
     for (i, node) in nodes.iter_mut().enumerate() {
         node.handle_into(
             Event::Command(bruit_core::Command::Join { seeds: vec![virtual_addr(1)] }),
             Time::ZERO,
             &mut out,
         );
-        wire.take(i, &out);
+        network.enqueue_sends(i, &out);
         out.clear();
     }
-    assert!(run(&mut nodes, &mut wire, &mut out, Time::from_secs(120)) > 0, "joining does allocate");
+
+    assert!(run(&mut nodes, &mut network, &mut out, Time::from_secs(120)) > 0, "joining does allocate");
     assert!(nodes.iter().all(|node| node.member_count() == 8));
-    let allocations = run(&mut nodes, &mut wire, &mut out, Time::from_secs(1_120));
-    assert_eq!(allocations, 0, "a thousand settled seconds");
+
+    let allocations = run(&mut nodes, &mut network, &mut out, Time::from_secs(1_120));
+    assert_eq!(allocations, 0, "no allocations in 1,000 s of steady state");
 }
 
-/// The heap that `Config::small` documents.
+/// The heap limit that `Config::small` documents.
 const SMALL_HEAP: isize = 64_000;
 
 /// Runs the workload, which checks the deliveries, and returns the peak heap of a node.
@@ -143,21 +150,22 @@ fn heap_peak(config: &Config, seconds: usize, payload_bytes: usize) -> isize {
 }
 
 #[test]
-fn the_small_preset_delivers_broadcasts_within_its_heap() {
+fn small_preset_delivers_broadcasts_within_heap_limit() {
     let peak = heap_peak(&Config::small("test"), 4, 64);
     assert!(peak < SMALL_HEAP, "{peak} bytes");
 }
 
 #[test]
 #[ignore = "long"]
-fn the_small_preset_stays_within_its_heap_for_longer_and_lan_does_not() {
+fn small_preset_stays_within_heap_limit_that_lan_preset_exceeds() {
     for (seconds, payload_bytes) in [(40, 64), (12, 0)] {
         let peak = heap_peak(&Config::small("test"), seconds, payload_bytes);
         assert!(peak < SMALL_HEAP, "{peak} bytes with payloads of {payload_bytes}");
     }
     assert!(heap_peak(&Config::lan("test"), 4, 64) > SMALL_HEAP);
 
-    // At this rate, the preset caches its largest payloads for a quarter of a second, which a repair can miss.
+    // At this rate, the preset caches its largest payloads for only 250 ms, which can be too short for
+    // repair.
     let mut config = Config::small("test");
     config.broadcast.cache_bytes_max *= 4;
     heap_peak(&config, 8, 256);

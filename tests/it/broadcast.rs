@@ -1,6 +1,6 @@
-//! The scenario tests of the broadcast, under every check.
+//! Broadcast scenarios, run with the simulator's checks.
 
-#![expect(clippy::wildcard_enum_match_arm, reason = "a test looks at a few messages or notices of many")]
+#![expect(clippy::wildcard_enum_match_arm, reason = "each test matches only a few variants")]
 
 mod experiments;
 mod floods;

@@ -1,4 +1,4 @@
-//! A node can be serialized before any event and resumed, and does the same afterwards.
+//! A node that is serialised and restored before any event behaves identically afterwards.
 
 use bruit_core::{Config, Event, Node, Time};
 use bruit_sim::{Index, Input, Io, Link, NetworkConfig, Process, Random, Sim, Violation};
@@ -6,20 +6,20 @@ use bruit_sim::{Index, Input, Io, Link, NetworkConfig, Process, Random, Sim, Vio
 use crate::support::{Checked, link, secs};
 
 /// A node that is serialized and resumed before some of its events.
-struct Resumed {
+struct CheckpointedNode {
     node: Node,
     random: Random,
-    ppm: u32,
-    times: u64,
+    restore_ppm: u32,
+    restores: u64,
 }
 
-impl Process for Resumed {
+impl Process for CheckpointedNode {
     fn handle(&mut self, input: Input<'_>, now: Time, io: &mut Io<'_>) {
         let Some(event) = input.into_event() else { return };
-        if self.random.chance(self.ppm) {
+        if self.random.chance(self.restore_ppm) {
             let bytes = self.node.to_bytes();
-            self.node = Node::from_bytes(&bytes).expect("and reads back");
-            self.times += 1;
+            self.node = Node::from_bytes(&bytes).expect("the checkpoint is valid");
+            self.restores += 1;
         }
         io.drive(&mut self.node, event, now);
     }
@@ -33,44 +33,50 @@ impl Process for Resumed {
     }
 }
 
-fn run(seed: u64, ppm: u32) -> Result<(u64, u64), Violation> {
-    let mut sim = Sim::new(seed, move |boot: bruit_core::Boot| Resumed {
+fn run(seed: u64, restore_ppm: u32) -> Result<(u64, u64), Violation> {
+    let mut sim = Sim::new(seed, move |boot: bruit_core::Boot| CheckpointedNode {
         random: Random::new(seed, 77, boot.id.0),
-        node: Node::new(boot, Config::lan("test"), Time::ZERO).expect("valid"),
-        ppm,
-        times: 0,
+        node: Node::new(boot, Config::lan("test"), Time::ZERO).expect("the config is valid"),
+        restore_ppm,
+        restores: 0,
     });
     let link: Link = link().with_loss(50_000);
     sim.set_network(NetworkConfig::uniform(link))?;
     sim.spawn_many(12)?;
     sim.run_for(secs(10))?;
+
     sim.crash(Index(5))?;
     sim.pause(Index(6))?;
     sim.run_for(secs(20))?;
     sim.resume(Index(6), bruit_sim::Release::TimersFirst)?;
     sim.restart(Index(5), bruit_sim::Memory::Disk)?;
     sim.run_for(secs(20))?;
-    let times =
-        sim.cluster().indices().filter_map(|index| sim.cluster().process(index)).map(|p| p.times).sum();
-    Ok((sim.trace_hash(), times))
+
+    let restores = sim
+        .cluster()
+        .indices()
+        .filter_map(|index| sim.cluster().process(index))
+        .map(|process| process.restores)
+        .sum();
+    Ok((sim.trace_hash(), restores))
 }
 
 // Rule G1.
 #[test]
 #[ignore = "long"]
-fn a_node_resumed_at_any_event_does_the_same() -> Checked {
+fn restoring_checkpoints_does_not_change_trace() -> Checked {
     for seed in 400..404 {
-        let (straight, never) = run(seed, 0)?;
-        let (resumed, often) = run(seed, 50_000)?;
-        assert_eq!(never, 0);
-        assert!(often > 100, "{often} times");
-        assert_eq!(straight, resumed, "seed {seed}");
+        let (plain_hash, plain_restores) = run(seed, 0)?;
+        let (restored_hash, restores) = run(seed, 50_000)?;
+        assert_eq!(plain_restores, 0);
+        assert!(restores > 100, "{restores} times");
+        assert_eq!(plain_hash, restored_hash, "seed {seed}");
     }
     Ok(())
 }
 
 #[test]
-fn a_corrupt_checkpoint_is_an_error_or_a_node() {
+fn truncated_checkpoint_is_rejected() {
     let boot = bruit_core::Boot::new(
         bruit_core::NodeId(1),
         "n1",
@@ -78,10 +84,11 @@ fn a_corrupt_checkpoint_is_an_error_or_a_node() {
         1,
         [1; 32],
     );
-    let mut node = Node::new(boot, Config::lan("test"), Time::ZERO).expect("valid");
+    let mut node = Node::new(boot, Config::lan("test"), Time::ZERO).expect("the config is valid");
     node.handle(Event::Command(bruit_core::Command::Join { seeds: Vec::new() }), Time::ZERO);
+
     let bytes = node.to_bytes();
     for len in 0..bytes.len() {
-        assert!(Node::from_bytes(&bytes[..len]).is_none(), "a truncated one is refused");
+        assert!(Node::from_bytes(&bytes[..len]).is_none(), "a truncated checkpoint is rejected");
     }
 }

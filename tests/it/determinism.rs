@@ -20,30 +20,33 @@ fn sim(seed: u64) -> Result<Sim<Node>, Violation> {
 }
 
 fn sim_with(seed: u64, config: Config) -> Result<Sim<Node>, Violation> {
-    let mut sim = Sim::new(seed, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("valid"));
+    let mut sim =
+        Sim::new(seed, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("the config is valid"));
     sim.set_network(NetworkConfig::uniform(link().with_loss(30_000)))?;
     sim.spawn_many(8)?;
     Ok(sim)
 }
 
-/// A minute of faults, drawn from the seed.
+/// Injects about a minute of random faults, generated from the seed.
 fn faults(sim: &mut Sim<Node>) -> Checked {
     let mut random = Random::new(sim.seed(), 9, 0);
     for _ in 0..12 {
-        let index = Index(u32::try_from(random.below(8)).expect("small"));
+        let index = Index(u32::try_from(random.below(8)).expect("the value fits"));
         match random.below(5) {
             0 => sim.crash(index)?,
             1 => sim.restart(index, Memory::Disk)?,
             2 => sim.pause(index)?,
             3 => sim.resume(index, Release::Random)?,
             _ => {
-                let half = u32::try_from(random.between(1, 7)).expect("small");
+                let half = u32::try_from(random.between(1, 7)).expect("the value fits");
                 sim.partition(&Partition::Split { groups: vec![indices(0..half)] })?;
             }
         }
+
         sim.run_for(millis(random.between(100, 8_000)))?;
         sim.heal_all()?;
     }
+
     sim.run_for(secs(10))
 }
 
@@ -54,7 +57,7 @@ fn hash(seed: u64) -> Result<u64, Violation> {
 }
 
 #[test]
-fn equal_seeds_equal_hashes_and_others_differ() -> Checked {
+fn trace_hash_is_determined_by_seed() -> Checked {
     let first = hash(500)?;
     assert_eq!(first, hash(500)?);
     assert_ne!(first, hash(501)?);
@@ -73,7 +76,7 @@ fn checks_do_not_change_the_trace() -> Checked {
 }
 
 #[test]
-fn a_fork_goes_on_as_the_original() -> Checked {
+fn cloned_simulation_produces_same_trace() -> Checked {
     let mut original = sim(503)?;
     original.run_for(Duration::from_millis(4_321))?;
     let mut fork = original.clone();
@@ -84,16 +87,19 @@ fn a_fork_goes_on_as_the_original() -> Checked {
 }
 
 #[test]
-fn threads_change_nothing() -> Checked {
-    let straight: Vec<u64> = (504..508).map(hash).collect::<Result<_, _>>()?;
+fn parallel_runs_produce_same_traces_as_sequential_runs() -> Checked {
+    let sequential: Vec<u64> = (504..508).map(hash).collect::<Result<_, _>>()?;
     let threads: Vec<_> = (504..508).map(|seed| std::thread::spawn(move || hash(seed))).collect();
-    let parallel: Vec<u64> =
-        threads.into_iter().map(|t| t.join().expect("no panic")).collect::<Result<_, _>>()?;
-    assert_eq!(straight, parallel);
+    let parallel: Vec<u64> = threads
+        .into_iter()
+        .map(|thread| thread.join().expect("no thread panicked"))
+        .collect::<Result<_, _>>()?;
+    assert_eq!(sequential, parallel);
     Ok(())
 }
 
-/// Each preset of the broadcast under trouble: messages of one datagram and of many, in both orders, and a twin.
+/// Runs a broadcast preset under faults and returns the trace hash. The seeds cover fragmented messages, both
+/// delivery orders and duplicate processes.
 fn hash_of_broadcasts(seed: u64) -> Result<u64, Violation> {
     let preset = match seed % 4 {
         0 => BroadcastConfig::relay(),
@@ -105,12 +111,13 @@ fn hash_of_broadcasts(seed: u64) -> Result<u64, Violation> {
     let persist_seen = if seed.is_multiple_of(3) { PersistSeen::BeforeDelivery } else { PersistSeen::Never };
     let broadcast = BroadcastConfig { order, persist_seen, prefer_zone: seed.is_multiple_of(5), ..preset };
     let mut sim = sim_with(seed, Config { broadcast, ..Config::lan("golden") })?;
+
     let mut random = Random::new(seed, 10, 0);
     for _ in 0..30 {
         sim.run_for(millis(random.between(50, 2_000)))?;
         let running: Vec<Index> = sim.cluster().running().collect();
-        let node = running[usize::try_from(random.below(running.len() as u64)).expect("small")];
-        let index = Index(u32::try_from(random.below(8)).expect("small"));
+        let node = running[usize::try_from(random.below(running.len() as u64)).expect("the value fits")];
+        let index = Index(u32::try_from(random.below(8)).expect("the value fits"));
         match random.below(12) {
             0 => sim.crash(index)?,
             1 => sim.restart(index, Memory::Amnesia)?,
@@ -121,6 +128,7 @@ fn hash_of_broadcasts(seed: u64) -> Result<u64, Violation> {
             _ => sim.broadcast(node, 200)?,
         }
     }
+
     sim.heal_all()?;
     sim.run_for(secs(20))?;
     Ok(sim.trace_hash())

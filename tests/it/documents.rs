@@ -1,18 +1,19 @@
-//! The documents show code that is compiled: programs as doctests (`tests/documents.rs`), and fragments that stand in a source.
+//! Checks that code fragments in the documents match compiled sources. Complete programs are doctests
+//! (`tests/documents.rs`).
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests lie in the repository").into()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests are in the repository").into()
 }
 
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-fn collect(folder: &Path, extension: &str, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).expect("a folder of the repository").flatten() {
+fn collect(directory: &Path, extension: &str, files: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(directory).expect("the directory exists").flatten() {
         let path = entry.path();
         if path.is_dir() && !path.ends_with("target") {
             collect(&path, extension, files);
@@ -22,14 +23,14 @@ fn collect(folder: &Path, extension: &str, files: &mut Vec<PathBuf>) {
     }
 }
 
-/// The code of the blocks that begin with one of these lines.
+/// Returns the fenced code blocks whose info string is `opening`.
 fn blocks<'a>(text: &'a str, opening: &str) -> Vec<&'a str> {
     let opening = format!("```{opening}\n");
     text.split(opening.as_str()).skip(1).map(|rest| rest.split("\n```").next().unwrap_or(rest)).collect()
 }
 
 #[test]
-fn the_program_of_the_readme_is_the_example() {
+fn readme_program_matches_example() {
     let example = read(&root().join("drivers/bruit/examples/first.rs"));
     let readme = read(&root().join("README.md"));
     let program = blocks(&readme, "rust,no_run");
@@ -49,13 +50,15 @@ fn both_drivers_show_the_same_flag_service() {
 }
 
 #[test]
-fn fragments_of_the_documents_stand_in_a_source() {
-    let (mut documents, mut sources) = (vec![root().join("README.md")], Vec::new());
+fn document_fragments_appear_in_sources() {
+    let mut documents = vec![root().join("README.md")];
+    let mut sources = Vec::new();
     collect(&root().join("docs"), "md", &mut documents);
-    for folder in ["core", "docs", "drivers", "fuzz", "sim", "tests"] {
-        collect(&root().join(folder), "rs", &mut sources);
+    for directory in ["core", "docs", "drivers", "fuzz", "sim", "tests"] {
+        collect(&root().join(directory), "rs", &mut sources);
     }
     let sources: Vec<String> = sources.iter().map(|path| read(path)).collect();
+
     for document in documents {
         for fragment in blocks(&read(&document), "rust,ignore") {
             let found = sources.iter().any(|source| source.contains(fragment));
@@ -64,13 +67,16 @@ fn fragments_of_the_documents_stand_in_a_source() {
     }
 }
 
-/// A step of the tutorial ends with a link to its program. The page has shown every line of it by then, and no other line.
+/// Each tutorial step ends with a link to its program. By then, the page must have shown every line of that
+/// program, and no other code.
 #[test]
-fn the_tutorial_builds_its_program_step_by_step() {
+fn tutorial_steps_match_their_programs() {
     let service = root().join("docs/examples/service");
     let page = read(&root().join("docs/tutorial.md"));
     let library = read(&service.join("src/lib.rs"));
-    let (mut shown, mut rest) = (String::new(), page.as_str());
+
+    let mut shown = String::new();
+    let mut rest = page.as_str();
     for program in ["examples/member.rs", "examples/flag.rs", "examples/lock.rs", "src/main.rs"] {
         let (step, later) = rest.split_once(&format!("](examples/service/{program})")).expect("a link");
         let source = read(&service.join(program));
@@ -79,6 +85,7 @@ fn the_tutorial_builds_its_program_step_by_step() {
             shown += block;
             shown.push('\n');
         }
+
         for line in source.lines().filter(|line| !line.starts_with("//!")) {
             assert!(
                 shown.lines().any(|known| known == line),
@@ -87,6 +94,7 @@ fn the_tutorial_builds_its_program_step_by_step() {
         }
         rest = later;
     }
+
     assert!(library.lines().all(|line| shown.lines().any(|known| known == line)), "src/lib.rs");
     assert_eq!(blocks(&page, "ini"), [read(&service.join("orders@.service")).trim_end()]);
 }

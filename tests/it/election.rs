@@ -1,4 +1,5 @@
-//! Elections: the scenarios of multibully, with its times, and leases under cuts, pauses and clocks that drift.
+//! Leader election: the scenarios and time limits of multibully, and leases under partitions, pauses and
+//! clock drift.
 
 mod handovers;
 mod rosters;
@@ -16,8 +17,8 @@ use bruit_sim::{
 
 use crate::support::{Checked, DECLARED_LOSS_PPM, Lan, ROUND_TRIP, indices, lan, link, millis, secs};
 
-/// The time in which a failure is found, without loss.
-const FOUND: Duration = secs(20);
+/// An upper bound for failure detection on a lossless network.
+const DETECTION_TIME: Duration = secs(20);
 
 fn config(mode: ElectionMode) -> Config {
     let mut config = lan();
@@ -30,115 +31,130 @@ fn voters(ids: impl IntoIterator<Item = u64>) -> RosterChange {
     RosterChange::Replace(Roster { nodes: ids.into_iter().map(seat).collect(), ..Roster::default() })
 }
 
-/// A group under the checks of leases alone, with its first leader. With leases all vote, or the first three of seven.
-fn group(seed: u64, members: u32, config: &Config) -> Result<(Lan, u32), Violation> {
-    let config_of = config.clone();
-    mixed(seed, members, config, move |_| config_of.clone())
+/// Starts a cluster with only the lease checks, and returns it with its first leader. In lease mode, all
+/// members vote if there are at most five, and otherwise the first three.
+fn elected_cluster(seed: u64, members: u32, config: &Config) -> Result<(Lan, u32), Violation> {
+    let node_config = config.clone();
+    elected_cluster_with(seed, members, config, move |_| node_config.clone())
 }
 
-/// The same with members that have configurations of their own.
-fn mixed(
+/// Like [`elected_cluster`], but with a separate configuration for each member.
+fn elected_cluster_with(
     seed: u64,
     members: u32,
     config: &Config,
     config_of: impl Fn(NodeId) -> Config + Send + Sync + 'static,
 ) -> Result<(Lan, u32), Violation> {
     let checks = Checks::new(config, ROUND_TRIP, DECLARED_LOSS_PPM).only(&["CE1", "CE2"]);
-    let mut lan = Lan::judged(seed, config, move |boot| config_of(boot.id), checks)?;
+    let mut lan = Lan::with_checks(seed, config, move |boot| config_of(boot.id), checks)?;
     lan.sim.spawn_many(members)?;
-    lan.until_all_know_all(secs(60))?;
+    lan.until_converged(secs(60))?;
+
     if config.election.mode == ElectionMode::Lease {
         let voting = if members > 5 { 3 } else { members.into() };
-        lan.command(0, Command::ChangeRoster(voters(1..=voting)))?.expect("the first roster is free");
+        lan.command(0, Command::ChangeRoster(voters(1..=voting)))?
+            .expect("any member may create the first roster");
     }
+
     lan.until(secs(15), |cluster| cluster.leaders().next().is_some())?;
     lan.sim.run_for(secs(1))?;
-    let leader = lan.sim.cluster().leaders().next().expect("it leads");
+    let leader = lan.sim.cluster().leaders().next().expect("the member is the leader");
     Ok((lan, leader.0))
 }
 
-/// The one leader of these processes, whom all of them follow, with its token.
-fn followed(cluster: &Cluster<Node>, side: Range<u32>) -> Option<(u32, u64)> {
+/// Returns the leader and its token, if `side` has exactly one leader and all its other members follow that
+/// leader.
+fn agreed_leader(cluster: &Cluster<Node>, side: Range<u32>) -> Option<(u32, u64)> {
     let nodes = || side.clone().filter_map(|index| Some((index, cluster.node(Index(index))?)));
     let mut leaders = nodes().filter_map(|(index, node)| {
         let Leadership::Leading { token } = node.election().leadership() else { return None };
         Some((index, token))
     });
-    let leader = leaders.next().filter(|_| leaders.next().is_none())?;
+    let leader = leaders.next()?;
+    if leaders.next().is_some() {
+        return None;
+    }
+
     let follows = |(index, node): (u32, &Node)| {
         index == leader.0
             || matches!(node.election().leadership(), Leadership::Following { leader: id, addr, token }
-                if (id, token) == (cluster.id(Index(leader.0)), leader.1) && addr == cluster.addr(Index(leader.0)))
+                if (id, token) == (cluster.id(Index(leader.0)), leader.1)
+                    && addr == cluster.addr(Index(leader.0)))
     };
     nodes().all(follows).then_some(leader)
 }
 
 impl Lan {
-    /// Runs until these processes follow one leader, other than `former`. Returns it, and how long that took.
+    /// Runs until `side` agrees on a leader other than `former`. Returns the leader and the elapsed time.
     #[track_caller]
-    fn until_led(
+    fn until_leader_agreed(
         &mut self,
         within: Duration,
         side: Range<u32>,
         former: Option<u32>,
     ) -> Result<(u32, Duration), Violation> {
-        let is_led = |cluster: &Cluster<Node>| {
-            followed(cluster, side.clone()).is_some_and(|(leader, _)| Some(leader) != former)
+        let has_leader = |cluster: &Cluster<Node>| {
+            agreed_leader(cluster, side.clone()).is_some_and(|(leader, _)| Some(leader) != former)
         };
-        let took = self.until(within, is_led)?;
-        Ok((followed(self.sim.cluster(), side).expect("it was seen").0, took))
+        let elapsed = self.until(within, has_leader)?;
+        Ok((agreed_leader(self.sim.cluster(), side).expect("a leader exists").0, elapsed))
     }
 
-    /// A group whose members all vote, with its first leader.
-    fn leased(seed: u64, members: u32, config: &Config) -> Result<(Self, u32), Violation> {
+    /// Starts a cluster in which all members vote, and returns it with its first leader.
+    fn with_leader(seed: u64, members: u32, config: &Config) -> Result<(Self, u32), Violation> {
         let mut lan = Self::configured(seed, members, config)?;
         let leader = lan.elect(members)?;
         Ok((lan, leader))
     }
 
-    /// Lets all members vote, and waits for the first leader.
+    /// Makes all members voters and waits for the first leader.
     fn elect(&mut self, members: u32) -> Result<u32, Violation> {
         self.command(0, Command::ChangeRoster(voters(1..=members.into())))?
-            .expect("the first roster is free");
-        Ok(self.until_led(secs(15), 0..members, None)?.0)
+            .expect("any member may create the first roster");
+        Ok(self.until_leader_agreed(secs(15), 0..members, None)?.0)
     }
 
-    /// The leaderships that a process was told of.
-    fn told(&self, index: u32) -> Vec<Leadership> {
-        let told = self.notices.of(index).into_iter();
-        told.filter_map(|notice| if let Notice::Leadership(is) = notice { Some(is) } else { None }).collect()
+    /// Returns the leadership notices of a process, in order.
+    fn leadership_notices(&self, index: u32) -> Vec<Leadership> {
+        let leadership_notices = self.notices.of(index).into_iter();
+        leadership_notices
+            .filter_map(
+                |notice| if let Notice::Leadership(leadership) = notice { Some(leadership) } else { None },
+            )
+            .collect()
     }
 
-    /// Whether a process leads by its own clock.
+    /// Returns whether a process is the leader according to its local clock.
     fn leads(&self, index: u32) -> bool {
         self.sim.cluster().leaders().any(|leader| leader == Index(index))
     }
 }
 
 #[test]
-fn one_alone_leads_soon() -> Checked {
+fn single_member_elects_itself_within_2_s() -> Checked {
     let mut lan = Lan::new(701, &config(ElectionMode::Bully))?;
     lan.sim.spawn_many(1)?;
-    assert!(lan.until_led(secs(2), 0..1, None)?.1 < secs(2));
+    assert!(lan.until_leader_agreed(secs(2), 0..1, None)?.1 < secs(2));
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn of_members_that_start_together_the_highest_leads_and_each_is_told_once() -> Checked {
+fn bully_elects_highest_member_without_repeated_notices() -> Checked {
     for members in [3, 5, 20] {
         let mut lan = Lan::new(u64::from(702 + members), &config(ElectionMode::Bully))?;
         lan.sim.spawn_many(members)?;
-        let (leader, _) = lan.until_led(secs(5), 0..members, None)?;
+        let (leader, _) = lan.until_leader_agreed(secs(5), 0..members, None)?;
         assert_eq!(leader, members - 1);
+
         lan.sim.run_for(secs(30))?;
         for index in 0..members - 1 {
             assert!(
-                matches!(lan.told(index)[..], [.., Leadership::Following { .. }]),
+                matches!(lan.leadership_notices(index)[..], [.., Leadership::Following { .. }]),
                 "{:?}",
-                lan.told(index)
+                lan.leadership_notices(index)
             );
-            assert!(lan.told(index).len() <= 2, "{:?}", lan.told(index));
+            assert!(lan.leadership_notices(index).len() <= 2, "{:?}", lan.leadership_notices(index));
         }
     }
     Ok(())
@@ -147,203 +163,234 @@ fn of_members_that_start_together_the_highest_leads_and_each_is_told_once() -> C
 // Rule E7.
 #[test]
 #[ignore = "long"]
-fn a_bully_that_fails_is_followed_by_the_next_and_takes_over_again() -> Checked {
+fn bully_leader_fails_over_and_takes_over_after_restart() -> Checked {
     let mut lan = Lan::configured(730, 5, &config(ElectionMode::Bully))?;
-    lan.until_led(secs(5), 0..5, None)?;
+    lan.until_leader_agreed(secs(5), 0..5, None)?;
+
     lan.sim.crash(Index(4))?;
-    assert_eq!(lan.until_led(FOUND, 0..4, None)?.0, 3);
+    assert_eq!(lan.until_leader_agreed(DETECTION_TIME, 0..4, None)?.0, 3);
+
     lan.sim.restart(Index(4), Memory::Disk)?;
-    assert_eq!(lan.until_led(secs(5), 0..5, Some(3))?.0, 4);
-    lan.rest()
+    assert_eq!(lan.until_leader_agreed(secs(5), 0..5, Some(3))?.0, 4);
+    lan.finish()
 }
 
 #[test]
-fn a_lower_member_that_joins_disturbs_nobody() -> Checked {
+fn lower_priority_joiner_does_not_change_leader() -> Checked {
     let mut lan = Lan::configured(731, 3, &config(ElectionMode::Bully))?;
-    lan.until_led(secs(5), 0..3, None)?;
-    lan.command(2, Command::SetPriority(7))?.expect("it runs");
-    let leader = followed(lan.sim.cluster(), 0..3);
+    lan.until_leader_agreed(secs(5), 0..3, None)?;
+    lan.command(2, Command::SetPriority(7))?.expect("the node is running");
+    let leader = agreed_leader(lan.sim.cluster(), 0..3);
+
     lan.sim.spawn_many(1)?;
-    lan.until(secs(10), |cluster| followed(cluster, 0..4) == leader)?;
-    assert!(lan.told(2).len() <= 2, "{:?}", lan.told(2));
+    lan.until(secs(10), |cluster| agreed_leader(cluster, 0..4) == leader)?;
+    assert!(lan.leadership_notices(2).len() <= 2, "{:?}", lan.leadership_notices(2));
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn each_side_of_a_cut_has_a_bully_and_the_highest_one_stays() -> Checked {
+fn bully_elects_leader_per_partition_and_highest_wins_after_heal() -> Checked {
     let mut lan = Lan::configured(732, 6, &config(ElectionMode::Bully))?;
-    lan.until_led(secs(5), 0..6, None)?;
+    lan.until_leader_agreed(secs(5), 0..6, None)?;
+
     lan.sim.partition(&Partition::Split { groups: vec![indices(0..3)] })?;
-    assert_eq!(lan.until_led(FOUND * 2, 0..3, None)?.0, 2);
-    assert_eq!(lan.until_led(secs(1), 3..6, None)?.0, 5);
+    assert_eq!(lan.until_leader_agreed(DETECTION_TIME * 2, 0..3, None)?.0, 2);
+    assert_eq!(lan.until_leader_agreed(secs(1), 3..6, None)?.0, 5);
+
     lan.sim.heal_all()?;
-    assert_eq!(lan.until_led(secs(40), 0..6, Some(2))?.0, 5);
-    lan.rest()
+    assert_eq!(lan.until_leader_agreed(secs(40), 0..6, Some(2))?.0, 5);
+    lan.finish()
 }
 
 #[test]
-fn with_a_quorum_only_the_larger_side_has_a_bully() -> Checked {
+fn bully_with_quorum_elects_only_on_majority_side() -> Checked {
     let mut config = config(ElectionMode::Bully);
     config.election.needs_quorum = true;
     let mut lan = Lan::configured(733, 5, &config)?;
-    lan.command(0, Command::ChangeRoster(voters(1..=5)))?.expect("the first one");
-    lan.until_led(secs(10), 0..5, None)?;
+    lan.command(0, Command::ChangeRoster(voters(1..=5)))?.expect("any member may create the first roster");
+    lan.until_leader_agreed(secs(10), 0..5, None)?;
+
     lan.sim.partition(&Partition::Split { groups: vec![indices(3..5)] })?;
-    assert_eq!(lan.until_led(FOUND * 2, 0..3, None)?.0, 2);
-    lan.until(FOUND, |cluster| cluster.leaders().eq([Index(2)]))?;
+    assert_eq!(lan.until_leader_agreed(DETECTION_TIME * 2, 0..3, None)?.0, 2);
+    lan.until(DETECTION_TIME, |cluster| cluster.leaders().eq([Index(2)]))?;
     assert_eq!(lan.node(4).election().leadership(), Leadership::NoQuorum);
     Ok(())
 }
 
 // Rule E10.
 #[test]
-fn elections_converge_at_thirty_percent_loss_and_with_copies() -> Checked {
+fn elections_converge_under_loss_and_duplication() -> Checked {
     for mode in [ElectionMode::Bully, ElectionMode::Lease] {
         let config = config(mode);
         let checks = Checks::new(&config, ROUND_TRIP, 300_000);
-        let config_of = config.clone();
-        let mut lan = Lan::judged(734, &config, move |_| config_of.clone(), checks)?;
+        let node_config = config.clone();
+        let mut lan = Lan::with_checks(734, &config, move |_| node_config.clone(), checks)?;
         let link = Link { loss: Loss::Independent { ppm: 300_000 }, duplicate_ppm: 200_000, ..link() };
         lan.sim.set_network(NetworkConfig::uniform(link))?;
+
         lan.sim.spawn_many(7)?;
-        lan.until_all_know_all(secs(60))?;
-        lan.command(0, Command::ChangeRoster(voters(1..=7)))?.expect("the first one");
-        lan.until_led(secs(60), 0..7, None)?;
+        lan.until_converged(secs(60))?;
+        lan.command(0, Command::ChangeRoster(voters(1..=7)))?
+            .expect("any member may create the first roster");
+        lan.until_leader_agreed(secs(60), 0..7, None)?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn a_leader_that_crashes_is_replaced_after_its_lease_and_its_detection() -> Checked {
+fn failover_takes_at_most_detection_time_plus_lease() -> Checked {
     for seed in 740..750 {
-        let (mut lan, leader) = Lan::leased(seed, 5, &config(ElectionMode::Lease))?;
+        let (mut lan, leader) = Lan::with_leader(seed, 5, &config(ElectionMode::Lease))?;
         lan.sim.run_for(secs(7))?;
+
         lan.sim.crash(Index(leader))?;
-        let found = lan.until(FOUND, |cluster| {
+        let detection = lan.until(DETECTION_TIME, |cluster| {
             let mut leaderships = cluster.nodes().map(|(_, node)| node.election().leadership());
             leaderships.all(|leadership| !matches!(leadership, Leadership::Following { .. }))
         })?;
-        let took = lan.until(FOUND, |cluster| cluster.leaders().next().is_some())?;
+        let elapsed = lan.until(DETECTION_TIME, |cluster| cluster.leaders().next().is_some())?;
+
         let settings = &lan.config.election;
-        let bound = found + settings.lease + settings.patience + ROUND_TRIP * 2;
-        assert!(found + took <= bound, "seed {seed}: {found:?} and {took:?}");
-        lan.rest()?;
+        let bound = detection + settings.lease + settings.patience + ROUND_TRIP * 2;
+        assert!(detection + elapsed <= bound, "seed {seed}: {detection:?} and {elapsed:?}");
+        lan.finish()?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn a_leader_that_is_cut_off_stops_before_the_others_elect_the_next() -> Checked {
-    let (mut lan, leader) = Lan::leased(750, 5, &config(ElectionMode::Lease))?;
+fn isolated_leader_steps_down_before_next_election() -> Checked {
+    let (mut lan, leader) = Lan::with_leader(750, 5, &config(ElectionMode::Lease))?;
     lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
     let lease = lan.config.election.lease;
     lan.until(lease + millis(1), |cluster| cluster.leaders().next().is_none())?;
-    lan.until(FOUND * 2, |cluster| cluster.leaders().next().is_some())?;
+    lan.until(DETECTION_TIME * 2, |cluster| cluster.leaders().next().is_some())?;
+
     lan.sim.heal_all()?;
-    lan.until_led(secs(30), 0..5, Some(leader))?;
-    lan.rest()
+    lan.until_leader_agreed(secs(30), 0..5, Some(leader))?;
+    lan.finish()
 }
 
 // Rule E8.
 #[test]
-fn a_leader_that_is_paused_past_its_lease_knows_it_when_it_wakes() -> Checked {
-    let (mut lan, leader) = Lan::leased(751, 3, &config(ElectionMode::Lease))?;
+fn leader_paused_past_its_lease_does_not_lead_on_resume() -> Checked {
+    let (mut lan, leader) = Lan::with_leader(751, 3, &config(ElectionMode::Lease))?;
     lan.sim.pause(Index(leader))?;
-    assert!(lan.leads(leader), "its lease lasts");
-    lan.until(FOUND * 2, |cluster| cluster.leaders().any(|index| index.0 != leader))?;
-    assert!(!lan.leads(leader), "it does not lead, and has not run since");
+    assert!(lan.leads(leader), "the lease is still valid");
+    lan.until(DETECTION_TIME * 2, |cluster| cluster.leaders().any(|index| index.0 != leader))?;
+    assert!(!lan.leads(leader), "the lease expires during the pause");
+
     lan.sim.resume(Index(leader), Release::TimersFirst)?;
     assert!(!lan.leads(leader));
-    lan.until_led(secs(10), 0..3, Some(leader))?;
-    lan.rest()
+    lan.until_leader_agreed(secs(10), 0..3, Some(leader))?;
+    lan.finish()
 }
 
 // Rule E6.
 #[test]
 #[ignore = "long"]
-fn a_voter_that_is_deaf_or_mute_or_comes_and_goes_does_not_unseat_the_leader() -> Checked {
+fn voters_with_one_way_or_flapping_links_do_not_unseat_leader() -> Checked {
     let flap = Flap { down: secs(6), up: secs(4) };
-    let one = |index| vec![Index(index)];
+    let single = |index| vec![Index(index)];
     for (seed, flap) in [(752, None), (753, Some(flap))] {
-        let (mut lan, leader) = Lan::leased(seed, 5, &config(ElectionMode::Lease))?;
-        let before = followed(lan.sim.cluster(), 0..5);
-        let [deaf, mute] = if leader > 1 { [0, 1] } else { [3, 4] };
-        for cut in [Partition::Ingress { nodes: one(deaf) }, Partition::Egress { nodes: one(mute) }] {
-            lan.sim.partition_with(&cut, InFlight::Drop, flap, None)?;
+        let (mut lan, leader) = Lan::with_leader(seed, 5, &config(ElectionMode::Lease))?;
+        let before = agreed_leader(lan.sim.cluster(), 0..5);
+
+        let [no_ingress, no_egress] = if leader > 1 { [0, 1] } else { [3, 4] };
+        for partition in
+            [Partition::Ingress { nodes: single(no_ingress) }, Partition::Egress { nodes: single(no_egress) }]
+        {
+            lan.sim.partition_with(&partition, InFlight::Drop, flap, None)?;
         }
         lan.sim.run_for(secs(120))?;
+
         lan.sim.heal_all()?;
-        lan.until(secs(60), |cluster| followed(cluster, 0..5).is_some())?;
-        assert_eq!(followed(lan.sim.cluster(), 0..5), before, "the same leader with the same token");
+        lan.until(secs(60), |cluster| agreed_leader(cluster, 0..5).is_some())?;
+        assert_eq!(agreed_leader(lan.sim.cluster(), 0..5), before, "the same leader with the same token");
     }
     Ok(())
 }
 
-/// One voter has restarted and knows of no lease, so that it stands while the leader is away.
+/// One voter restarts and forgets the lease, so it becomes a candidate while the leader is isolated.
 // Rule E6.
 #[test]
 #[ignore = "long"]
-fn a_leader_that_was_found_failed_goes_on_if_it_returns_before_its_lease_ends() -> Checked {
+fn leader_marked_down_keeps_lease_if_it_returns_before_expiry() -> Checked {
     let mut config = config(ElectionMode::Lease);
     config.election.lease = secs(12);
     for seed in 754..759 {
-        let (mut lan, leader) = Lan::leased(seed, 5, &config)?;
-        let before = followed(lan.sim.cluster(), 0..5);
+        let (mut lan, leader) = Lan::with_leader(seed, 5, &config)?;
+        let before = agreed_leader(lan.sim.cluster(), 0..5);
+
         lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
-        let [restarted, other] = [1, 2].map(|place| (leader + place) % 5);
+        let [restarted, other] = [1, 2].map(|offset| (leader + offset) % 5);
         lan.sim.crash(Index(restarted))?;
         lan.sim.restart(Index(restarted), Memory::Disk)?;
         lan.sim.run_for(secs(7))?;
         assert_eq!(lan.state(other, leader), Some(MemberState::Down));
+
         lan.sim.heal_all()?;
         lan.sim.run_for(secs(60))?;
-        assert_eq!(followed(lan.sim.cluster(), 0..5), before, "the same leader with the same token");
+        assert_eq!(agreed_leader(lan.sim.cluster(), 0..5), before, "the same leader with the same token");
     }
     Ok(())
 }
 
-/// Clocks run as far apart as the settings allow, or `factor` times that, and the leader is paused. Returns when another one leads.
-fn drifting(seed: u64, factor: i32, judged: fn(Checks) -> Checks) -> Result<(Lan, u32), Violation> {
+/// Applies `factor` times the maximum configured clock drift, pauses the leader, and runs until another
+/// member leads. Returns the cluster and the paused leader.
+fn fail_over_with_drift(
+    seed: u64,
+    factor: i32,
+    select_checks: fn(Checks) -> Checks,
+) -> Result<(Lan, u32), Violation> {
     let config = config(ElectionMode::Lease);
-    let checks = judged(Checks::new(&config, ROUND_TRIP, DECLARED_LOSS_PPM));
-    let config_of = config.clone();
-    let mut lan = Lan::judged(seed, &config, move |_| config_of.clone(), checks)?;
+    let checks = select_checks(Checks::new(&config, ROUND_TRIP, DECLARED_LOSS_PPM));
+    let node_config = config.clone();
+    let mut lan = Lan::with_checks(seed, &config, move |_| node_config.clone(), checks)?;
     lan.sim.spawn_many(3)?;
     let leader = lan.elect(3)?;
-    let ppm = i32::try_from(config.election.drift_ppm).expect("small") * factor;
+
+    let ppm = i32::try_from(config.election.drift_ppm).expect("the value fits") * factor;
     for index in 0..3 {
         lan.sim.set_clock_rate(Index(index), if index == leader { -ppm } else { ppm })?;
     }
     lan.sim.run_for(config.election.lease * 2)?;
+
     lan.sim.pause(Index(leader))?;
-    lan.until(FOUND * 2, |cluster| cluster.leaders().any(|index| index.0 != leader))?;
+    lan.until(DETECTION_TIME * 2, |cluster| cluster.leaders().any(|index| index.0 != leader))?;
     Ok((lan, leader))
 }
 
 // Rule E4.
 #[test]
 #[ignore = "long"]
-fn leases_never_overlap_with_clocks_that_drift_as_declared() -> Checked {
-    (760..775).try_for_each(|seed| drifting(seed, 1, |checks| checks).map(drop))
+fn leases_do_not_overlap_within_configured_drift() -> Checked {
+    for seed in 760..775 {
+        fail_over_with_drift(seed, 1, |checks| checks)?;
+    }
+    Ok(())
 }
 
-/// The control of the test above: it must fail. Then the token protects what the leaders write to.
+/// The negative control for the previous test. When leases overlap, the fencing token must still order the
+/// leaders.
 #[test]
 #[ignore = "long"]
-fn with_clocks_that_drift_further_two_lead_and_the_later_one_has_the_greater_token() -> Checked {
-    let overlap = (760..775).find_map(|seed| drifting(seed, 40, |checks| checks).err());
+fn excessive_drift_overlaps_leases_but_tokens_stay_ordered() -> Checked {
+    let overlap = (760..775).find_map(|seed| fail_over_with_drift(seed, 40, |checks| checks).err());
     assert_eq!(overlap.map(|violation| violation.check), Some("CE1"));
+
     let mut overlaps = 0;
     for seed in 760..775 {
-        let (lan, former) = drifting(seed, 40, |checks| checks.without(&["CE1"]))?;
+        let (lan, former) = fail_over_with_drift(seed, 40, |checks| checks.without(&["CE1"]))?;
         let cluster = lan.sim.cluster();
         let token = |index| cluster.node(index)?.election().token(cluster.local_now(index));
         let tokens: Vec<_> = cluster.leaders().map(|index| (index.0 != former, token(index))).collect();
+
         overlaps += usize::from(tokens.len() == 2);
-        let latest = tokens.iter().max_by_key(|(_, token)| *token).expect("one leads");
+        let latest = tokens.iter().max_by_key(|(_, token)| *token).expect("a leader exists");
         assert!(latest.0, "seed {seed}: {tokens:?}");
     }
     assert!(overlaps > 0);
@@ -353,17 +400,19 @@ fn with_clocks_that_drift_further_two_lead_and_the_later_one_has_the_greater_tok
 // Rule F5.
 #[test]
 #[ignore = "deep"]
-fn recorded_votes_make_no_second_leader() -> Checked {
-    let (mut lan, leader) = Lan::leased(48, 5, &config(ElectionMode::Lease))?;
+fn replayed_votes_do_not_elect_second_leader() -> Checked {
+    let (mut lan, leader) = Lan::with_leader(48, 5, &config(ElectionMode::Lease))?;
     lan.sim.set_key_file(None, &[0], false)?;
     lan.sim.record();
     lan.sim.run_for(secs(120))?;
-    let cut = lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
-    // CE1 objects if two have the lease at a time.
+
+    let partition = lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
+    // Check CE1 fails if two members hold the lease at the same time.
     for _ in 0..600 {
         lan.sim.replay(50)?;
         lan.sim.run_for(millis(100))?;
     }
-    lan.sim.heal(cut)?;
-    lan.rest()
+
+    lan.sim.heal(partition)?;
+    lan.finish()
 }

@@ -30,69 +30,74 @@ struct Cluster {
 impl Cluster {
     fn new(has_disks: bool) -> Self {
         let mut config = Config::local("staging");
-        (config.election.mode, config.election.durable) = (ElectionMode::Lease, has_disks);
+        config.election.mode = ElectionMode::Lease;
+        config.election.durable = has_disks;
         Self { config, nodes: vec![], disks: Default::default(), has_disks, now: Time::ZERO, notices: vec![] }
     }
 
-    fn boot(&self, at: usize) -> Result<Node, ConfigError> {
-        let (name, epoch) = (NAMES[at], 1 << 60 | self.now.as_nanos());
-        let seed = [u8::try_from(at).expect("three members") + 3 * u8::from(self.now > Time::ZERO); 32];
-        let mut boot = Boot::new(NodeId::from_name(name), name, virtual_addr(at as u64), epoch, seed);
+    fn boot(&self, index: usize) -> Result<Node, ConfigError> {
+        let name = NAMES[index];
+        let epoch = 1 << 60 | self.now.as_nanos();
+        let seed = [u8::try_from(index).expect("three members") + 3 * u8::from(self.now > Time::ZERO); 32];
+        let mut boot = Boot::new(NodeId::from_name(name), name, virtual_addr(index as u64), epoch, seed);
         for &slot in Slot::ALL {
-            boot.restore_file(slot, self.disks[at].get(&slot).map(Vec::as_slice))?;
+            boot.restore_file(slot, self.disks[index].get(&slot).map(Vec::as_slice))?;
         }
         Node::new(boot, self.config.clone(), self.now)
     }
 
     fn start(&mut self, voters: &[&str]) {
-        self.nodes = (0..3).map(|at| self.boot(at).expect("the state is valid")).collect();
-        for at in 0..3 {
-            self.command(at, Command::NameVoters(Voters::new(voters.iter().copied()))).expect("a valid list");
-            self.command(at, Command::Join { seeds: (0..3).map(virtual_addr).collect() })
-                .expect("it is idle");
+        self.nodes = (0..3).map(|index| self.boot(index).expect("the state is valid")).collect();
+        for index in 0..3 {
+            self.command(index, Command::NameVoters(Voters::new(voters.iter().copied())))
+                .expect("a valid list");
+            self.command(index, Command::Join { seeds: (0..3).map(virtual_addr).collect() })
+                .expect("the node is idle");
         }
     }
 
-    fn command(&mut self, at: usize, command: Command) -> Result<Answer, Rejected> {
-        self.step(at, Event::Command(command)).expect("a command is answered")
+    fn command(&mut self, index: usize, command: Command) -> Result<Answer, Rejected> {
+        self.step(index, Event::Command(command)).expect("every command returns a result")
     }
 
-    fn step(&mut self, at: usize, event: Event<'_>) -> Option<Result<Answer, Rejected>> {
+    fn step(&mut self, index: usize, event: Event<'_>) -> Option<Result<Answer, Rejected>> {
         let mut actions: VecDeque<_> =
-            self.nodes[at].handle(event, self.now).into_iter().map(|it| (at, it)).collect();
+            self.nodes[index].handle(event, self.now).into_iter().map(|action| (index, action)).collect();
         let mut answer = None;
-        while let Some((at, action)) = actions.pop_front() {
+
+        while let Some((index, action)) = actions.pop_front() {
             let (to, event) = match &action {
                 Action::Send { to, bytes } => {
                     let to = self.nodes.iter().position(|node| node.addr() == *to).expect("a member");
-                    (to, Event::Datagram { from: self.nodes[at].addr(), bytes })
+                    (to, Event::Datagram { from: self.nodes[index].addr(), bytes })
                 }
                 &Action::Store { slot, serial, ref bytes } if self.has_disks => {
-                    self.disks[at].insert(slot, state_file::encode(self.nodes[at].id(), slot, bytes));
-                    (at, Event::Stored { slot, serial })
+                    self.disks[index].insert(slot, state_file::encode(self.nodes[index].id(), slot, bytes));
+                    (index, Event::Stored { slot, serial })
                 }
                 Action::Answer(result) => {
                     answer = Some(result.clone());
                     continue;
                 }
                 Action::Notify(notice) => {
-                    self.notices.push((at, notice.clone()));
+                    self.notices.push((index, notice.clone()));
                     continue;
                 }
                 Action::Store { .. } | Action::Reseed | Action::WakeAt(_) => continue,
             };
             actions.extend(self.nodes[to].handle(event, self.now).into_iter().map(|action| (to, action)));
         }
+
         answer
     }
 
-    /// Ticks each node only when it has asked for that.
+    /// Runs the cluster, and ticks each node only at its requested wake-up time.
     fn run(&mut self, seconds: u64) {
         let end = self.now + Duration::from_secs(seconds);
-        let next = |nodes: &[Node]| (0..3).filter_map(|at| Some((nodes[at].next_wake()?, at))).min();
-        while let Some((wake, at)) = next(&self.nodes).filter(|(wake, _)| *wake <= end) {
+        let next = |nodes: &[Node]| (0..3).filter_map(|index| Some((nodes[index].next_wake()?, index))).min();
+        while let Some((wake, index)) = next(&self.nodes).filter(|(wake, _)| *wake <= end) {
             self.now = self.now.max(wake);
-            self.step(at, Event::Tick);
+            self.step(index, Event::Tick);
         }
         self.now = end;
     }
@@ -108,34 +113,37 @@ impl Cluster {
 }
 
 #[test]
-fn a_lock_that_is_requested_before_the_join_waits_for_the_named_voters() {
+fn lock_requested_before_join_waits_for_named_voters() {
     let mut cluster = Cluster::new(true);
-    cluster.nodes = (0..3).map(|at| cluster.boot(at).expect("a new disk")).collect();
-    for at in 0..3 {
-        cluster.command(at, Command::NameVoters(Voters::new(NAMES))).expect("a valid list");
-        cluster.command(at, Command::Join { seeds: vec![virtual_addr(2)] }).expect("it is idle");
-        cluster.command(at, Command::Lock("job".into())).expect("the request waits");
+    cluster.nodes = (0..3).map(|index| cluster.boot(index).expect("a new disk")).collect();
+    for index in 0..3 {
+        cluster.command(index, Command::NameVoters(Voters::new(NAMES))).expect("a valid list");
+        cluster.command(index, Command::Join { seeds: vec![virtual_addr(2)] }).expect("the node is idle");
+        cluster.command(index, Command::Lock("job".into())).expect("the request waits");
     }
     cluster.run(30);
+
     let holds = |node: &&Node| matches!(node.locks().state("job"), Some(LockState::Held { .. }));
     assert_eq!(cluster.nodes.iter().filter(holds).count(), 1);
     assert!(cluster.nodes.iter().all(|node| node.quorum().version().number() == 1));
 }
 
 #[test]
-fn a_lock_that_nobody_could_grant_is_rejected() {
+fn lock_is_rejected_without_roster_or_leases() {
     let mut cluster = Cluster::new(false);
     cluster.start(&[]);
     assert_eq!(cluster.command(0, Command::Lock("job".into())), Err(Rejected::NoRoster));
+
     cluster.config.election.mode = ElectionMode::Off;
     cluster.start(&NAMES);
     assert_eq!(cluster.command(0, Command::Lock("job".into())), Err(Rejected::NoLeases));
+
     let too_long = Command::NameVoters(Voters::new(["n".repeat(65)]));
     assert!(matches!(cluster.command(0, too_long), Err(Rejected::Oversized { len: 65, .. })));
 }
 
 #[test]
-fn a_minority_of_the_named_voters_creates_no_roster_even_if_it_is_listed_twice() {
+fn duplicate_voter_names_do_not_form_majority() {
     let mut cluster = Cluster::new(false);
     cluster.start(&["a", "a", "a", "x", "y"]);
     cluster.run(10);
@@ -143,21 +151,23 @@ fn a_minority_of_the_named_voters_creates_no_roster_even_if_it_is_listed_twice()
 }
 
 #[test]
-fn a_flipped_bit_in_a_stored_value_stops_the_start() {
+fn corrupt_state_file_prevents_start() {
     let mut cluster = Cluster::with_key(&NAMES);
-    let value =
-        |(slot, file): (&Slot, &Vec<u8>)| Some((*slot, file.windows(4).position(|it| it == b"1000")?));
-    let (slot, at) = cluster.disks[0].iter().find_map(value).expect("the value is stored");
-    cluster.disks[0].get_mut(&slot).expect("it was just found")[at] ^= 2;
+    let value = |(slot, file): (&Slot, &Vec<u8>)| {
+        Some((*slot, file.windows(4).position(|window| window == b"1000")?))
+    };
+    let (slot, index) = cluster.disks[0].iter().find_map(value).expect("the value is stored");
+    cluster.disks[0].get_mut(&slot).expect("the slot exists")[index] ^= 2;
+
     let error = cluster.boot(0).expect_err("the file is damaged").to_string();
     assert!(error.contains(slot.file_name()) && error.contains("checksum"), "{error}");
 }
 
 #[test]
-fn a_disk_of_another_cluster_stops_the_start_with_or_without_a_roster() {
+fn state_from_another_cluster_prevents_start() {
     for voters in [&NAMES[..], &[]] {
         let mut cluster = Cluster::with_key(voters);
-        assert_eq!(cluster.boot(0).expect("its own cluster").config().cluster, "staging");
+        assert_eq!(cluster.boot(0).expect("the cluster name matches").config().cluster, "staging");
         cluster.config.cluster = "production".into();
         let error = cluster.boot(0).expect_err("the disk is from staging").to_string();
         assert!(error.contains(r#"cluster "staging", not to "production""#), "{error}");
@@ -165,14 +175,15 @@ fn a_disk_of_another_cluster_stops_the_start_with_or_without_a_roster() {
 }
 
 #[test]
-fn a_required_disk_that_confirms_nothing_is_reported() {
+fn unconfirmed_writes_are_reported_if_durability_is_required() {
     for is_durable in [false, true] {
         let mut cluster = Cluster::new(false);
         cluster.config.election.durable = is_durable;
         cluster.start(&NAMES);
         cluster.run(20);
+
         let is_report =
-            |(at, notice): &(usize, Notice<'_>)| *at == 0 && matches!(notice, Notice::Unstored { .. });
+            |(index, notice): &(usize, Notice<'_>)| *index == 0 && matches!(notice, Notice::Unstored { .. });
         assert_eq!(cluster.notices.iter().any(is_report), is_durable);
         let readiness = cluster.nodes[0].readiness(cluster.now);
         assert_eq!(readiness, if is_durable { Readiness::Unstored(Slot::Life) } else { Readiness::Ready });
@@ -180,15 +191,17 @@ fn a_required_disk_that_confirms_nothing_is_reported() {
 }
 
 #[test]
-fn a_process_that_wants_the_id_of_a_member_is_reported_once() {
+fn duplicate_id_is_reported_once() {
     let mut cluster = Cluster::new(false);
     cluster.start(&[]);
     cluster.run(5);
+
     let boot = Boot::new(NodeId::from_name("a"), "a", virtual_addr(9), 1 << 60, [9; 32]);
     cluster.nodes.push(Node::new(boot, cluster.config.clone(), cluster.now).expect("a valid node"));
     for _ in 0..2 {
-        cluster.command(3, Command::Join { seeds: vec![virtual_addr(0)] }).expect("it starts");
+        cluster.command(3, Command::Join { seeds: vec![virtual_addr(0)] }).expect("the node starts");
     }
+
     cluster.notices.retain(|(_, notice)| matches!(notice, Notice::IdWanted { .. }));
     assert_eq!(cluster.notices, [(0, Notice::IdWanted { by: virtual_addr(9) })]);
 }

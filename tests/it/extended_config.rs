@@ -22,21 +22,21 @@ const fn term(node: &Node) -> Option<Duration> {
 }
 
 #[test]
-fn the_blocking_builder_passes_the_settings_to_the_node() {
+fn blocking_builder_passes_the_settings_to_the_node() {
     let builder = bruit_udp::Builder::new("a", Config::lan("test")).extended_config(extended());
-    let (bruit, _notices) = builder.start("127.0.0.1:0").expect("it starts");
+    let (bruit, _notices) = builder.start("127.0.0.1:0").expect("the node starts");
     assert_eq!(bruit.read(term), Some(TERM));
 }
 
 #[tokio::test]
-async fn the_tokio_builder_passes_the_settings_to_the_node() {
+async fn tokio_builder_passes_the_settings_to_the_node() {
     let builder = bruit_tokio::Builder::new("a", Config::lan("test")).extended_config(extended());
-    let (bruit, _notices) = builder.start("127.0.0.1:0").await.expect("it starts");
+    let (bruit, _notices) = builder.start("127.0.0.1:0").await.expect("the node starts");
     assert_eq!(bruit.read(term), Some(TERM));
 }
 
 #[test]
-fn a_test_of_an_application_passes_the_settings_to_its_nodes() {
+fn application_test_passes_settings_to_nodes() {
     #[derive(Debug)]
     struct Idle;
     impl App for Idle {}
@@ -60,7 +60,7 @@ impl Check<Cluster<Node>> for Terms {
 }
 
 #[test]
-fn a_setting_for_some_members_takes_precedence_over_one_for_all() {
+fn per_member_setting_overrides_cluster_wide_setting() {
     let text = r#"
         name = "x"
         about = "y"
@@ -72,7 +72,7 @@ fn a_setting_for_some_members_takes_precedence_over_one_for_all() {
           { at = "0s", op = "set-for", nodes = "n3", setting = "election.lease_term", value = "off" },
         ]
     "#;
-    let scenario = Scenario::parse(text).expect("it is valid");
+    let scenario = Scenario::parse(text).expect("the input is valid");
     let terms = Rc::default();
 
     let outcome = scenario::run(&scenario, 1, vec![Box::new(Terms(Rc::clone(&terms)))]);

@@ -1,6 +1,7 @@
-//! The modules of the core have an order, from plain values to the node, and each uses only those before it. So have those of the agent.
+//! Checks the module layering of the core and the agent: each module may import only lower modules.
 //!
-//! A circle of modules can only be read as a whole. Plain data that several machines speak of lies below the machines.
+//! Modules in an import cycle cannot be understood separately. Plain data that several subsystems use belongs
+//! below those subsystems.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -29,139 +30,153 @@ const ORDER: [&str; 20] = [
     "placement",
     "shards",
 ];
-/// What holds the machines together, above all of them.
+/// The modules that combine the subsystems. They are above all modules in [`ORDER`].
 const TOP: [&str; 4] = ["subsystems", "node", "explain", "readiness"];
 
 /// The modules of the agent, the lowest first.
 const AGENT: [&str; 8] = ["base", "cli", "config", "protocol", "member", "client", "top", "offline"];
 
 #[test]
-fn each_module_uses_only_those_below_it() {
+fn modules_import_only_lower_layers() {
     let core = [&ORDER[..], &TOP].concat();
-    let mut wrong = Vec::new();
-    for (root, whole, order) in [("core/src", "lib.rs", &core[..]), ("drivers/agent/src", "main.rs", &AGENT)]
+    let mut errors = Vec::new();
+    for (root, crate_root, order) in
+        [("core/src", "lib.rs", &core[..]), ("drivers/agent/src", "main.rs", &AGENT)]
     {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(root);
         let others = ["packaging", "unsupported"];
-        let all = code(&root.join(whole));
-        let new = modules(&all).filter(|name| place(order, name).is_none() && !others.contains(name));
-        wrong.extend(new.map(|name| format!("{name} has no place in the order")));
+        let all = code(&root.join(crate_root));
+        let new = modules(&all).filter(|name| layer(order, name).is_none() && !others.contains(name));
+        errors.extend(new.map(|name| format!("{name} is missing from the layer order")));
+
         for module in order {
-            visit(&root.join(module).with_extension("rs"), module, order, &mut wrong);
+            visit(&root.join(module).with_extension("rs"), module, order, &mut errors);
         }
     }
-    assert!(wrong.is_empty(), "{} imports run up:\n{}", wrong.len(), wrong.join("\n"));
+
+    assert!(errors.is_empty(), "{} layering violations:\n{}", errors.len(), errors.join("\n"));
 }
 
 #[test]
-fn an_import_that_runs_up_is_found() {
+fn upward_import_is_detected() {
     let source = "use crate::{id::NodeId, quorum::{Quorum, roster}};\nfn f() -> crate::node::Node { g() }";
-    let used = used(source, "crate::");
-    assert_eq!(used, ["id", "node", "quorum"].map(String::from).into());
-    assert!(place(&ORDER, "quorum") > place(&ORDER, "membership"));
+    let imports = imports(source, "crate::");
+    assert_eq!(imports, ["id", "node", "quorum"].map(String::from).into());
+    assert!(layer(&ORDER, "quorum") > layer(&ORDER, "membership"));
 }
 
 #[test]
-fn no_files_of_a_module_use_each_other_in_a_circle() {
-    let mut circles = Vec::new();
+fn files_within_module_have_no_import_cycles() {
+    let mut cycles = Vec::new();
     for (root, modules) in
         [("../core/src", &[&ORDER[..], &TOP].concat()[..]), ("../drivers/agent/src", &AGENT)]
     {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(root);
-        modules.iter().for_each(|module| find_circles(&root.join(module).with_extension("rs"), &mut circles));
+        for module in modules {
+            find_cycles(&root.join(module).with_extension("rs"), &mut cycles);
+        }
     }
-    assert!(circles.is_empty(), "{circles:?}");
+    assert!(cycles.is_empty(), "{cycles:?}");
 }
 
 #[test]
-fn no_modules_of_the_drivers_and_the_simulator_use_each_other_in_a_circle() {
-    let mut circles = Vec::new();
+fn driver_and_simulator_modules_have_no_import_cycles() {
+    let mut cycles = Vec::new();
     for root in ["../drivers/common/src", "../sim/src"] {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(root);
         let all = code(&root.join("lib.rs"));
         let names: BTreeSet<String> = modules(&all).map(String::from).collect();
+
         let mut uses = BTreeMap::new();
         for name in &names {
             let file = root.join(name).with_extension("rs");
             let mut others = BTreeSet::new();
-            uses_below(&file, &mut others);
+            collect_imports(&file, &mut others);
             others.retain(|other| other != name && names.contains(other));
             uses.insert(name.clone(), others);
-            find_circles(&file, &mut circles);
+            find_cycles(&file, &mut cycles);
         }
-        circles.extend(Some(circle(uses)).filter(|circle| !circle.is_empty()));
+
+        cycles.extend(Some(cycle(uses)).filter(|cycle| !cycle.is_empty()));
     }
-    assert!(circles.is_empty(), "{circles:?}");
+
+    assert!(cycles.is_empty(), "{cycles:?}");
 }
 
-/// The modules that a file and those below it use.
-fn uses_below(file: &Path, uses: &mut BTreeSet<String>) {
+/// Collects the top-level modules that a file and its submodules import.
+fn collect_imports(file: &Path, uses: &mut BTreeSet<String>) {
     let code = code(file);
-    uses.extend(used(&code, "crate::"));
-    modules(&code)
-        .for_each(|name| uses_below(&file.with_extension("").join(name).with_extension("rs"), uses));
+    uses.extend(imports(&code, "crate::"));
+    for name in modules(&code) {
+        collect_imports(&file.with_extension("").join(name).with_extension("rs"), uses);
+    }
 }
 
 #[test]
-fn a_circle_of_files_is_found() {
+fn import_cycle_is_detected() {
     let uses =
         |file, others: &[&str]| (String::from(file), others.iter().copied().map(String::from).collect());
-    assert!(circle([uses("a", &["b"]), uses("b", &["c"]), uses("c", &[])].into()).is_empty());
-    assert_eq!(circle([uses("a", &["b"]), uses("b", &["a"]), uses("c", &[])].into()), ["a", "b"]);
+    assert!(cycle([uses("a", &["b"]), uses("b", &["c"]), uses("c", &[])].into()).is_empty());
+    assert_eq!(cycle([uses("a", &["b"]), uses("b", &["a"]), uses("c", &[])].into()), ["a", "b"]);
 }
 
-/// Looks for circles among the files of a module's folder, and of the folders below it.
-fn find_circles(file: &Path, circles: &mut Vec<Vec<String>>) {
+/// Searches recursively for import cycles among the submodules of `file`.
+fn find_cycles(file: &Path, cycles: &mut Vec<Vec<String>>) {
     let code = code(file);
     let path = |name: &str| file.with_extension("").join(name).with_extension("rs");
-    // What the module passes on from a file below it.
+
+    // Resolves a re-exported name to the submodule that defines it.
     let exports = |name: &str| {
-        let passed_on =
+        let reexports =
             code.split("use ").skip(1).filter_map(|import| import.split_once(';')?.0.split_once("::"));
         let mut found =
-            passed_on.filter(|(_, names)| names.split([',', '{', '}', ' ']).any(|word| word == name));
+            reexports.filter(|(_, names)| names.split([',', '{', '}', ' ']).any(|word| word == name));
         found.next().map(|(file, _)| String::from(file))
     };
+
     let names: BTreeSet<String> = modules(&code).map(String::from).collect();
     let mut uses = BTreeMap::new();
     for name in &names {
         let source = self::code(&path(name));
-        let own = file.file_stem().expect("it has a name").to_string_lossy();
-        let named = ["super::", &format!("crate::{own}::")].map(|root| used(&source, root));
+        let parent = file.file_stem().expect("the file has a name").to_string_lossy();
+        let named = ["super::", &format!("crate::{parent}::")].map(|root| imports(&source, root));
         let others = named.into_iter().flatten().map(|word| exports(&word).unwrap_or(word));
         uses.insert(name.clone(), others.filter(|other| other != name && names.contains(other)).collect());
-        find_circles(&path(name), circles);
+        find_cycles(&path(name), cycles);
     }
-    circles.extend(Some(circle(uses)).filter(|circle| !circle.is_empty()));
+
+    cycles.extend(Some(cycle(uses)).filter(|cycle| !cycle.is_empty()));
 }
 
-/// The files that are in a circle, or use one that is.
-fn circle(mut uses: BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
-    while let Some(free) = uses.iter().find(|(_, others)| others.is_empty()).map(|(file, _)| file.clone()) {
-        uses.remove(&free);
-        uses.values_mut().for_each(|others| _ = others.remove(&free));
+/// Returns the files that are part of an import cycle or depend on one.
+fn cycle(mut uses: BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
+    while let Some(leaf) = uses.iter().find(|(_, others)| others.is_empty()).map(|(file, _)| file.clone()) {
+        uses.remove(&leaf);
+        for others in uses.values_mut() {
+            others.remove(&leaf);
+        }
     }
     uses.into_keys().collect()
 }
 
-fn place(order: &[&str], module: &str) -> Option<usize> {
+fn layer(order: &[&str], module: &str) -> Option<usize> {
     order.iter().position(|name| *name == module)
 }
 
-/// Checks a file of a module, and the files below it that are not for tests.
-fn visit(file: &Path, module: &str, order: &[&str], wrong: &mut Vec<String>) {
+/// Checks the imports of a file and of its non-test submodules.
+fn visit(file: &Path, module: &str, order: &[&str], errors: &mut Vec<String>) {
     let code = code(file);
     let is_above =
-        |other: &&String| place(order, other).is_none_or(|other| Some(other) > place(order, module));
-    for other in used(&code, "crate::").iter().filter(is_above) {
-        wrong.push(format!("{}: {module} uses {other}", file.display()));
+        |other: &&String| layer(order, other).is_none_or(|other| Some(other) > layer(order, module));
+    for other in imports(&code, "crate::").iter().filter(is_above) {
+        errors.push(format!("{}: {module} uses {other}", file.display()));
     }
     for name in modules(&code) {
-        visit(&file.with_extension("").join(name).with_extension("rs"), module, order, wrong);
+        visit(&file.with_extension("").join(name).with_extension("rs"), module, order, errors);
     }
 }
 
-/// The source without comments and without what is compiled for tests only.
+/// Returns the source of `file` without comments and `#[cfg(test)]` items.
 fn code(file: &Path) -> String {
     let text = fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     let mut code = String::new();
@@ -172,7 +187,9 @@ fn code(file: &Path) -> String {
             code.push('\n');
             continue;
         }
-        // The item behind the attribute ends on its line, or with a brace in the attribute's column.
+
+        // The item after the attribute is either a single line, or ends with a brace in the attribute's
+        // column.
         let column = line.len() - line.trim_start().len();
         let item = lines.by_ref().find(|line| !line.trim_start().starts_with("#["));
         if item.is_some_and(|item| item.ends_with('{')) {
@@ -182,7 +199,7 @@ fn code(file: &Path) -> String {
     code
 }
 
-/// The modules with a file of their own that a source declares.
+/// Returns the names of the `mod name;` declarations in `code`.
 fn modules(code: &str) -> impl Iterator<Item = &str> {
     code.lines().filter_map(|line| {
         let (_, name) = line.strip_suffix(';')?.split_once("mod ")?;
@@ -190,27 +207,32 @@ fn modules(code: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The modules that a source names behind `root`, such as `crate::`.
-fn used(code: &str, root: &str) -> BTreeSet<String> {
-    let mut used = BTreeSet::new();
+/// Returns the module names that follow the path prefix `root`, such as `crate::`.
+fn imports(code: &str, root: &str) -> BTreeSet<String> {
+    let mut imports = BTreeSet::new();
     for path in code.split(root).skip(1) {
-        let (mut depth, mut word, mut fresh) = (0, String::new(), true);
+        let mut depth = 0;
+        let mut word = String::new();
+        let mut at_path_start = true;
         for c in path.chars() {
             if c.is_alphanumeric() || c == '_' {
                 word.push(c);
                 continue;
             }
-            // The first word of each path on the first level is a module.
-            if !word.is_empty() && fresh && depth <= 1 {
-                used.insert(core::mem::take(&mut word));
+
+            // Only the first segment of each top-level path is a module name.
+            if !word.is_empty() && at_path_start && depth <= 1 {
+                imports.insert(core::mem::take(&mut word));
             }
             word.clear();
-            fresh = (c == ',' && depth == 1) || (fresh && c.is_whitespace()) || (c == '{' && depth == 0);
+
+            at_path_start =
+                (c == ',' && depth == 1) || (at_path_start && c.is_whitespace()) || (c == '{' && depth == 0);
             depth += i32::from(c == '{') - i32::from(c == '}');
             if depth <= 0 && c != '{' {
                 break;
             }
         }
     }
-    used
+    imports
 }

@@ -1,4 +1,4 @@
-//! Members that are given no address but that of a multicast group.
+//! Discovery through a multicast group, without any other seed.
 
 use bruit_core::wire::{Kind, describe};
 use bruit_sim::checks::Checks;
@@ -6,42 +6,48 @@ use bruit_sim::{Join, NetworkConfig, Partition, Spawn, Violation};
 
 use crate::support::{Capture, Checked, Lan, ROUND_TRIP, indices, lan, link, secs};
 
-/// Starts members that know only the group.
+/// Starts members whose only seed is the multicast group.
 fn start(lan: &mut Lan, members: u32) -> Checked {
     let group = "239.255.66.117:7947".parse().expect("an address");
-    (0..members).try_for_each(|_| lan.sim.spawn(Spawn::new().join(Join::Seeds(vec![group]))).map(drop))
+    for _ in 0..members {
+        lan.sim.spawn(Spawn::new().join(Join::Seeds(vec![group])))?;
+    }
+    Ok(())
 }
 
-/// How many messages of this kind were sent.
+/// Counts the captured messages of one kind.
 fn count(capture: &Capture, kind: Kind) -> usize {
-    let kinds = |bytes: &[u8]| describe(bytes).expect("ours").kinds().filter(|sent| *sent == kind).count();
+    let kinds = |bytes: &[u8]| {
+        describe(bytes).expect("the datagram is valid").kinds().filter(|sent| *sent == kind).count()
+    };
     capture.datagrams().iter().map(|datagram| kinds(&datagram.bytes)).sum()
 }
 
 // Rule B15.
 #[test]
 #[ignore = "deep"]
-fn five_that_start_together_know_each_other_within_2_s() -> Checked {
+fn five_members_discover_each_other_within_2_s() -> Checked {
     for seed in 900..920 {
         let mut lan = Lan::new(seed, &lan())?;
         start(&mut lan, 5)?;
-        lan.until_all_know_all(secs(2))?;
-        lan.rest()?;
+        lan.until_converged(secs(2))?;
+        lan.finish()?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn a_late_one_joins_also_where_a_quarter_is_lost() -> Checked {
+fn late_member_joins_at_25_percent_loss() -> Checked {
     for (seed, loss_ppm) in [(920, 0), (921, 250_000), (922, 250_000), (923, 250_000)] {
         let mut lan = Lan::new(seed, &lan())?;
         lan.sim.set_network(NetworkConfig::uniform(link().with_loss(loss_ppm)))?;
         start(&mut lan, 5)?;
-        lan.until_all_know_all(secs(10))?;
+        lan.until_converged(secs(10))?;
+
         lan.sim.run_for(secs(60))?;
         start(&mut lan, 1)?;
-        lan.until_all_know_all(if loss_ppm == 0 { secs(2) } else { secs(10) })?;
+        lan.until_converged(if loss_ppm == 0 { secs(2) } else { secs(10) })?;
     }
     Ok(())
 }
@@ -49,46 +55,51 @@ fn a_late_one_joins_also_where_a_quarter_is_lost() -> Checked {
 // Rule B15.
 #[test]
 #[ignore = "deep"]
-fn the_sides_of_a_cut_that_have_forgotten_each_other_merge() -> Checked {
+fn partition_heals_after_sides_have_forgotten_each_other() -> Checked {
     // Rule B8.
     for (seed, left, members) in [(930, 1, 2), (931, 2, 4), (932, 3, 20)] {
         let mut lan = Lan::new(seed, &lan())?;
         start(&mut lan, members)?;
-        lan.until_all_know_all(secs(5))?;
+        lan.until_converged(secs(5))?;
+
         lan.sim.partition(&Partition::Split { groups: vec![indices(0..left)] })?;
         lan.sim.run_for(secs(25 * 3_600))?;
         assert_eq!(lan.state(0, left), None, "forgotten");
         assert_eq!(lan.state(left, 0), None, "forgotten");
+
         lan.sim.heal_all()?;
-        lan.until_all_know_all(secs(60))?;
-        lan.rest()?;
+        lan.until_converged(secs(60))?;
+        lan.finish()?;
     }
     Ok(())
 }
 
-/// A large cluster that is judged only by the checks whose work does not grow with its square.
-fn large(seed: u64) -> Result<Lan, Violation> {
+/// Creates a cluster without the checks whose cost is quadratic in the number of members.
+fn large_cluster(seed: u64) -> Result<Lan, Violation> {
     let config = lan();
     let checks = Checks::new(&config, ROUND_TRIP, 0).only(&["CM2", "CM9", "CM11"]);
-    Lan::judged(seed, &config.clone(), move |_| config.clone(), checks)
+    Lan::with_checks(seed, &config.clone(), move |_| config.clone(), checks)
 }
 
 // Rule B15.
 #[test]
 #[ignore = "deep"]
-fn however_many_members_there_are_a_few_answer_a_newcomer() -> Checked {
+fn few_members_respond_to_joiner_at_any_cluster_size() -> Checked {
     for (seed, members) in (940..948).map(|seed| (seed, 200)).chain([(942, 1_000)]) {
-        let mut lan = large(seed)?;
-        // The members join through the first one.
+        let mut lan = large_cluster(seed)?;
+        // These members use the first member as their seed.
         lan.sim.spawn_many(members)?;
-        lan.until_all_know_all(secs(10))?;
+        lan.until_converged(secs(10))?;
         lan.sim.run_for(secs(5))?;
+
         let capture = Capture::default();
         lan.sim.check(capture.clone());
         start(&mut lan, 1)?;
-        lan.until_all_know_all(secs(5))?;
-        // It asks once for its id, and once more to join.
-        let (echoes, answers) = (count(&capture, Kind::JoinEcho), count(&capture, Kind::JoinAnswer));
+        lan.until_converged(secs(5))?;
+
+        // The joiner sends one request to check that its id is free, and another to join.
+        let echoes = count(&capture, Kind::JoinEcho);
+        let answers = count(&capture, Kind::JoinAnswer);
         println!("{members} members: {echoes} echoes, {answers} answers");
         assert!((2..=40).contains(&echoes), "{members} members: {echoes} echoes");
         assert!((1..=3).contains(&answers), "{members} members: {answers} answers");
@@ -99,13 +110,14 @@ fn however_many_members_there_are_a_few_answer_a_newcomer() -> Checked {
 // Rule B15.
 #[test]
 #[ignore = "deep"]
-fn a_network_that_starts_as_a_whole_finds_itself() -> Checked {
-    let mut lan = large(950)?;
+fn simultaneous_start_of_200_members_converges_with_few_echoes() -> Checked {
+    let mut lan = large_cluster(950)?;
     let capture = Capture::default();
     lan.sim.check(capture.clone());
     start(&mut lan, 200)?;
-    lan.until_all_know_all(secs(5))?;
-    // If all answered all, there would be 40 000 echoes in each round.
+    lan.until_converged(secs(5))?;
+
+    // If every member responded to every join, each round would have 40,000 echoes.
     let echoes = count(&capture, Kind::JoinEcho);
     assert!(echoes < 15_000, "{echoes} echoes");
     Ok(())

@@ -25,10 +25,10 @@ const PAYLOAD_BYTES: u32 = 1_000;
 const LOAD_TIME: Duration = secs(30);
 const SAMPLE: Duration = millis(100);
 
-/// What the members have done since the warm-up, and who owns the shards.
+/// The traffic and events since the warm-up, and the current shard ownership.
 #[derive(Default)]
 struct Log {
-    /// The bytes that each member has sent and was sent, with IP and UDP headers, including dropped ones.
+    /// The bytes sent by and to each member, including IP and UDP headers and dropped datagrams.
     egress: BTreeMap<Index, usize>,
     ingress: BTreeMap<Index, usize>,
     deliveries: usize,
@@ -46,7 +46,8 @@ impl Check<Cluster<Node>> for Recorder {
         let mut log = self.0.borrow_mut();
         if let Happening::Sent { from, to, bytes, .. } = *happening {
             *log.egress.entry(from).or_default() += bytes.len() + 28;
-            *log.ingress.entry(cluster.owner(to).expect("nobody moves")).or_default() += bytes.len() + 28;
+            *log.ingress.entry(cluster.owner(to).expect("no address changes")).or_default() +=
+                bytes.len() + 28;
         }
 
         let Happening::Notice { node, notice } = *happening else { return Ok(()) };
@@ -110,7 +111,7 @@ impl Voters {
         let log = Rc::default();
 
         let mut sim =
-            Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("it is valid"));
+            Sim::new(1, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("the input is valid"));
         sim.check(checks);
         sim.check(Recorder(Rc::clone(&log)));
         sim.set_network(network(millis(1)))?;
@@ -135,11 +136,14 @@ impl Voters {
     fn limit_links(&mut self, kbit: u32) -> Checked {
         self.log.borrow_mut().egress.clear();
         self.log.borrow_mut().ingress.clear();
-        self.sim.cluster().indices().try_for_each(|node| self.sim.set_link_rate(node, kbit, QUEUE_BYTES))
+        for node in self.sim.cluster().indices() {
+            self.sim.set_link_rate(node, kbit, QUEUE_BYTES)?;
+        }
+        Ok(())
     }
 
     fn node(&self, index: Index) -> &Node {
-        self.sim.cluster().node(index).expect("nobody crashes")
+        self.sim.cluster().node(index).expect("no member crashes")
     }
 
     fn has_locks(&self) -> bool {
@@ -160,7 +164,7 @@ impl Voters {
             self.sim.run_for(step)?;
             left -= step;
 
-            let missing = |is_there: bool| if is_there { Duration::ZERO } else { step };
+            let missing = |is_available: bool| if is_available { Duration::ZERO } else { step };
             let locks = missing(self.has_locks());
             let shards = missing(self.has_shards());
             self.outages.leader += missing(self.sim.cluster().leads(self.leader));
@@ -281,7 +285,7 @@ fn thirty_two_senders_keep_the_leader_and_all_members() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn a_flood_of_lock_requests_on_slow_members_causes_no_outage() -> Checked {
+fn flood_of_lock_requests_on_slow_members_causes_no_outage() -> Checked {
     // The cost is 200 times that of a release build. The nominal capacity is then 200 locks per second.
     let mut voters = Voters::new(64)?;
     for node in members() {
@@ -313,7 +317,7 @@ fn a_flood_of_lock_requests_on_slow_members_causes_no_outage() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn a_sitting_leader_survives_a_round_trip_of_two_seconds() -> Checked {
+fn elected_leader_survives_round_trip_of_2_s() -> Checked {
     let mut voters = Voters::new(64)?;
     voters.sim.set_network(network(secs(2)))?;
     voters.run_for(secs(30))?;
@@ -323,7 +327,7 @@ fn a_sitting_leader_survives_a_round_trip_of_two_seconds() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn a_join_over_a_thin_link_sends_little_more_than_the_store() -> Checked {
+fn join_over_slow_link_sends_little_more_than_store_size() -> Checked {
     const KEYS: u32 = 3_000;
     for kbit in [10 * KBIT, KBIT] {
         let mut voters = Voters::new(64)?;
@@ -332,17 +336,17 @@ fn a_join_over_a_thin_link_sends_little_more_than_the_store() -> Checked {
         }
         let has_all = |node: &Node| node.kv().usage().values == KEYS as usize;
         let is_replicated =
-            |cluster: &Cluster<Node>| members().all(|it| cluster.node(it).is_some_and(has_all));
+            |cluster: &Cluster<Node>| members().all(|index| cluster.node(index).is_some_and(has_all));
         voters.sim.run_until(secs(30), is_replicated)?.expect("the keys are replicated");
 
         let joiner = voters.sim.spawn(Spawn::new())?;
         voters.limit_links(kbit)?;
-        let took = voters.sim.run_until(secs(60), |cluster| cluster.node(joiner).is_some_and(has_all))?;
+        let elapsed = voters.sim.run_until(secs(60), |cluster| cluster.node(joiner).is_some_and(has_all))?;
 
         let sent: usize = voters.log.borrow().egress.values().sum();
         let ratio = sent as f64 / f64::from(KEYS * (PAYLOAD_BYTES + 30));
-        println!("a join at {kbit} kbit/s: {took:?}, {ratio:.2} times the store");
-        assert!(took.is_some() && ratio <= 1.4);
+        println!("a join at {kbit} kbit/s: {elapsed:?}, {ratio:.2} times the store");
+        assert!(elapsed.is_some() && ratio <= 1.4);
         assert!(voters.sim.cluster().leads(voters.leader) && voters.has_locks());
     }
     Ok(())
@@ -350,8 +354,8 @@ fn a_join_over_a_thin_link_sends_little_more_than_the_store() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn many_shards_survive_on_half_their_bandwidth_and_return_after_a_tenth() -> Checked {
-    // Their renewals normally take about 500 kbit/s at the leader, including headers.
+fn shards_survive_half_bandwidth_and_recover_from_one_tenth() -> Checked {
+    // The shard renewals normally take about 500 kbit/s at the leader, including headers.
     let mut voters = Voters::new(4_096)?;
     voters.limit_links(250)?;
     voters.run_for(secs(30))?;

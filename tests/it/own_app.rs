@@ -5,7 +5,7 @@ use core::time::Duration;
 use bruit_core::{Broadcast, Command, Config, Node, Notice, Outbox, Time};
 use bruit_sim::{BRUIT_PORT, Cluster, Index, Input, Io, Partition, Process, Sim, Violation};
 
-/// The application: it counts the votes that it hears of.
+/// An application that counts the votes that it receives.
 struct Voter {
     node: Node,
     out: Outbox,
@@ -35,7 +35,7 @@ impl Process for Voter {
 
 #[test]
 #[ignore = "long"]
-fn all_count_all_votes_across_a_cut() -> Result<(), Violation> {
+fn all_votes_are_counted_after_partition() -> Result<(), Violation> {
     for seed in 0..20 {
         let mut sim = Sim::new(seed, |boot| {
             let node = Node::new(boot, Config::lan("votes"), Time::ZERO).expect("a preset is valid");
@@ -44,15 +44,15 @@ fn all_count_all_votes_across_a_cut() -> Result<(), Violation> {
         sim.spawn_many(5)?;
         assert!(sim.run_until(Duration::from_secs(10), Cluster::all_know_all)?.is_some());
 
-        let cut = sim.partition(&Partition::Isolate { nodes: vec![Index(3), Index(4)] })?;
+        let partition = sim.partition(&Partition::Isolate { nodes: vec![Index(3), Index(4)] })?;
         for index in 0..5 {
             sim.command(Index(index), Command::Broadcast(Broadcast::new("vote", "yes")))?;
         }
         sim.run_for(Duration::from_secs(60))?;
-        sim.heal(cut)?;
+        sim.heal(partition)?;
 
         let complete = |cluster: &Cluster<Voter>| {
-            cluster.running().all(|i| cluster.process(i).is_some_and(|v| v.votes == 5))
+            cluster.running().all(|index| cluster.process(index).is_some_and(|voter| voter.votes == 5))
         };
         assert!(sim.run_until(Duration::from_secs(60), complete)?.is_some(), "seed {seed}");
     }

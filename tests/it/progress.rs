@@ -12,19 +12,22 @@ const LEASES: &str = r#"
 "#;
 
 /// Runs a scenario under all checks.
-fn verdict(head: &str, steps: &[&str]) -> Verdict {
-    let text = format!("name = 'x'\nabout = 'y'\n{head}\nstep = [{}]", steps.concat());
+fn verdict(header: &str, steps: &[&str]) -> Verdict {
+    let text = format!("name = 'x'\nabout = 'y'\n{header}\nstep = [{}]", steps.concat());
     let scenario = Scenario::parse(&text).unwrap_or_else(|error| panic!("{error}"));
     scenario::run(&scenario, 1, Vec::new()).verdict
 }
 
 #[test]
-fn the_documented_failover_scenario_passes_and_a_false_assertion_fails() {
+fn documented_failover_scenario_passes_and_a_false_assertion_fails() {
     let page = include_str!("../../docs/simulator-reference.md");
     let text = page.split("```toml\n").find(|block| block.starts_with("name = \"failover\""));
     let text = text.and_then(|block| block.split("```").next()).expect("the page has the scenario");
-    let run = |text: &str| scenario::run(&Scenario::parse(text).expect("it is valid"), 1, Vec::new()).verdict;
+    let run = |text: &str| {
+        scenario::run(&Scenario::parse(text).expect("the input is valid"), 1, Vec::new()).verdict
+    };
     assert_eq!(run(text), Verdict::Passed);
+
     let Verdict::Violated(violation) = run(&text.replace("kv-present", "kv-absent")) else {
         panic!("it passed")
     };
@@ -62,7 +65,7 @@ fn invalid_settings_and_loads_are_rejected() {
 
 #[test]
 #[ignore = "long"]
-fn a_member_without_a_link_to_the_leader_keeps_and_gets_locks() {
+fn member_without_a_link_to_the_leader_keeps_and_gets_locks() {
     for link in [r#"from = "n3", to = "n4""#, r#"from = "n3", to = "n4", one_way = true"#] {
         let steps = format!(
             r#"{{ at = "15s", op = "toggle-lock", node = "n4", name = "x" }},
@@ -88,13 +91,13 @@ fn voters_that_reach_each_other_only_through_a_non_voter_have_a_leader() {
 
 #[test]
 #[ignore = "long"]
-fn a_busy_key_does_not_starve_a_later_key() {
-    let head = "nodes = 2\nfor = '30s'\nnetwork = { link = { delay = { constant = '75ms' } } }";
+fn busy_key_does_not_starve_a_later_key() {
+    let header = "nodes = 2\nfor = '30s'\nnetwork = { link = { delay = { constant = '75ms' } } }";
     let steps = r#"
         { at = "15s", op = "every", period = "20ms", until = "23s", do = [{ op = "kv", node = "n1", key = 1, bytes = 17000 }] },
         { at = "17s", op = "kv", node = "n1", key = 9, bytes = 30 },
         { at = "17s", op = "expect", within = "2s", that = { kv-present = 9 } },"#;
-    assert_eq!(verdict(head, &[steps]), Verdict::Passed);
+    assert_eq!(verdict(header, &[steps]), Verdict::Passed);
 }
 
 // Rule C13. The slow member reads its socket for 10 ms in every 200 ms, so the flood runs at its pace.
@@ -105,7 +108,8 @@ fn small_writes_do_not_wait_behind_a_flood_with_a_slow_member() {
         { at = "10s", op = "every", period = "10ms", until = "22s", do = [{ op = "broadcast", node = "n1", bytes = 16000, count = 4 }] },
         { at = "10s", op = "every", period = "200ms", until = "22s", do = [{ op = "pause", node = "n4" }] },
         { at = "10190ms", op = "every", period = "200ms", until = "23s", do = [{ op = "resume", node = "n4" }] },"#;
-    // A paused member is not running, so the assertion applies to the healthy ones.
+
+    // The assertion covers only running members, so it skips the paused member.
     let write = |key: u32| {
         let at = 12_010 + key * 1_000;
         format!(
@@ -113,18 +117,22 @@ fn small_writes_do_not_wait_behind_a_flood_with_a_slow_member() {
             {{ at = "{at}ms", op = "expect", within = "500ms", that = {{ kv-present = {key} }} }},"#
         )
     };
+
     let writes: String = (0..9).map(write).collect();
     assert_eq!(verdict("nodes = 4\nfor = '25s'", &[flood, &writes]), Verdict::Passed);
 }
 
 /// Runs four members under one check, so that no other check can catch a mutant first.
-fn verdict_of_check(id: &str, lasts: &str, steps: &str) -> Verdict {
+fn verdict_of_check(id: &str, duration: &str, steps: &str) -> Verdict {
     let others: Vec<&str> = checks::promises().map(|(other, _)| other).filter(|other| *other != id).collect();
-    verdict(&format!("nodes = 4\npreset = 'local'\nfor = '{lasts}'\nwithout = {others:?}"), &[LEASES, steps])
+    verdict(
+        &format!("nodes = 4\npreset = 'local'\nfor = '{duration}'\nwithout = {others:?}"),
+        &[LEASES, steps],
+    )
 }
 
 #[test]
-fn an_isolated_holder_stops_before_the_next_one_starts() {
+fn isolated_lock_holder_stops_before_next_holder_starts() {
     let steps = r#"
         { at = "15s", op = "toggle-lock", node = "n4", name = "job" },
         { at = "16s", op = "expect", that = { holds = { node = "n4", name = "job" } } },
@@ -136,7 +144,7 @@ fn an_isolated_holder_stops_before_the_next_one_starts() {
 }
 
 #[test]
-fn a_full_lock_table_still_serves_its_entries() {
+fn full_lock_table_still_serves_its_entries() {
     let steps = r#"
         { at = "0s", op = "tiny-limits" },
         { at = "15s", op = "toggle-lock", node = "n4", name = "job" },
@@ -151,7 +159,7 @@ fn a_full_lock_table_still_serves_its_entries() {
 }
 
 #[test]
-fn a_crash_loop_waits_for_the_first_leader_and_stays_with_that_member() {
+fn crash_loop_keeps_targeting_first_leader() {
     let steps = r#"
         { at = "0s", op = "await-leader", within = "9s", then = { op = "crash-loop", count = 3, down = "3s", up = "1s" } },
         { at = "9s", op = "expect", that = { leads = "n2" } },

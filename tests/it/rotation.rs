@@ -1,4 +1,4 @@
-//! New keys for encrypted groups, and datagrams that somebody has recorded.
+//! Key rotation and replayed datagrams in encrypted clusters.
 
 use bruit_core::{Command, KeyId, Node, Notice};
 use bruit_sim::checks::Checks;
@@ -8,38 +8,39 @@ use crate::support::{
     Checked, DECLARED_LOSS_PPM, Lan, ROUND_TRIP, indices, is_gone, lan, link, millis, secs, state,
 };
 
-/// An encrypted group.
-fn sealed(seed: u64, members: u32) -> Result<Lan, bruit_sim::Violation> {
+/// Starts an encrypted cluster.
+fn encrypted_cluster(seed: u64, members: u32) -> Result<Lan, bruit_sim::Violation> {
     let mut lan = Lan::new(seed, &lan())?;
     lan.sim.set_key_file(None, &[0], false)?;
     lan.sim.spawn_many(members)?;
     let within = lan.bounds().join;
-    lan.until_all_know_all(within)?;
+    lan.until_converged(within)?;
     Ok(lan)
 }
 
-/// How many keys the running members have, if all have the same.
-fn all_have(lan: &Lan) -> Option<usize> {
-    let ids = |node: &Node| -> Vec<KeyId> { node.keyring().expect("it has keys").ids().collect() };
-    let mut held: Vec<_> = lan.sim.cluster().nodes().map(|(_, node)| ids(node)).collect();
-    held.dedup();
-    (held.len() == 1).then(|| held.remove(0).len())
+/// Returns the number of keys, if all running members have the same keyring.
+fn common_key_count(lan: &Lan) -> Option<usize> {
+    let ids = |node: &Node| -> Vec<KeyId> { node.keyring().expect("the node has a keyring").ids().collect() };
+    let mut keyrings: Vec<_> = lan.sim.cluster().nodes().map(|(_, node)| ids(node)).collect();
+    keyrings.dedup();
+    (keyrings.len() == 1).then(|| keyrings.remove(0).len())
 }
 
 #[test]
 #[ignore = "deep"]
-fn a_rotation_reaches_300_members_within_20_s() -> Checked {
+fn rotation_reaches_300_members_within_20_s() -> Checked {
     let config = lan();
-    // The checks of membership compare all pairs of members at each event.
+    // Skip the membership checks, which compare all pairs of members at each event.
     let checks = Checks::new(&config, ROUND_TRIP, DECLARED_LOSS_PPM).only(&["CF1", "CF2"]);
-    let config_of = config.clone();
-    let mut lan = Lan::judged(41, &config, move |_| config_of.clone(), checks)?;
+    let node_config = config.clone();
+    let mut lan = Lan::with_checks(41, &config, move |_| node_config.clone(), checks)?;
     lan.sim.set_key_file(None, &[0], false)?;
     lan.sim.spawn_many(300)?;
-    lan.until_all_know_all(secs(60))?;
+    lan.until_converged(secs(60))?;
+
     lan.sim.rotate_keys(Index(7), false)?;
-    let read = |node: &Node| node.keyring().is_some_and(|keyring| keyring.ids().count() == 2);
-    lan.until(secs(20), |cluster| cluster.nodes().all(|(_, node)| read(node)))?;
+    let has_both_keys = |node: &Node| node.keyring().is_some_and(|keyring| keyring.ids().count() == 2);
+    lan.until(secs(20), |cluster| cluster.nodes().all(|(_, node)| has_both_keys(node)))?;
     assert_eq!(lan.notices.downs(), []);
     Ok(())
 }
@@ -47,52 +48,56 @@ fn a_rotation_reaches_300_members_within_20_s() -> Checked {
 // Rule F4.
 #[test]
 #[ignore = "long"]
-fn who_was_away_at_a_rotation_comes_back() -> Checked {
-    let mut lan = sealed(42, 6)?;
+fn member_that_missed_rotation_rejoins() -> Checked {
+    let mut lan = encrypted_cluster(42, 6)?;
     lan.sim.crash(Index(5))?;
     lan.sim.rotate_keys(Index(1), false)?;
     lan.sim.run_for(secs(20))?;
-    // The member that has made the key goes before the other one returns.
+
+    // The member that created the key crashes before the absent member returns.
     lan.sim.crash(Index(1))?;
     lan.sim.restart(Index(5), Memory::Disk)?;
     lan.sim.run_for(secs(60))?;
+
     lan.sim.restart(Index(1), Memory::Disk)?;
     let within = lan.bounds().join;
-    lan.until_all_know_all(within)?;
+    lan.until_converged(within)?;
     lan.sim.run_for(secs(70))?;
-    assert_eq!(all_have(&lan), Some(2));
-    lan.rest()
+    assert_eq!(common_key_count(&lan), Some(2));
+    lan.finish()
 }
 
 // Rule F4.
 #[test]
 #[ignore = "long"]
-fn the_member_that_has_made_a_key_fails_at_once() -> Checked {
-    let mut lan = sealed(43, 6)?;
+fn rotation_completes_after_initiator_crashes() -> Checked {
+    let mut lan = encrypted_cluster(43, 6)?;
     lan.sim.rotate_keys(Index(2), false)?;
     lan.sim.run_for(millis(1_500))?;
     lan.sim.crash(Index(2))?;
     lan.sim.run_for(secs(100))?;
-    assert_eq!(all_have(&lan), Some(2), "it had told somebody");
-    lan.rest()
+    assert_eq!(common_key_count(&lan), Some(2), "the key spread before the crash");
+    lan.finish()
 }
 
 #[test]
 #[ignore = "long"]
-fn who_was_away_for_longer_than_a_day_is_told_and_so_are_the_others() -> Checked {
+fn expired_key_is_reported_on_both_sides() -> Checked {
     let mut config = lan();
     config.membership.forget_after = secs(1_200);
-    // It stays apart, to which the checks of membership would object.
+    // Skip the membership checks, because the member with the expired key never rejoins.
     let checks = Checks::new(&config, ROUND_TRIP, DECLARED_LOSS_PPM).only(&["CF1", "CF2", "CF4", "CF5"]);
-    let config_of = config.clone();
-    let mut lan = Lan::judged(44, &config, move |_| config_of.clone(), checks)?;
+    let node_config = config.clone();
+    let mut lan = Lan::with_checks(44, &config, move |_| node_config.clone(), checks)?;
     lan.sim.set_key_file(None, &[0], false)?;
     lan.sim.spawn_many(4)?;
-    lan.until_all_know_all(secs(30))?;
+    lan.until_converged(secs(30))?;
+
     lan.sim.crash(Index(3))?;
     lan.sim.rotate_keys(Index(0), false)?;
     lan.sim.run_for(secs(1_300))?;
-    assert_eq!(all_have(&lan), Some(1), "the old key has ended");
+    assert_eq!(common_key_count(&lan), Some(1), "the old key is retired");
+
     lan.sim.restart(Index(3), Memory::Disk)?;
     lan.sim.run_for(secs(120))?;
     assert!(is_gone(state(lan.sim.cluster(), 0, 3)) && is_gone(state(lan.sim.cluster(), 3, 0)));
@@ -102,82 +107,89 @@ fn who_was_away_for_longer_than_a_day_is_told_and_so_are_the_others() -> Checked
     lan.sim.conclude()
 }
 
-/// A hundred members at a loss of 5 % change their keys, with a cut in the middle.
-fn a_hundred(seed: u64, unsealed: bool) -> Result<Lan, bruit_sim::Violation> {
+/// Starts 100 members on a network with 5% loss.
+fn hundred_members(seed: u64, unencrypted: bool) -> Result<Lan, bruit_sim::Violation> {
     let mut lan = Lan::new(seed, &lan())?;
     lan.sim.set_network(NetworkConfig::uniform(link().with_loss(50_000)))?;
-    lan.sim.set_key_file(None, if unsealed { &[] } else { &[0] }, unsealed)?;
+    lan.sim.set_key_file(None, if unencrypted { &[] } else { &[0] }, unencrypted)?;
     lan.sim.spawn_many(100)?;
     let within = lan.bounds().join;
-    lan.until_all_know_all(within)?;
+    lan.until_converged(within)?;
     Ok(lan)
 }
 
-fn cut_for(lan: &mut Lan, seconds: u64) -> Checked {
-    let cut = lan.sim.partition(&Partition::Split { groups: vec![indices(0..30)] })?;
+fn partition_for(lan: &mut Lan, seconds: u64) -> Checked {
+    let partition = lan.sim.partition(&Partition::Split { groups: vec![indices(0..30)] })?;
     lan.sim.run_for(secs(seconds))?;
-    lan.sim.heal(cut)
+    lan.sim.heal(partition)
 }
 
 #[test]
 #[ignore = "deep"]
-fn a_hundred_members_become_encrypted_with_a_cut_in_the_middle() -> Checked {
-    let mut lan = a_hundred(45, true)?;
-    for (keys, unsealed) in [(&[0], true), (&[0], false)] {
+fn enabling_encryption_survives_partition() -> Checked {
+    let mut lan = hundred_members(45, true)?;
+    for (keys, unencrypted) in [(&[0], true), (&[0], false)] {
         for index in 0..100 {
-            lan.sim.set_key_file(Some(Index(index * 37 % 100)), keys, unsealed)?;
+            lan.sim.set_key_file(Some(Index(index * 37 % 100)), keys, unencrypted)?;
             lan.sim.run_for(millis(200))?;
-            if unsealed && index == 50 {
-                cut_for(&mut lan, 40)?;
+            if unencrypted && index == 50 {
+                partition_for(&mut lan, 40)?;
             }
         }
-        // The operator looks at `bruit keyring` before the next step.
+
+        // An operator would also wait for convergence (`bruit keyring`) before the next step.
         let within = lan.bounds().agreement;
-        lan.until_all_know_all(within)?;
+        lan.until_converged(within)?;
     }
-    assert_eq!(all_have(&lan), Some(1));
-    lan.rest()
+
+    assert_eq!(common_key_count(&lan), Some(1));
+    lan.finish()
 }
 
 // Rule F4.
 #[test]
 #[ignore = "deep"]
-fn a_hundred_members_get_a_new_key_with_a_cut_in_the_middle() -> Checked {
-    let mut lan = a_hundred(46, false)?;
+fn rotation_among_100_members_survives_partition() -> Checked {
+    let mut lan = hundred_members(46, false)?;
     lan.sim.run_for(secs(600))?;
     lan.sim.rotate_keys(Index(3), true)?;
     lan.sim.run_for(secs(1))?;
-    let cut = lan.sim.partition(&Partition::Split { groups: vec![indices(0..30)] })?;
-    // The members hold each other alive when it heals, so nobody has ended the old key.
+
+    let partition = lan.sim.partition(&Partition::Split { groups: vec![indices(0..30)] })?;
+    // The partition heals before any member is marked Down, so no member has retired the old key.
     lan.sim.run_for(secs(3))?;
-    lan.sim.heal(cut)?;
+    lan.sim.heal(partition)?;
+
     lan.sim.run_for(secs(120))?;
-    assert_eq!(all_have(&lan), Some(1), "the old key has ended everywhere");
-    lan.rest()
+    assert_eq!(common_key_count(&lan), Some(1), "the old key is retired everywhere");
+    lan.finish()
 }
 
 // Rule F5.
 #[test]
 #[ignore = "deep"]
-fn a_recorded_hour_does_nothing_to_a_restarted_member() -> Checked {
-    let mut lan = sealed(47, 5)?;
+fn replayed_traffic_does_not_affect_restarted_member() -> Checked {
+    let mut lan = encrypted_cluster(47, 5)?;
     lan.sim.record();
-    for hour in 0..60 {
-        let command = Command::Broadcast(bruit_core::Broadcast::new("news", format!("{hour}")));
-        lan.command(hour % 5, command)?.expect("it is taken");
+    for minute in 0..60 {
+        let command = Command::Broadcast(bruit_core::Broadcast::new("news", format!("{minute}")));
+        lan.command(minute % 5, command)?.expect("the broadcast is accepted");
         lan.sim.run_for(secs(60))?;
     }
+
     lan.sim.crash(Index(2))?;
     lan.sim.restart(Index(2), Memory::Amnesia)?;
     let within = lan.bounds().join;
-    lan.until_all_know_all(within)?;
+    lan.until_converged(within)?;
+
     lan.sim.crash(Index(4))?;
-    // CF5 objects if one of them changes a view, and CM1 if they keep the failed member alive.
+    // Check CF5 fails if a replay changes a view, and CM1 fails if replays keep the crashed member alive.
     for _ in 0..200 {
         lan.sim.replay(100)?;
         lan.sim.run_for(millis(500))?;
     }
+
     assert!(lan.sim.cluster().nodes().all(|(_, node)| node.stats().repeated > 1_000));
     assert!(is_gone(lan.state(2, 4)));
-    lan.rest()
+    lan.finish()
 }

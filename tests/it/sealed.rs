@@ -1,4 +1,5 @@
-//! Encrypted groups: who has no key changes nothing, and a group gets and loses its keys while it runs.
+//! Encryption: a sender without the key has no effect, and a running cluster can enable and disable
+//! encryption.
 
 use bruit_core::wire::{Nack, Ping, describe};
 use bruit_core::{Action, Command, Event, Key, Keyring, Node, NodeId, Notice, virtual_addr};
@@ -6,17 +7,19 @@ use bruit_sim::checks::Checks;
 use bruit_sim::{Index, forge};
 
 use crate::support::{
-    Bench, Checked, DECLARED_LOSS_PPM, Lan, ROUND_TRIP, all_hold, is_gone, lan, millis, secs,
+    BareCluster, Checked, DECLARED_LOSS_PPM, Lan, ROUND_TRIP, all_views_match, is_gone, lan, millis, secs,
 };
 
 fn key(byte: u8) -> Keyring {
     Keyring::of(Key::new([byte; 32]).expect("a key"))
 }
 
-/// Two members with the key 1.
-fn pair() -> Bench {
-    let mut bench = Bench::of(2, &lan());
-    [1, 2].into_iter().for_each(|id| drop(bench.give(id, Event::Command(Command::SetKeyring(key(1))))));
+/// Starts two members that share `key(1)`.
+fn pair() -> BareCluster {
+    let mut bench = BareCluster::of(2, &lan());
+    for id in [1, 2] {
+        drop(bench.dispatch(id, Event::Command(Command::SetKeyring(key(1)))));
+    }
     bench.join(1, 1);
     bench.join(2, 1);
     bench.run_for(secs(10));
@@ -24,8 +27,8 @@ fn pair() -> Bench {
     bench
 }
 
-/// What a node does with a datagram, but for what it tells its application.
-fn reaction(node: &mut Node, bytes: &[u8], bench: &Bench) -> Vec<Action<'static>> {
+/// Returns the node's actions for a datagram, without the notices about key mismatches.
+fn reaction(node: &mut Node, bytes: &[u8], bench: &BareCluster) -> Vec<Action<'static>> {
     let event = Event::Datagram { from: virtual_addr(2), bytes };
     let mut actions = node.handle(event, bench.now);
     actions.retain(|action| {
@@ -36,37 +39,46 @@ fn reaction(node: &mut Node, bytes: &[u8], bench: &Bench) -> Vec<Action<'static>
 
 // Rule F2.
 #[test]
-fn forged_datagrams_get_no_answer() {
+fn forged_datagrams_get_no_response() {
     let bench = pair();
-    let sealed: Vec<&Vec<u8>> =
+    let encrypted: Vec<&Vec<u8>> =
         bench.sent.iter().filter(|(_, to, _)| *to == virtual_addr(1)).map(|(.., bytes)| bytes).collect();
-    assert!(sealed.len() > 5);
+    assert!(encrypted.len() > 5);
+
     let mut header = forge::header("test", NodeId(2), NodeId(1));
-    (header.incarnation, header.boot) = (bench.node(2).incarnation(), bench.node(2).boot());
+    header.incarnation = bench.node(2).incarnation();
+    header.boot = bench.node(2).boot();
     let plain =
         forge::datagram(&header, &[Ping { seq: 1, roots: [1; 3], kv: None }.into(), Nack { seq: 2 }.into()]);
+
     let mut forged = vec![plain.clone(), key(2).seal(&plain, bench.node(1).boot())];
-    for (place, datagram) in sealed.iter().enumerate() {
-        for byte in (place % 7..datagram.len()).step_by(7) {
+    for (position, datagram) in encrypted.iter().enumerate() {
+        for byte in (position % 7..datagram.len()).step_by(7) {
             let mut damaged = (*datagram).clone();
             damaged[byte] ^= 1 << (byte % 8);
             forged.push(damaged);
         }
     }
 
-    let (mut node, mut untouched) = (bench.node(1).clone(), bench.node(1).clone());
-    let nothing = reaction(&mut node, &[], &bench);
+    let mut node = bench.node(1).clone();
+    let mut untouched = bench.node(1).clone();
+    let baseline = reaction(&mut node, &[], &bench);
     for bytes in &forged {
-        assert_eq!(reaction(&mut node, bytes, &bench), nothing, "{:?}", describe(bytes));
+        assert_eq!(reaction(&mut node, bytes, &bench), baseline, "{:?}", describe(bytes));
     }
-    let at = untouched.next_wake().expect("it runs");
+
+    let at = untouched.next_wake().expect("the node is running");
     assert_eq!(node.handle(Event::Tick, at), untouched.handle(Event::Tick, at), "nothing has changed");
+
     let answer = reaction(&mut node, &key(1).seal(&plain, untouched.boot()), &bench);
-    assert!(answer.iter().any(|action| matches!(action, Action::Send { .. })), "who has the key is answered");
+    assert!(
+        answer.iter().any(|action| matches!(action, Action::Send { .. })),
+        "the correct key gets a response"
+    );
 }
 
 #[test]
-fn recorded_requests_draw_no_more_than_they_are() {
+fn replayed_requests_cause_no_amplification() {
     let mut bench = pair();
     let recorded: Vec<Vec<u8>> = bench
         .sent
@@ -75,79 +87,86 @@ fn recorded_requests_draw_no_more_than_they_are() {
         .map(|(.., bytes)| bytes.clone())
         .collect();
     bench.run_for(secs(30));
-    let silence = reaction(&mut bench.node(1).clone(), &[], &bench).len();
+
+    let baseline = reaction(&mut bench.node(1).clone(), &[], &bench).len();
     for bytes in &recorded {
-        let answers: Vec<usize> = reaction(&mut bench.node(1).clone(), bytes, &bench)
+        let response_sizes: Vec<usize> = reaction(&mut bench.node(1).clone(), bytes, &bench)
             .iter()
             .filter_map(
                 |action| if let Action::Send { bytes, .. } = action { Some(bytes.len()) } else { None },
             )
             .collect();
-        let text = describe(&key(1).open(bytes).expect("of the group")).expect("readable").to_string();
+
+        let text = describe(&key(1).open(bytes).expect("the key matches"))
+            .expect("the datagram is valid")
+            .to_string();
         assert!(
-            answers.len() <= silence + 1 && answers.iter().all(|len| *len <= bytes.len()),
-            "{text}: {answers:?}"
+            response_sizes.len() <= baseline + 1 && response_sizes.iter().all(|len| *len <= bytes.len()),
+            "{text}: {response_sizes:?}"
         );
     }
 }
 
-/// The members get this key file one after the other.
-fn write_files(lan: &mut Lan, order: &[u32], keys: &[u8], unsealed: bool) -> Checked {
+/// Installs a key file on the members, one at a time in the given order.
+fn roll_out_key_file(lan: &mut Lan, order: &[u32], keys: &[u8], unencrypted: bool) -> Checked {
     for index in order {
-        lan.sim.set_key_file(Some(Index(*index)), keys, unsealed)?;
+        lan.sim.set_key_file(Some(Index(*index)), keys, unencrypted)?;
         lan.sim.run_for(millis(700))?;
     }
     lan.sim.run_for(secs(10))
 }
 
-fn all_read(lan: &Lan, keys: usize, unsealed: bool) -> bool {
+fn all_keyrings_match(lan: &Lan, keys: usize, unencrypted: bool) -> bool {
     let read = |node: &Node| node.keyring().map(|keyring| (keyring.ids().count(), keyring.reads_unsealed()));
-    lan.sim.cluster().nodes().all(|(_, node)| read(node) == Some((keys, unsealed)))
+    lan.sim.cluster().nodes().all(|(_, node)| read(node) == Some((keys, unencrypted)))
 }
 
 // Rule F3.
 #[test]
 #[ignore = "long"]
-fn an_unsealed_group_becomes_sealed_and_unsealed_again_without_a_false_down() -> Checked {
+fn enabling_and_disabling_encryption_causes_no_false_down() -> Checked {
     let mut lan = Lan::of(31, 8)?;
-    write_files(&mut lan, &[3, 0, 7, 1, 6, 2, 5, 4], &[0], true)?;
-    assert!(all_read(&lan, 2, true));
-    write_files(&mut lan, &[5, 1, 4, 0, 7, 3, 2, 6], &[0], false)?;
-    assert!(all_read(&lan, 1, false));
-    write_files(&mut lan, &[0, 1, 2, 3, 4, 5, 6, 7], &[0], true)?;
-    write_files(&mut lan, &[7, 6, 5, 4, 3, 2, 1, 0], &[], true)?;
+    roll_out_key_file(&mut lan, &[3, 0, 7, 1, 6, 2, 5, 4], &[0], true)?;
+    assert!(all_keyrings_match(&lan, 2, true));
+    roll_out_key_file(&mut lan, &[5, 1, 4, 0, 7, 3, 2, 6], &[0], false)?;
+    assert!(all_keyrings_match(&lan, 1, false));
+
+    roll_out_key_file(&mut lan, &[0, 1, 2, 3, 4, 5, 6, 7], &[0], true)?;
+    roll_out_key_file(&mut lan, &[7, 6, 5, 4, 3, 2, 1, 0], &[], true)?;
     assert!(lan.sim.cluster().nodes().all(|(_, node)| node.keyring().is_none()));
     assert_eq!(lan.notices.downs(), []);
-    lan.rest()
+    lan.finish()
 }
 
 // Rule F3.
 #[test]
-fn a_member_without_the_seal_stays_until_unsealed_is_deleted() -> Checked {
+fn member_without_key_stays_until_encryption_is_enforced() -> Checked {
     let config = lan();
-    // It runs on alone afterwards, to which the checks of membership would object.
+    // Skip the membership checks, because the member without the key ends up isolated.
     let checks = Checks::new(&config, ROUND_TRIP, DECLARED_LOSS_PPM).only(&["CF1", "CF2"]);
-    let config_of = config.clone();
-    let mut lan = Lan::judged(32, &config, move |_| config_of.clone(), checks)?;
+    let node_config = config.clone();
+    let mut lan = Lan::with_checks(32, &config, move |_| node_config.clone(), checks)?;
     lan.sim.spawn_many(5)?;
-    lan.until_all_know_all(secs(30))?;
-    write_files(&mut lan, &[0, 1, 2, 3], &[0], true)?;
+    lan.until_converged(secs(30))?;
+
+    roll_out_key_file(&mut lan, &[0, 1, 2, 3], &[0], true)?;
     assert!(lan.sim.cluster().all_know_all() && lan.notices.downs().is_empty());
-    write_files(&mut lan, &[0, 1, 2, 3], &[0], false)?;
+
+    roll_out_key_file(&mut lan, &[0, 1, 2, 3], &[0], false)?;
     lan.until(secs(60), |cluster| (0..4).all(|index| is_gone(crate::support::state(cluster, index, 4))))?;
-    assert!(all_hold(lan.sim.cluster(), 4, is_gone));
+    assert!(all_views_match(lan.sim.cluster(), 4, is_gone));
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn a_member_that_was_down_while_the_group_got_its_keys_comes_back_with_the_key_file() -> Checked {
+fn member_that_was_down_during_key_rollout_rejoins_with_key_file() -> Checked {
     let mut lan = Lan::of(33, 6)?;
     lan.sim.crash(Index(5))?;
-    write_files(&mut lan, &[0, 1, 2, 3, 4, 5], &[0], true)?;
-    write_files(&mut lan, &[0, 1, 2, 3, 4, 5], &[0], false)?;
+    roll_out_key_file(&mut lan, &[0, 1, 2, 3, 4, 5], &[0], true)?;
+    roll_out_key_file(&mut lan, &[0, 1, 2, 3, 4, 5], &[0], false)?;
     lan.sim.restart(Index(5), bruit_sim::Memory::Disk)?;
     let within = lan.bounds().join;
-    lan.until_all_know_all(within)?;
-    lan.rest()
+    lan.until_converged(within)?;
+    lan.finish()
 }

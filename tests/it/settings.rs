@@ -1,7 +1,8 @@
-//! `docs/settings.md` lists every setting with its defaults and limits, as the code has them.
+//! Checks that `docs/settings.md` lists every setting with the defaults and limits of the code.
 //!
-//! The list is made here: names and defaults from the presets, limits from what `Config::validate` refuses, and the meaning
-//! from the first sentence of each field's documentation. `BRUIT_WRITE=1` regenerates it.
+//! This file generates the list. Names and defaults come from the presets, limits from the errors of
+//! `Config::validate`, and descriptions from the first sentence of each field's rustdoc. `BRUIT_WRITE=1`
+//! rewrites the page.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "only some kinds of values and errors occur in settings")]
 
@@ -22,7 +23,8 @@ const PARTS: [(&str, &str, &str); 6] = [
     ("quorum", "QuorumConfig", "config/quorum.rs"),
     ("election", "ElectionConfig", "config/election.rs"),
 ];
-/// The sections of [`ExtendedConfig`]. One that [`Config`] also has continues that part's table.
+/// The sections of [`ExtendedConfig`]. A section that also exists in [`Config`] is appended to the same
+/// table.
 const EXTENDED_PARTS: [(&str, &str, &str); 1] =
     [("election", "ExtendedElectionConfig", "config/extended.rs")];
 
@@ -38,30 +40,34 @@ fn all_settings(preset: &Config) -> Value {
 }
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests lie in the repository").into()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests are in the repository").into()
 }
 
 #[test]
-fn the_page_of_settings_lists_what_the_code_has() {
+fn settings_page_matches_code() {
     let path = root().join("docs/settings.md");
     let page = std::fs::read_to_string(&path).expect("the page exists");
     let (introduction, list) = page.split_once(BEGIN).expect("the page has a list");
-    let made = list_of_settings();
-    let (meanings, example) = (meanings(&made), root().join("drivers/agent/src/config/settings.tsv"));
+    let generated = list_of_settings();
+    let meanings = meanings(&generated);
+    let example = root().join("drivers/agent/src/config/settings.tsv");
+
     if std::env::var_os("BRUIT_WRITE").is_some() {
         std::fs::write(&example, &meanings).expect("the meanings can be written");
-        std::fs::write(&path, format!("{introduction}{BEGIN}{made}")).expect("the page can be written");
+        std::fs::write(&path, format!("{introduction}{BEGIN}{generated}")).expect("the page can be written");
         return;
     }
+
     assert!(
         std::fs::read_to_string(&example).is_ok_and(|found| found == meanings),
         "{} differs from the code; regenerate it as shown below",
         example.display()
     );
-    let differs = made.lines().zip(list.lines()).find(|(made, found)| made != found);
+
+    let first_difference = generated.lines().zip(list.lines()).find(|(generated, found)| generated != found);
     assert!(
-        made == list,
-        "docs/settings.md differs from the code: {differs:?}. \
+        generated == list,
+        "docs/settings.md differs from the code: {first_difference:?}. \
          BRUIT_WRITE=1 cargo test -p bruit-tests --test it -- settings regenerates it."
     );
 }
@@ -75,7 +81,7 @@ fn meanings(list: &str) -> String {
 }
 
 #[test]
-fn the_settings_that_matter_exist() {
+fn settings_in_introduction_exist() {
     let page = std::fs::read_to_string(root().join("docs/settings.md")).expect("the page exists");
     let (introduction, _) = page.split_once(BEGIN).expect("the page has a list");
     let lan = all_settings(&Config::lan("any"));
@@ -86,23 +92,26 @@ fn the_settings_that_matter_exist() {
     assert_eq!(names.iter().find(|name| missing(name)), None);
 }
 
-/// The settings that members compare: those of which `Config::shared_digest` has a byte.
+/// Returns the settings that members compare through `Config::shared_digest`.
 fn shared() -> Vec<String> {
-    let source = std::fs::read_to_string(root().join("core/src/config.rs")).expect("a source");
-    let (_, list) = source.split_once("const SHARED_FIELDS").expect("the list stands there");
+    let source = std::fs::read_to_string(root().join("core/src/config.rs")).expect("the source file exists");
+    let (_, list) = source.split_once("const SHARED_FIELDS").expect("config.rs defines the list");
     let (list, _) = list.split_once("];").expect("the list ends");
     list.split('"').skip(1).step_by(2).map(|name| format!(".{name}")).collect()
 }
 
 fn list_of_settings() -> String {
     let compared = shared();
-    let presets = [Config::lan("any"), Config::local("any"), Config::wan("any")].map(|it| all_settings(&it));
+    let presets =
+        [Config::lan("any"), Config::local("any"), Config::wan("any")].map(|preset| all_settings(&preset));
     let mut text = String::new();
     let mut parts = [&PARTS[..], &EXTENDED_PARTS].concat();
     parts.sort_by_key(|(part, ..)| PARTS.iter().position(|(other, ..)| other == part).unwrap_or(PARTS.len()));
+
     let mut previous = None;
     for (part, name, file) in parts {
-        let source = std::fs::read_to_string(root().join("core/src").join(file)).expect("a source");
+        let source =
+            std::fs::read_to_string(root().join("core/src").join(file)).expect("the source file exists");
         let title = if part.is_empty() { "General" } else { part };
         if previous.replace(part) != Some(part) {
             let _ = write!(
@@ -110,24 +119,29 @@ fn list_of_settings() -> String {
                 "\n### {title}\n\n| setting | default | limits | meaning |\n|---|---|---|---|\n"
             );
         }
+
         for (field, meaning) in fields(&source, name) {
             let path = if part.is_empty() { field.to_owned() } else { format!("{part}.{field}") };
             let pointer = format!("/{}", path.replace('.', "/"));
-            let [lan, local, wan] = presets.each_ref().map(|it| it.pointer(&pointer).expect("a setting"));
+            let [lan, local, wan] =
+                presets.each_ref().map(|preset| preset.pointer(&pointer).expect("a setting"));
             if PARTS.iter().any(|(part, ..)| *part == path) {
                 continue;
             }
+
             let shared = if path == "cluster" || compared.iter().any(|name| path.ends_with(name.as_str())) {
                 " **Shared.**"
             } else {
                 ""
             };
-            let mut default = if path == "cluster" { "none".to_owned() } else { shown(lan, &path) };
+
+            let mut default = if path == "cluster" { "none".to_owned() } else { format_value(lan, &path) };
             for (preset, value) in [("local", local), ("wan", wan)] {
                 if value != lan {
-                    let _ = write!(default, "; `{preset}` {}", shown(value, &path));
+                    let _ = write!(default, "; `{preset}` {}", format_value(value, &path));
                 }
             }
+
             let limits = limits(&pointer);
             let _ = writeln!(text, "| `{path}` | {default} | {limits} | {meaning}{shared} |");
         }
@@ -138,7 +152,8 @@ fn list_of_settings() -> String {
 /// The fields of a struct with the first sentence of their documentation, from its source.
 fn fields<'a>(source: &'a str, name: &str) -> Vec<(&'a str, String)> {
     let start = source.find(&format!("pub struct {name} {{")).expect("the struct is in this file");
-    let (mut fields, mut doc) = (Vec::new(), String::new());
+    let mut fields = Vec::new();
+    let mut doc = String::new();
     for line in source[start..].lines().skip(1).map(str::trim).take_while(|line| *line != "}") {
         if let Some(text) = line.strip_prefix("///") {
             doc += text;
@@ -152,7 +167,8 @@ fn fields<'a>(source: &'a str, name: &str) -> Vec<(&'a str, String)> {
 fn first_sentence(doc: &str) -> String {
     let doc = doc.trim().strip_prefix("**Shared.** ").unwrap_or(doc.trim());
     let end = doc.find(". ").map_or(doc.len(), |end| end + 1);
-    // A link to a type becomes its name.
+
+    // Replace each intra-doc link with its text.
     let mut text = String::new();
     let mut rest = &doc[..end];
     while let Some((before, (name, after))) =
@@ -164,25 +180,27 @@ fn first_sentence(doc: &str) -> String {
     text + rest
 }
 
-fn shown(value: &Value, field: &str) -> String {
+fn format_value(value: &Value, field: &str) -> String {
     match value {
         Value::Object(table) if is_duration(table) => duration(table),
         Value::Object(table) => {
             let choices = table.iter().map(|(name, inner)| match inner {
                 Value::Object(settings) if !is_duration(settings) => {
-                    let settings: Vec<_> =
-                        settings.iter().map(|(key, value)| format!("{key} {}", shown(value, key))).collect();
+                    let settings: Vec<_> = settings
+                        .iter()
+                        .map(|(key, value)| format!("{key} {}", format_value(value, key)))
+                        .collect();
                     format!("`{name}`, {}", settings.join(", "))
                 }
-                inner => format!("`{name}` {}", shown(inner, name)),
+                inner => format!("`{name}` {}", format_value(inner, name)),
             });
             choices.collect::<Vec<_>>().join(", ")
         }
         Value::Array(values) => {
-            values.iter().map(|value| shown(value, field)).collect::<Vec<_>>().join(" to ")
+            values.iter().map(|value| format_value(value, field)).collect::<Vec<_>>().join(" to ")
         }
         Value::String(name) => format!("`{name}`"),
-        Value::Number(number) => grouped(number.as_u64().expect("settings are not negative"), field),
+        Value::Number(number) => format_number(number.as_u64().expect("settings are not negative"), field),
         Value::Null => "`off`".to_owned(),
         other => format!("`{other}`"),
     }
@@ -194,10 +212,10 @@ fn is_duration(table: &Map<String, Value>) -> bool {
 
 fn duration(table: &Map<String, Value>) -> String {
     let part = |name: &str| table[name].as_u64().expect("a number");
-    print(Duration::from_secs(part("secs")) + Duration::from_nanos(part("nanos")))
+    format_duration(Duration::from_secs(part("secs")) + Duration::from_nanos(part("nanos")))
 }
 
-fn print(duration: Duration) -> String {
+fn format_duration(duration: Duration) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
     let millis = duration.as_millis();
     match units.iter().find(|(unit, _)| millis > 0 && millis.is_multiple_of(*unit)) {
@@ -208,17 +226,18 @@ fn print(duration: Duration) -> String {
     }
 }
 
-/// A number of bytes in the greatest unit that divides it, any other number with a space between thousands.
-fn grouped(number: u64, field: &str) -> String {
+/// Formats a byte count in the largest unit that divides it, and any other number with thousands separators.
+fn format_number(number: u64, field: &str) -> String {
     for (unit, name) in [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")] {
         if field.contains("bytes") && number >= unit && number.is_multiple_of(unit) {
             return format!("{} {name}", number / unit);
         }
     }
+
     let digits = number.to_string();
     let mut text = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (position, digit) in digits.chars().enumerate() {
+        if position > 0 && (digits.len() - position).is_multiple_of(3) {
             text.push(' ');
         }
         text.push(digit);
@@ -226,8 +245,8 @@ fn grouped(number: u64, field: &str) -> String {
     text
 }
 
-/// A limit: another setting is shown as code, a time as it is.
-fn named(limit: &str) -> String {
+/// Formats a limit, with setting names in backticks.
+fn format_limit(limit: &str) -> String {
     limit
         .split(' ')
         .map(|word| if word.contains('.') { format!("`{word}`") } else { word.to_owned() })
@@ -235,51 +254,56 @@ fn named(limit: &str) -> String {
         .join(" ")
 }
 
-/// What `validate` says if the setting has its least and its greatest value.
+/// Derives the limits of a setting from the errors that `validate` returns for extreme values.
 fn limits(pointer: &str) -> String {
     let lan = all_settings(&Config::lan("any"));
-    let refused = |value: Value| {
+    let error_for = |value: Value| {
         let mut trees = [json!(Config::lan("any")), json!(ExtendedConfig::default())];
         *trees.iter_mut().find_map(|tree| tree.pointer_mut(pointer)).expect("a setting") = value;
         let (config, extended): (Config, ExtendedConfig) = serde_json::from_value(json!(trees)).ok()?;
         config.validate().and_then(|()| extended.validate(&config)).err()
     };
+
     let field = pointer[1..].replace('/', ".");
     match lan.pointer(pointer).expect("a setting") {
         Value::Number(_) => {
-            // The widest number that the type of the setting takes.
-            let greatest = [u64::from(u32::MAX), u64::from(u16::MAX), u64::from(u8::MAX)];
-            let errors = greatest.into_iter().chain([0]).filter_map(|value| refused(value.into()));
+            // The integer type of the setting is unknown, so try the maximum of each width.
+            let maxima = [u64::from(u32::MAX), u64::from(u16::MAX), u64::from(u8::MAX)];
+            let errors = maxima.into_iter().chain([0]).filter_map(|value| error_for(value.into()));
             let mut ranges = errors.filter_map(|error| match error {
                 ConfigError::OutOfRange { field: found, min, max, .. } if found == field => Some((min, max)),
                 _ => None,
             });
             ranges.next().map_or_else(String::new, |(min, max)| {
-                format!("{} to {}", grouped(min, &field), grouped(max, &field))
+                format!("{} to {}", format_number(min, &field), format_number(max, &field))
             })
         }
         value if value.is_null() || value.as_object().is_some_and(is_duration) => {
-            let time = |time: Duration| serde_json::to_value(time).expect("plain data");
-            let (mut least, mut most) = (None, Vec::new());
+            let time = |time: Duration| serde_json::to_value(time).expect("a duration serialises");
+            let mut lower_bound = None;
+            let mut upper_bounds = Vec::new();
             if let Some(ConfigError::Exceeds { field: limit, limit_field, .. }) =
-                refused(time(Duration::ZERO))
+                error_for(time(Duration::ZERO))
             {
-                least = (limit_field == field).then(|| named(limit));
+                lower_bound = (limit_field == field).then(|| format_limit(limit));
             }
+
+            // Each error names one upper bound. Retry at that bound to find the next lower bound.
             let mut value = Duration::from_secs(400 * 86_400);
             while let Some(ConfigError::Exceeds { field: found, limit_field, limit, .. }) =
-                refused(time(value))
+                error_for(time(value))
             {
                 if found != field || limit >= value {
                     break;
                 }
-                most.push(named(limit_field));
+                upper_bounds.push(format_limit(limit_field));
                 value = limit;
             }
-            match (least, most.is_empty()) {
-                (Some(least), false) => format!("{least} to {}", most.join(", ")),
-                (Some(least), true) => format!("at least {least}"),
-                (None, false) => format!("at most {}", most.join(", ")),
+
+            match (lower_bound, upper_bounds.is_empty()) {
+                (Some(lower_bound), false) => format!("{lower_bound} to {}", upper_bounds.join(", ")),
+                (Some(lower_bound), true) => format!("at least {lower_bound}"),
+                (None, false) => format!("at most {}", upper_bounds.join(", ")),
                 (None, true) => String::new(),
             }
         }

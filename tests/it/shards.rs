@@ -1,4 +1,4 @@
-//! Shard sets under every check: how many shards move, how long they have no owner, and what that costs.
+//! Shard sets with all checks enabled: the number of moves, the time without an owner, and the traffic.
 //!
 //! With `--nocapture`, the tests print the figures of `docs/performance.md`.
 
@@ -17,7 +17,7 @@ const SET: &str = "orders";
 /// A release is confirmed and then sent, and the grant follows: four messages of at most 10 ms.
 const GAP_MAX: Duration = millis(40);
 
-/// What has happened since the last [`Workers::take`].
+/// The shard moves and traffic since the last [`Workers::take`].
 #[derive(Debug, Default)]
 struct Moves {
     gained: usize,
@@ -31,7 +31,7 @@ struct Recorder(Arc<Mutex<Moves>>);
 
 impl Check<Cluster<Node>> for Recorder {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Checked {
-        let mut moves = self.0.lock().expect("no panic");
+        let mut moves = self.0.lock().expect("no thread panicked");
         if let Happening::Command { command: Command::ReleaseShard { set, shard, .. }, .. } = happening {
             moves.released.insert((set.clone(), *shard), cluster.now());
         } else if let Happening::Sent { from, bytes, .. } = happening {
@@ -58,18 +58,27 @@ impl Workers {
     /// A new cluster with three voters, in which all members have opened these sets and own their shares.
     fn new(seed: u64, members: u32, sets: &[(&str, u16)], ttl: Option<Duration>) -> Result<Self, Violation> {
         let mut config = lan();
-        (config.election.mode, config.election.durable) = (ElectionMode::Lease, true);
-        let own = config.clone();
-        let mut lan = Lan::judged(seed, &config, move |_| own.clone(), Checks::new(&config, ROUND_TRIP, 0))?;
+        config.election.mode = ElectionMode::Lease;
+        config.election.durable = true;
+        let node_config = config.clone();
+        let mut lan = Lan::with_checks(
+            seed,
+            &config,
+            move |_| node_config.clone(),
+            Checks::new(&config, ROUND_TRIP, 0),
+        )?;
         let moves = Arc::new(Mutex::new(Moves::default()));
         lan.sim.check(Recorder(Arc::clone(&moves)));
+
         lan.sim.apply(Op::NameVoters { voters: 3 })?;
         lan.sim.apply(Op::NewCluster)?;
         for &(name, count) in sets {
             lan.sim.apply(Op::OpenShards { name: name.to_owned(), count, min_members: members, ttl })?;
         }
-        (0..members)
-            .try_for_each(|_| lan.sim.spawn(Spawn::new().join(bruit_sim::Join::First(3))).map(drop))?;
+        for _ in 0..members {
+            lan.sim.spawn(Spawn::new().join(bruit_sim::Join::First(3)))?;
+        }
+
         let mut workers = Self { lan, moves };
         workers.until_balanced(secs(10))?;
         workers.lan.sim.run_for(secs(11))?;
@@ -79,7 +88,7 @@ impl Workers {
     }
 
     fn take(&self) -> Moves {
-        core::mem::take(&mut self.moves.lock().expect("no panic"))
+        core::mem::take(&mut self.moves.lock().expect("no thread panicked"))
     }
 
     /// Runs until all shards have an owner and the shares are exact. Returns how long that took.
@@ -101,7 +110,7 @@ impl Workers {
         self.lan.sim.cluster().leaders().next().expect("a leader")
     }
 
-    /// Drains a member, and lets it leave and exit.
+    /// Drains a member, which then leaves and exits.
     fn stop(&mut self, node: Index) -> Checked {
         self.lan.sim.apply(Op::ShardWeight { node, weight: 0 })?;
         let is_drained = |cluster: &Cluster<Node>| {
@@ -111,6 +120,7 @@ impl Workers {
                 .is_some_and(|set| set.state() == ShardsState::Drained)
         };
         self.lan.until(secs(7), is_drained)?;
+
         self.lan.sim.command(node, Command::Leave { within: secs(1) })?;
         self.lan.sim.run_for(millis(300))?;
         self.lan.sim.crash(node)
@@ -125,6 +135,7 @@ fn is_balanced(cluster: &Cluster<Node>) -> bool {
             .or_default()
             .push(set.owned().count());
     }
+
     sets.iter().all(|((_, count), shares)| {
         let exact = count / shares.len()..=count.div_ceil(shares.len());
         shares.iter().sum::<usize>() == *count && shares.iter().all(|share| exact.contains(share))
@@ -133,29 +144,32 @@ fn is_balanced(cluster: &Cluster<Node>) -> bool {
 
 #[test]
 #[ignore = "long"]
-fn a_join_and_a_drain_move_the_minimum_with_short_gaps() -> Checked {
+fn join_and_drain_move_minimum_number_of_shards_quickly() -> Checked {
     for seed in 0..3 {
         let mut workers = Workers::new(seed, 6, &[(SET, 64)], None)?;
         workers.lan.sim.spawn(Spawn::new())?;
         let joined = workers.until_balanced(millis(11_500))?;
         let join = workers.take();
         let joined_share = workers.owned(Index(6));
-        let (leaving, share) = (workers.leader(), workers.owned(workers.leader()));
+
+        let leaving = workers.leader();
+        let share = workers.owned(workers.leader());
         workers.stop(leaving)?;
         workers.until_balanced(millis(100))?;
         let drain = workers.take();
+
         assert_eq!((join.gained, drain.gained), (joined_share, share));
         let longest = join.gaps.iter().chain(&drain.gaps).max();
         println!("join after {joined:?}; longest gap {longest:?}");
         assert!(longest <= Some(&GAP_MAX), "{longest:?}");
-        workers.lan.rest()?;
+        workers.lan.finish()?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn a_pause_moves_nothing_and_a_crash_moves_the_share_when_its_locks_expire() -> Checked {
+fn shards_stay_during_pause_and_move_after_crash() -> Checked {
     // After an election, the reservation is rounded up to whole leases.
     for (ttl, expiry, leases) in [(None, millis(20_420), 4), (Some(secs(9)), millis(12_260), 3)] {
         let mut workers = Workers::new(1, 6, &[(SET, 64)], ttl)?;
@@ -164,12 +178,13 @@ fn a_pause_moves_nothing_and_a_crash_moves_the_share_when_its_locks_expire() -> 
         workers.lan.sim.resume(Index(4), bruit_sim::Release::InboxFirst)?;
         workers.lan.sim.run_for(secs(20))?;
         assert_eq!(workers.take().gained, 0);
+
         for (node, election) in [(Index(5), secs(0)), (workers.leader(), secs(7))] {
             let share = workers.owned(node);
             workers.lan.sim.crash(node)?;
             let expiry = if election.is_zero() { expiry } else { millis(5_110) * leases };
-            let took = workers.until_balanced(election + expiry + secs(1))?;
-            println!("TTL {ttl:?}, election {election:?}: balanced {took:?} after the crash");
+            let elapsed = workers.until_balanced(election + expiry + secs(1))?;
+            println!("TTL {ttl:?}, election {election:?}: balanced {elapsed:?} after the crash");
             assert_eq!(workers.take().gained, share);
         }
     }
@@ -184,15 +199,16 @@ fn rolling_restart(seed: u64, members: u32, pause: Duration) -> Result<(f64, Vec
         workers.lan.sim.restart(node, Memory::Disk)?;
         workers.lan.sim.run_for(pause)?;
     }
+
     workers.until_balanced(secs(40))?;
     let Moves { gained, mut gaps, .. } = workers.take();
     gaps.sort_unstable();
-    Ok((f64::from(u32::try_from(gained).expect("a few")) / 64.0, gaps))
+    Ok((f64::from(u32::try_from(gained).expect("the count fits")) / 64.0, gaps))
 }
 
 #[test]
 #[ignore = "long"]
-fn a_rolling_restart_moves_each_shard_about_once() -> Checked {
+fn rolling_restart_moves_each_shard_about_once() -> Checked {
     let (moves, gaps) = rolling_restart(1, 6, secs(6))?;
     assert!(
         moves <= 1.5 && gaps.last() <= Some(&secs(1)),
@@ -208,11 +224,14 @@ fn rolling_restarts_have_no_long_gaps() -> Checked {
     for (members, pause, seeds) in [(6, secs(6), 0..30), (6, secs(2), 0..30), (20, secs(6), 0..6)] {
         let runs: Vec<_> =
             seeds.map(|seed| rolling_restart(seed, members, pause)).collect::<Result<_, _>>()?;
+
         let most = runs.iter().map(|(moves, _)| *moves).fold(0.0, f64::max);
         let mut gaps: Vec<_> = runs.iter().flat_map(|(_, gaps)| gaps).collect();
         gaps.sort_unstable();
-        let (median, longest) = (gaps[gaps.len() / 2], gaps[gaps.len() - 1]);
+        let median = gaps[gaps.len() / 2];
+        let longest = gaps[gaps.len() - 1];
         let long = gaps.iter().filter(|gap| ***gap > secs(1)).count();
+
         println!(
             "{members} members, {pause:?} apart: at most {most} moves per shard; gaps {median:?} to {longest:?}, {long} of {} above 1 s",
             gaps.len()
@@ -224,7 +243,7 @@ fn rolling_restarts_have_no_long_gaps() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn the_largest_set_costs_the_leader_at_most_70_kb_per_second() -> Checked {
+fn largest_set_costs_the_leader_at_most_70_kb_per_second() -> Checked {
     for members in [5, 100] {
         let mut workers = Workers::new(1, members, &[(SET, 4_096)], None)?;
         workers.lan.sim.run_for(secs(10))?;
@@ -237,27 +256,33 @@ fn the_largest_set_costs_the_leader_at_most_70_kb_per_second() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn three_large_sets_work_together() -> Checked {
+fn three_large_sets_rebalance_after_leader_leaves() -> Checked {
     let mut workers = Workers::new(1, 5, &[(SET, 2_048), ("users", 2_048), ("mail", 2_048)], None)?;
     workers.stop(workers.leader())?;
     workers.until_balanced(secs(1))?;
     assert!(workers.take().gained <= 3 * 410);
-    workers.lan.rest()
+    workers.lan.finish()
 }
 
 #[test]
 #[ignore = "deep"]
-fn the_shards_of_a_crashed_leader_delay_about_half_of_all_other_locks() -> Checked {
+fn shards_of_a_crashed_leader_delay_about_half_of_all_other_locks() -> Checked {
     let mut workers = Workers::new(1, 5, &[(SET, 4_096)], None)?;
     workers.lan.sim.crash(workers.leader())?;
     workers.lan.sim.run_for(secs(10))?;
-    (0..500).try_for_each(|name| workers.lan.sim.command(Index(4), Command::Lock(format!("job-{name}"))))?;
+
+    for name in 0..500 {
+        workers.lan.sim.command(Index(4), Command::Lock(format!("job-{name}")))?;
+    }
     let mut held_after = |time| {
         workers.lan.sim.run_for(time)?;
-        let (node, now) = (workers.lan.node(4), workers.lan.sim.cluster().local_now(Index(4)));
+        let node = workers.lan.node(4);
+        let now = workers.lan.sim.cluster().local_now(Index(4));
         Ok(node.locks().own().filter(|(name, _)| node.locks().token(name, now).is_some()).count())
     };
-    let (early, late) = (held_after(secs(1))?, held_after(secs(17))?);
+
+    let early = held_after(secs(1))?;
+    let late = held_after(secs(17))?;
     println!("{early} of 500 other locks are granted without a wait");
     assert!((175..=275).contains(&early) && late == 500, "{early}, then {late}");
     Ok(())

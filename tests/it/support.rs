@@ -1,5 +1,5 @@
-//! Set-ups of one line: a simulated cluster under every check, with its notices and a capture of its datagrams; and a bench of
-//! bare nodes.
+//! Shared fixtures: a simulated cluster with checks ([`Lan`]), recorders for notices and datagrams, and
+//! directly driven nodes ([`BareCluster`]).
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -15,7 +15,7 @@ use bruit_sim::{
     Bounds, Check, Cluster, Delay, Happening, Index, Link, NetworkConfig, Process, Sim, Violation,
 };
 
-/// The result of a test. The first check that objects ends the test.
+/// The result of a test, which fails at the first violated check.
 pub(crate) type Checked = Result<(), Violation>;
 
 pub(crate) const fn secs(secs: u64) -> Duration {
@@ -26,10 +26,10 @@ pub(crate) const fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// The greatest round trip of most tests, over links of 0.5 to 10 ms.
+/// The maximum round trip in most tests, whose links have a delay of 0.5 to 10 ms.
 pub(crate) const ROUND_TRIP: Duration = millis(20);
 
-/// The loss that the checks assume.
+/// The packet loss rate that the checks assume.
 pub(crate) const DECLARED_LOSS_PPM: u32 = 100_000;
 
 pub(crate) fn lan() -> Config {
@@ -40,7 +40,7 @@ pub(crate) fn link() -> Link {
     Link::with_delay(Delay::Uniform { min: Duration::from_micros(500), max: millis(10) })
 }
 
-/// A simulated cluster under checks, with its notices.
+/// A simulated cluster with its checks and recorded notices.
 pub(crate) struct Lan {
     pub(crate) sim: Sim<Node>,
     pub(crate) notices: Notices,
@@ -48,10 +48,10 @@ pub(crate) struct Lan {
 }
 
 impl Lan {
-    /// An empty cluster under every check.
+    /// Creates an empty cluster with all checks enabled.
     pub(crate) fn new(seed: u64, config: &Config) -> Result<Self, Violation> {
-        let config_of = config.clone();
-        Self::mixed(seed, config, move |_| config_of.clone())
+        let node_config = config.clone();
+        Self::mixed(seed, config, move |_| node_config.clone())
     }
 
     /// An empty cluster in which each boot has its own configuration. The checks use `config`.
@@ -60,11 +60,11 @@ impl Lan {
         config: &Config,
         config_of: impl Fn(&Boot) -> Config + Send + Sync + 'static,
     ) -> Result<Self, Violation> {
-        Self::judged(seed, config, config_of, Checks::new(config, ROUND_TRIP, DECLARED_LOSS_PPM))
+        Self::with_checks(seed, config, config_of, Checks::new(config, ROUND_TRIP, DECLARED_LOSS_PPM))
     }
 
-    /// An empty cluster under these checks.
-    pub(crate) fn judged(
+    /// Creates an empty cluster with the given checks.
+    pub(crate) fn with_checks(
         seed: u64,
         config: &Config,
         config_of: impl Fn(&Boot) -> Config + Send + Sync + 'static,
@@ -74,11 +74,11 @@ impl Lan {
             let config = config_of(&boot);
             Node::new(boot, config, Time::ZERO).expect("the tests' boots are valid")
         };
-        Self::built(seed, config, node_of, checks)
+        Self::with_nodes(seed, config, node_of, checks)
     }
 
-    /// An empty cluster under these checks, whose nodes are made by `node_of`.
-    pub(crate) fn built(
+    /// Creates an empty cluster with the given checks and node constructor.
+    pub(crate) fn with_nodes(
         seed: u64,
         config: &Config,
         node_of: impl Fn(Boot) -> Node + Send + Sync + 'static,
@@ -92,7 +92,7 @@ impl Lan {
         Ok(Self { sim, notices, config: config.clone() })
     }
 
-    /// A cluster of this many members, which know each other.
+    /// Starts `members` members and waits until their views have converged.
     pub(crate) fn of(seed: u64, members: u32) -> Result<Self, Violation> {
         Self::configured(seed, members, &lan())
     }
@@ -101,60 +101,63 @@ impl Lan {
         let mut lan = Self::new(seed, config)?;
         lan.sim.spawn_many(members)?;
         let within = lan.bounds().join;
-        lan.until_all_know_all(within)?;
+        lan.until_converged(within)?;
         Ok(lan)
     }
 
     pub(crate) fn bounds(&self) -> Bounds {
-        let members = u32::try_from(self.sim.cluster().len()).expect("few");
+        let members = u32::try_from(self.sim.cluster().len()).expect("the count fits");
         Bounds::new(&self.config, members.max(1), ROUND_TRIP, DECLARED_LOSS_PPM)
     }
 
-    /// Runs until all members know each other. A process that waits for its id is no member yet, and is waited for.
+    /// Runs until all members know each other and no process is still waiting for its id.
     #[track_caller]
-    pub(crate) fn until_all_know_all(&mut self, within: Duration) -> Result<Duration, Violation> {
-        let waits = |(_, node): (Index, &Node)| node.phase() == Phase::Waiting;
-        self.until(within, |cluster| !cluster.nodes().any(waits) && cluster.all_know_all())
+    pub(crate) fn until_converged(&mut self, within: Duration) -> Result<Duration, Violation> {
+        let is_waiting = |(_, node): (Index, &Node)| node.phase() == Phase::Waiting;
+        self.until(within, |cluster| !cluster.nodes().any(is_waiting) && cluster.all_know_all())
     }
 
-    /// Runs until a condition holds, which must happen within a time. Returns how long it took.
+    /// Runs until `reached` returns true, and returns the elapsed time. Panics after `within`.
     #[track_caller]
     pub(crate) fn until(
         &mut self,
         within: Duration,
         reached: impl FnMut(&Cluster<Node>) -> bool,
     ) -> Result<Duration, Violation> {
-        let took = self.sim.run_until(within, reached)?;
-        Ok(took.unwrap_or_else(|| panic!("not within {within:?}; now {}\n{}", self.sim.now(), self.views())))
+        let elapsed = self.sim.run_until(within, reached)?;
+        Ok(elapsed
+            .unwrap_or_else(|| panic!("not within {within:?}; now {}\n{}", self.sim.now(), self.views())))
     }
 
-    /// Runs without a disturbance until the bound of agreement has passed, and lets every check conclude.
-    pub(crate) fn rest(mut self) -> Checked {
+    /// Runs without faults until the views must have converged, then runs the final checks.
+    pub(crate) fn finish(mut self) -> Checked {
         let bound = self.bounds().agreement;
         self.sim.run_for(bound)?;
         self.sim.conclude()
     }
 
     pub(crate) fn node(&self, index: u32) -> &Node {
-        self.sim.cluster().node(Index(index)).expect("it runs")
+        self.sim.cluster().node(Index(index)).expect("the node is running")
     }
 
-    /// The state in which `observer` shows `subject`.
+    /// Returns the state of `subject` in the view of `observer`.
     pub(crate) fn state(&self, observer: u32, subject: u32) -> Option<MemberState> {
         state(self.sim.cluster(), observer, subject)
     }
 
-    /// The views of the first members as text, for failures.
+    /// Formats the views of the first twelve members for a failure message.
     pub(crate) fn views(&self) -> String {
         let view = |(index, node): (Index, &Node)| {
-            let members: Vec<_> =
-                node.members().map(|m| format!("{}@{} {:?}", m.id, m.incarnation, m.state)).collect();
+            let members: Vec<_> = node
+                .members()
+                .map(|member| format!("{}@{} {:?}", member.id, member.incarnation, member.state))
+                .collect();
             format!("{index} {:?}: {}", node.phase(), members.join(", "))
         };
         self.sim.cluster().nodes().take(12).map(view).collect::<Vec<_>>().join("\n")
     }
 
-    /// Gives a node a command and returns its answer.
+    /// Submits a command to a node and returns the result.
     pub(crate) fn command(
         &mut self,
         index: u32,
@@ -170,14 +173,14 @@ pub(crate) fn state(cluster: &Cluster<Node>, observer: u32, subject: u32) -> Opt
     cluster.node(Index(observer))?.member(id).map(|member| member.state)
 }
 
-/// Whether `held` is true of the state in which every running node shows the subject, that of the subject left out.
-pub(crate) fn all_hold(
+/// Returns whether the state of `subject` satisfies `predicate` in the view of every other running node.
+pub(crate) fn all_views_match(
     cluster: &Cluster<Node>,
     subject: u32,
-    held: impl Fn(Option<MemberState>) -> bool,
+    predicate: impl Fn(Option<MemberState>) -> bool,
 ) -> bool {
     let mut others = cluster.running().filter(|index| index.0 != subject);
-    others.all(|index| held(state(cluster, index.0, subject)))
+    others.all(|index| predicate(state(cluster, index.0, subject)))
 }
 
 pub(crate) fn is_gone(state: Option<MemberState>) -> bool {
@@ -198,7 +201,7 @@ struct Records {
     answers: BTreeMap<Index, Result<Answer, Rejected>>,
 }
 
-/// A change of a member that was reported.
+/// A membership change that node `by` reported about member `of`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) at: Time,
@@ -216,7 +219,7 @@ impl Notices {
         self.records().notices.clone()
     }
 
-    /// Every change of a member, in order.
+    /// Returns all reported membership changes, in order.
     pub(crate) fn changes(&self) -> Vec<Change> {
         let change = |(at, by, notice): &(Time, Index, Notice<'static>)| {
             let Notice::Member { change, member } = notice else { return None };
@@ -229,16 +232,16 @@ impl Notices {
         self.changes().into_iter().filter(|change| change.change == MemberChange::Down).collect()
     }
 
-    /// What a process was told, in order.
+    /// Returns the notices of a process, in order.
     pub(crate) fn of(&self, by: u32) -> Vec<Notice<'static>> {
         let records = self.records();
-        let told = records.notices.iter().filter(|(_, index, _)| index.0 == by);
-        told.map(|(.., notice)| notice.clone()).collect()
+        let notices = records.notices.iter().filter(|(_, index, _)| index.0 == by);
+        notices.map(|(.., notice)| notice.clone()).collect()
     }
 
-    /// Whether a process has given such a notice.
-    pub(crate) fn has(&self, by: u32, is: impl Fn(&Notice<'static>) -> bool) -> bool {
-        self.records().notices.iter().any(|(_, index, notice)| index.0 == by && is(notice))
+    /// Returns whether a process has emitted a notice that matches the predicate.
+    pub(crate) fn has(&self, by: u32, predicate: impl Fn(&Notice<'static>) -> bool) -> bool {
+        self.records().notices.iter().any(|(_, index, notice)| index.0 == by && predicate(notice))
     }
 
     pub(crate) fn clear(&self) {
@@ -246,7 +249,7 @@ impl Notices {
     }
 
     fn last_answer(&self, index: Index) -> Result<Answer, Rejected> {
-        self.records().answers.remove(&index).expect("a command is answered in the call that takes it")
+        self.records().answers.remove(&index).expect("every command returns its result in the same call")
     }
 }
 
@@ -262,7 +265,7 @@ impl<P: Process> Check<Cluster<P>> for Notices {
     }
 }
 
-/// A datagram of a capture.
+/// A captured datagram.
 #[derive(Clone, Debug)]
 pub(crate) struct Captured {
     pub(crate) from: Index,
@@ -293,10 +296,10 @@ impl<P: Process> Check<Cluster<P>> for Capture {
     }
 }
 
-/// Bare nodes `n1..` at `virtual_addr(1..)`. Datagrams arrive at once and in order, and nothing else happens unless a test
-/// does it.
+/// Nodes `n1..` at `virtual_addr(1..)`, without the simulator. Datagrams arrive immediately and in order, and
+/// time advances only when the test requests it.
 #[derive(Debug, Default)]
-pub(crate) struct Bench {
+pub(crate) struct BareCluster {
     pub(crate) now: Time,
     nodes: Vec<Node>,
     /// Every datagram so far: sender, receiver and bytes.
@@ -304,31 +307,34 @@ pub(crate) struct Bench {
     pub(crate) notices: Vec<(NodeId, Notice<'static>)>,
 }
 
-impl Bench {
+impl BareCluster {
     pub(crate) fn of(nodes: u64, config: &Config) -> Self {
         let mut bench = Self::default();
-        (1..=nodes).for_each(|id| bench.add(id, config));
+        for id in 1..=nodes {
+            bench.add(id, config);
+        }
         bench
     }
 
-    /// Adds a node, which must have the next number.
+    /// Adds a node. Ids must be consecutive.
     pub(crate) fn add(&mut self, id: u64, config: &Config) {
         let boot = Boot::new(NodeId(id), format!("n{id}"), virtual_addr(id), 1, [id.to_le_bytes()[0]; 32]);
         self.nodes.push(Node::new(boot, config.clone(), self.now).expect("the tests' boots are valid"));
     }
 
     pub(crate) fn node(&self, id: u64) -> &Node {
-        let at = usize::try_from(id - 1).expect("small");
+        let at = usize::try_from(id - 1).expect("the value fits");
         &self.nodes[at]
     }
 
     pub(crate) fn node_mut(&mut self, id: u64) -> &mut Node {
-        let at = usize::try_from(id - 1).expect("small");
+        let at = usize::try_from(id - 1).expect("the value fits");
         &mut self.nodes[at]
     }
 
-    /// Gives an event to a node, and delivers datagrams until none is left. Returns the answer of the node, if there is one.
-    pub(crate) fn give(&mut self, id: u64, event: Event<'_>) -> Option<Result<Answer, Rejected>> {
+    /// Passes an event to a node and delivers all resulting datagrams. Returns the result if the event is a
+    /// command.
+    pub(crate) fn dispatch(&mut self, id: u64, event: Event<'_>) -> Option<Result<Answer, Rejected>> {
         let (answer, mut queue) = self.handle(id, event);
         while !queue.is_empty() {
             let (from, to, bytes) = queue.remove(0);
@@ -345,39 +351,42 @@ impl Bench {
         id: u64,
         event: Event<'_>,
     ) -> (Option<Result<Answer, Rejected>>, Vec<(SocketAddr, SocketAddr, Vec<u8>)>) {
-        let at = usize::try_from(id - 1).expect("small");
+        let at = usize::try_from(id - 1).expect("the value fits");
         let node = &mut self.nodes[at];
-        let (mut answer, mut sent) = (None, Vec::new());
+
+        let mut answer = None;
+        let mut sent = Vec::new();
         for action in node.handle(event, self.now) {
             match action {
                 Action::Send { to, bytes } => sent.push((node.addr(), to, bytes.into_owned())),
-                Action::Answer(given) => answer = Some(given),
+                Action::Answer(result) => answer = Some(result),
                 Action::Notify(notice) => self.notices.push((NodeId(id), notice)),
                 Action::Store { .. } | Action::Reseed | Action::WakeAt(_) => {}
             }
         }
+
         node.check();
         self.sent.extend(sent.iter().cloned());
         (answer, sent)
     }
 
-    pub(crate) fn join(&mut self, id: u64, through: u64) {
-        let seeds = if id == through { Vec::new() } else { vec![virtual_addr(through)] };
-        self.give(id, Event::Command(Command::Join { seeds }));
+    pub(crate) fn join(&mut self, id: u64, seed: u64) {
+        let seeds = if id == seed { Vec::new() } else { vec![virtual_addr(seed)] };
+        self.dispatch(id, Event::Command(Command::Join { seeds }));
     }
 
     pub(crate) fn datagram(&mut self, id: u64, from: SocketAddr, bytes: &[u8]) {
-        self.give(id, Event::Datagram { from, bytes });
+        self.dispatch(id, Event::Datagram { from, bytes });
     }
 
-    /// Runs for this long, with every tick that is due.
+    /// Advances time by `duration` and runs every tick that becomes due.
     pub(crate) fn run_for(&mut self, duration: Duration) {
         let end = self.now + duration;
         loop {
             let wakes = self.nodes.iter().filter_map(|node| Some((node.next_wake()?, node.id())));
             let Some((wake, id)) = wakes.min().filter(|(wake, _)| *wake <= end) else { break };
             self.now = self.now.max(wake);
-            self.give(id.0, Event::Tick);
+            self.dispatch(id.0, Event::Tick);
         }
         self.now = end;
     }

@@ -1,5 +1,5 @@
-//! Fault plans that are drawn from seeds, run with every check. A failure prints its seed; `bruit-sim replay SEED --plans basic`
-//! shows the run.
+//! Runs generated and stored fault plans with all checks. A failure prints its seed, and `bruit-sim replay
+//! SEED --plans basic` reproduces the run.
 
 use core::sync::atomic::{AtomicUsize, Ordering};
 use std::path::Path;
@@ -9,31 +9,28 @@ use bruit_sim::faults::trial::{self, Verdict};
 use bruit_sim::faults::{Kind, Plan, Plans};
 use bruit_sim::scenario::{self, Scenario};
 
-/// The seeds whose basic plans the deep run checks. The command `bruit-sim sweep` runs wide plans and other seeds.
+/// The seeds of the basic plans that the deep test runs. `bruit-sim sweep` covers other plans and seeds.
 const SEEDS: core::ops::Range<u64> = 0..150;
 
-/// Seeds whose basic plans failed once, and the reason of each. Basic plans never change. A failure of a wide plan is kept as
-/// the plan itself, in `tests/it/plans`, because wide plans change when a kind of fault is added.
+/// Regression seeds for basic plans, each with the cause of its failure. Basic plans never change. Wide plans
+/// change when a fault kind is added, so their regressions are stored as complete plans in `tests/it/plans`.
 const FAILED: [(u64, &str); 5] = [
-    (206, "a random choice may miss the one member that could answer, so healing takes turns"),
+    (206, "a random choice may miss the one member that could answer, so healing is round-robin"),
     (
         1_287_458_441,
-        "the record of a process replaced that of its former one, which was then accused under its name",
+        "a new boot's record replaced the old record, and accusations of the old boot named the new boot",
     ),
     (3_889, "the member that is not contacted missed the others for that reason"),
-    (
-        3_325_505_343,
-        "the accusation of a former process named this one, which refuted it in the former epoch",
-    ),
+    (3_325_505_343, "an accusation of the old boot named the new boot, which refuted it in the old epoch"),
     (
         3_158_389_024,
-        "a member is told of its own former life, whose question was under way for 15 s; the check did not know former lives",
+        "a request from a previous boot arrived 15 s late, and the check did not track previous boots",
     ),
 ];
 
 #[test]
 #[ignore = "long"]
-fn seeds_that_failed_once() {
+fn regression_seeds_pass() {
     for (seed, reason) in FAILED {
         let verdict = trial::run(&Plan::draw(seed), Vec::new()).verdict;
         assert!(!matches!(verdict, Verdict::Violated(_)), "seed {seed} ({reason}): {verdict:?}");
@@ -42,30 +39,33 @@ fn seeds_that_failed_once() {
 
 #[test]
 #[ignore = "deep"]
-fn plans_drawn_from_seeds() {
-    let (mut failures, mut idle, mut kinds) = (Vec::new(), Vec::new(), std::collections::BTreeSet::new());
+fn generated_basic_plans_pass() {
+    let mut failures = Vec::new();
+    let mut idle = Vec::new();
+    let mut kinds = std::collections::BTreeSet::new();
     for seed in SEEDS {
         let plan = Plan::draw(seed);
         match trial::run(&plan, Vec::new()).verdict {
             Verdict::Passed => kinds.extend(plan.kinds),
-            Verdict::Inconclusive(of) => {
-                kinds.extend(plan.kinds.iter().copied().filter(|kind| !of.contains(kind)));
+            Verdict::Inconclusive(ineffective) => {
+                kinds.extend(plan.kinds.iter().copied().filter(|kind| !ineffective.contains(kind)));
                 idle.push(seed);
             }
             Verdict::Violated(violation) => failures.push(format!("seed {seed}: {violation}")),
         }
     }
+
     assert!(failures.is_empty(), "{} of {} seeds fail:\n{}", failures.len(), SEEDS.end, failures.join("\n"));
     let missing: Vec<Kind> = Kind::BASIC.into_iter().filter(|kind| !kinds.contains(kind)).collect();
     assert!(missing.is_empty(), "kinds of fault without any effect: {missing:?}");
     assert!(idle.len() < 3, "runs in which a kind of fault had no effect: {idle:?}");
 }
 
-/// Wide plans of these seeds, and those of lives, roads, the store and locks together have every kind of fault,
-/// and each kind has an effect. (Their checks are judged by the command `bruit-sim sweep`.)
+/// The wide, generation, topology, store and lock plans together contain every fault kind, and each kind has
+/// an effect. `bruit-sim sweep` evaluates the checks for these plans.
 #[test]
 #[ignore = "deep"]
-fn every_kind_of_fault_of_wide_plans_has_an_effect() {
+fn every_fault_kind_has_an_effect() {
     let mut missing: std::collections::BTreeSet<Kind> = Kind::all().collect();
     let plans = [Plans::Wide, Plans::Lives, Plans::Roads, Plans::Store, Plans::Locks];
     for (seed, plans) in (0..200).flat_map(|seed| plans.map(|plans| (seed, plans))) {
@@ -73,22 +73,25 @@ fn every_kind_of_fault_of_wide_plans_has_an_effect() {
         if !plan.kinds.iter().any(|kind| missing.contains(kind)) {
             continue;
         }
+
         let outcome = trial::run(&plan, Vec::new());
         let idle = plan.idle_kinds(&outcome.applied);
-        plan.kinds.iter().filter(|kind| !idle.contains(kind)).for_each(|kind| {
+        for kind in plan.kinds.iter().filter(|kind| !idle.contains(kind)) {
             missing.remove(kind);
-        });
+        }
         if missing.is_empty() {
             return;
         }
     }
+
     panic!("kinds of fault without any effect: {missing:?}");
 }
 
-/// Plans that failed once, as `bruit-sim replay SEED --plan` prints them. The name of a file says what the plan found.
+/// Replays the stored plans, in the format of `bruit-sim replay SEED --plan`. Each file is named after the
+/// bug that it found.
 #[test]
 #[ignore = "long"]
-fn plans_that_failed_once() {
+fn regression_plans_pass() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/it/plans");
     let mut files: Vec<_> = std::fs::read_dir(directory)
         .expect("the directory is part of the repository")
@@ -96,6 +99,7 @@ fn plans_that_failed_once() {
         .filter(|path| path.extension().is_some_and(|extension| extension == "json"))
         .collect();
     files.sort();
+
     // This test takes as long as all other scenarios together, so it uses every core.
     let next = AtomicUsize::new(0);
     thread::scope(|scope| {
@@ -117,7 +121,8 @@ fn assert_plan_passes(path: &Path) {
     assert!(!matches!(verdict, Verdict::Violated(_)), "{}: {verdict:?}", path.display());
 }
 
-/// Scenarios with faults that random plans rarely time correctly. Each file is named after the bug that it found.
+/// Scenarios with faults that random plans rarely time correctly. Each file is named after the bug that it
+/// found.
 // Rules B24, E4, E27, E28 and E30.
 #[test]
 #[ignore = "long"]

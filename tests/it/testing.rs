@@ -1,4 +1,4 @@
-//! Applications under `bruit_sim::check`: what a test finds, and what it tells about it.
+//! Tests of `bruit_sim::check`: which application bugs it finds, and how it reports them.
 
 use core::net::SocketAddr;
 use core::sync::atomic::{AtomicU32, Ordering};
@@ -12,7 +12,7 @@ use bruit_sim::{App, Context, Happening, Hosted, Index, Memory, Port, Sim, check
 
 use crate::support::{Checked, millis, secs};
 
-/// Counts the votes that it hears of, in memory alone.
+/// Counts the votes that it receives, without persisting the count.
 #[derive(Debug, Default)]
 struct Voter {
     votes: usize,
@@ -38,43 +38,49 @@ fn votes() -> Test<Voter> {
 
 #[test]
 #[ignore = "deep"]
-fn a_bug_is_shrunk_to_the_fault_that_shows_it() {
+fn failure_is_shrunk_to_triggering_fault() {
     let failure = votes().try_run().expect_err("a voter that crashes forgets the votes");
     let text = failure.to_string();
     assert_eq!(failure.violation.check, "all votes are counted");
-    let page = std::fs::read_to_string(failure.report.as_ref().expect("it was written"));
+
+    let page = std::fs::read_to_string(failure.report.as_ref().expect("the report was written"));
     assert!(page.is_ok_and(|page| page.starts_with("<!doctype html>") && page.contains("BRUIT_SEED=")));
+
     assert!(failure.shrunk.complete, "{text}");
     assert!(failure.shrunk.after.members <= 2, "{text}");
     assert!(failure.shrunk.after.operations <= 2, "a vote and a crash: {text}");
     let unwrapped = text.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(text.contains(" crashes") && unwrapped.contains("but restarted at"), "{text}");
+
     let command =
-        format!("BRUIT_SEED={} cargo test testing::a_bug_is_shrunk_to_the_fault_that_shows_it", failure.seed);
+        format!("BRUIT_SEED={} cargo test testing::failure_is_shrunk_to_triggering_fault", failure.seed);
     assert!(text.ends_with(&command), "{text}");
     let story = explain::print(&failure.story);
     assert!(story.lines().all(|line| line.chars().count() <= 80), "{story}");
-    let again = votes().try_run().expect_err("it is the same test");
+
+    let again = votes().try_run().expect_err("the failure is reproducible");
     assert_eq!(again.seed, failure.seed);
     assert_eq!(again.shrunk.smallest, failure.shrunk.smallest);
 }
 
 #[test]
 #[ignore = "long"]
-fn without_the_fault_that_shows_the_bug_the_test_holds() {
+fn check_passes_without_triggering_fault() {
     votes().without(Kind::Crashes).run();
 }
 
 #[test]
-fn a_panic_of_the_application_is_a_failure_with_its_place() {
+fn application_panic_is_reported_with_location() {
     #[derive(Debug)]
-    struct Picky;
-    impl App for Picky {
+    struct Panicking;
+    impl App for Panicking {
         fn notice(&mut self, notice: Notice<'_>, _: &mut Context<'_>) {
             assert!(!matches!(notice, Notice::Delivered { .. }), "a message came");
         }
     }
-    let failure = check(|| Picky).seeds(0..3).workload(vote).try_run().expect_err("it panics");
+
+    let failure =
+        check(|| Panicking).seeds(0..3).workload(vote).try_run().expect_err("the application panics");
     assert_eq!(failure.violation.check, "panic");
     assert!(failure.violation.text.contains("testing.rs:"), "{failure}");
     assert!(failure.violation.text.ends_with("a message came"), "{failure}");
@@ -82,40 +88,41 @@ fn a_panic_of_the_application_is_a_failure_with_its_place() {
 
 #[test]
 #[ignore = "long"]
-fn what_is_always_demanded_is_looked_at_after_everything_that_happens() {
+fn invariant_is_checked_after_every_event() {
     let test = check(Voter::default).seeds(0..3).workload(vote);
     let failure =
         test.clone().always("nobody counts two", |cluster| cluster.apps().all(|voter| voter.votes < 2));
-    let failure = failure.try_run().expect_err("somebody counts two");
+    let failure = failure.try_run().expect_err("a member counts two votes");
     assert_eq!(failure.violation.check, "nobody counts two");
     assert_eq!(failure.shrunk.after.operations, 2, "two votes: {failure}");
     test.always("votes are counted", |cluster| cluster.apps().all(|voter| voter.votes < 1_000)).run();
 }
 
-/// Confirms each message of others some seconds after it came.
+/// Confirms each received message after five seconds.
 #[derive(Debug, Default)]
-struct Slow {
-    waits: usize,
+struct SlowConfirmer {
+    pending: usize,
     confirmed: usize,
 }
 
-impl App for Slow {
+impl App for SlowConfirmer {
     fn notice(&mut self, notice: Notice<'_>, cx: &mut Context<'_>) {
         if let Notice::Delivered { .. } = notice {
-            self.waits += 1;
+            self.pending += 1;
             cx.wake_in(secs(5));
         }
     }
 
     fn wake(&mut self, _: &mut Context<'_>) {
-        self.confirmed += core::mem::take(&mut self.waits);
+        self.confirmed += core::mem::take(&mut self.pending);
     }
 }
 
 #[test]
-fn a_demand_with_a_bound_in_time_begins_when_faults_have_ended() {
+fn liveness_deadline_starts_when_faults_end() {
     let within = |bound: Duration| {
-        let test = check(Slow::default).seeds(0..10).nodes(2..=3).without(Kind::Crashes).workload(vote);
+        let test =
+            check(SlowConfirmer::default).seeds(0..10).nodes(2..=3).without(Kind::Crashes).workload(vote);
         test.whenever(
             "a vote is confirmed by all",
             bound,
@@ -123,21 +130,22 @@ fn a_demand_with_a_bound_in_time_begins_when_faults_have_ended() {
             |count, cluster| cluster.apps().all(|app| app.confirmed >= *count),
         )
     };
+
     within(secs(60)).run();
     let failure = within(secs(1)).try_run().expect_err("the confirmation takes 5 s");
     assert!(failure.violation.text.starts_with("not within 1s"), "{failure}");
 }
 
-/// Keeps a number on its disk.
+/// Persists one number.
 #[derive(Debug, Default)]
-struct Keeper {
-    kept: u8,
+struct PersistentNumber {
+    value: u8,
     durable: u8,
 }
 
-impl App for Keeper {
+impl App for PersistentNumber {
     fn start(&mut self, cx: &mut Context<'_>) {
-        self.kept = cx.read("number").map_or(0, |bytes| bytes[0]);
+        self.value = cx.read("number").map_or(0, |bytes| bytes[0]);
     }
 
     fn written(&mut self, _: &str, _: &mut Context<'_>) {
@@ -146,29 +154,34 @@ impl App for Keeper {
 }
 
 #[test]
-fn a_crash_loses_what_is_not_durable_yet_and_nothing_else() -> Checked {
+fn crash_loses_only_writes_that_are_not_durable() -> Checked {
     let mut sim = Sim::new(1, |boot| {
         let node = Node::new(boot, Config::lan("files"), Time::ZERO).expect("a preset is valid");
-        Hosted::new(Keeper::default(), node)
+        Hosted::new(PersistentNumber::default(), node)
     });
     sim.spawn_many(1)?;
-    let write =
-        |sim: &mut Sim<Hosted<Keeper>>, number: u8| sim.at(Index(0), |_, _, io| io.write("number", [number]));
-    let restart = |sim: &mut Sim<Hosted<Keeper>>, memory| -> Result<u8, bruit_sim::Violation> {
+
+    let write = |sim: &mut Sim<Hosted<PersistentNumber>>, number: u8| {
+        sim.at(Index(0), |_, _, io| io.write("number", [number]))
+    };
+    let restart = |sim: &mut Sim<Hosted<PersistentNumber>>, memory| -> Result<u8, bruit_sim::Violation> {
         sim.crash(Index(0))?;
         sim.restart(Index(0), memory)?;
-        Ok(sim.cluster().app(Index(0)).expect("it runs").kept)
+        Ok(sim.cluster().app(Index(0)).expect("the node is running").value)
     };
+
     for number in [1, 2] {
         write(&mut sim, number)?;
         sim.run_for(millis(10))?;
     }
     assert_eq!(sim.cluster().app(Index(0)).map(|app| app.durable), Some(2));
+
     write(&mut sim, 3)?;
     assert_eq!(restart(&mut sim, Memory::Disk)?, 2);
     assert_eq!(restart(&mut sim, Memory::StaleDisk)?, 1);
     assert_eq!(restart(&mut sim, Memory::Amnesia)?, 0);
-    // A disk that fails takes the write when it works again.
+
+    // A write to a failing disk completes when the disk recovers.
     sim.set_disk_fails(Index(0), true)?;
     write(&mut sim, 9)?;
     sim.run_for(secs(1))?;
@@ -178,42 +191,45 @@ fn a_crash_loses_what_is_not_durable_yet_and_nothing_else() -> Checked {
     Ok(())
 }
 
-/// Asks another member once, and never again.
+/// Counts received datagrams. The workload sends each datagram once, without retries.
 #[derive(Debug, Default)]
-struct Hasty {
-    heard: usize,
+struct DatagramCounter {
+    received: usize,
 }
 
-impl App for Hasty {
+impl App for DatagramCounter {
     fn datagram(&mut self, _: SocketAddr, _: Port, _: &[u8], _: &mut Context<'_>) {
-        self.heard += 1;
+        self.received += 1;
     }
 }
 
 #[test]
 #[ignore = "deep"]
-fn the_lost_datagram_that_a_failure_needs_is_named() {
-    let ask = |_: &mut Hasty, cx: &mut Context<'_>| {
-        let me = cx.id();
-        let peer = cx.node().live_members().find(|member| member.id != me).map(|member| member.addr);
+fn report_names_lost_datagram_that_caused_failure() {
+    let send_once = |_: &mut DatagramCounter, cx: &mut Context<'_>| {
+        let local_id = cx.id();
+        let peer = cx.node().live_members().find(|member| member.id != local_id).map(|member| member.addr);
         if let Some(peer) = peer {
             cx.send(Port(1), peer, b"are you there?");
             cx.note("asked");
         }
     };
-    let test = check(Hasty::default).seeds(0..20).nodes(2..=4).faults([Kind::Loss]).workload(ask);
+
+    let test =
+        check(DatagramCounter::default).seeds(0..20).nodes(2..=4).faults([Kind::Loss]).workload(send_once);
     let test = test.finally("every question is heard", |cluster| {
-        cluster.apps().map(|app| app.heard).sum::<usize>() == cluster.notes().len()
+        cluster.apps().map(|app| app.received).sum::<usize>() == cluster.notes().len()
     });
     let test = test.within(secs(5)).shrink_for(secs(45));
-    let failure = test.try_run().expect_err("a question is lost");
+
+    let failure = test.try_run().expect_err("a datagram is lost");
     let after = failure.shrunk.after;
     assert_eq!((after.members, after.operations, after.lost), (2, 1, Some(1)), "{failure}");
     assert!(failure.to_string().contains("loses its datagram to n2: 14 bytes"), "{failure}");
 }
 
 #[test]
-fn an_application_that_changes_from_run_to_run_is_named() {
+fn nondeterministic_application_is_reported() {
     #[derive(Debug, Default)]
     struct Fickle;
     impl App for Fickle {
@@ -224,16 +240,20 @@ fn an_application_that_changes_from_run_to_run_is_named() {
             }
         }
     }
+
     let test = check(Fickle::default).nodes(1..=1).seeds(0..20);
-    let failure =
-        test.always("never odd", |cluster| cluster.notes().is_empty()).try_run().expect_err("it fails");
+    let failure = test
+        .always("never odd", |cluster| cluster.notes().is_empty())
+        .try_run()
+        .expect_err("the check fails");
+
     assert_eq!(failure.violation.check, "the same again");
     let text = failure.to_string();
     assert!(text.contains("Fickle is not deterministic") && text.contains("HashMap"), "{text}");
 }
 
 #[test]
-fn an_application_that_is_woken_again_after_no_time_is_named() {
+fn zero_delay_wake_up_loop_is_reported() {
     #[derive(Debug, Default)]
     struct Restless;
     impl App for Restless {
@@ -244,11 +264,13 @@ fn an_application_that_is_woken_again_after_no_time_is_named() {
             cx.wake_in(Duration::ZERO);
         }
     }
-    let failure = check(Restless::default).nodes(1..=1).seeds(0..1).try_run().expect_err("it would not end");
+
+    let failure =
+        check(Restless::default).nodes(1..=1).seeds(0..1).try_run().expect_err("the loop is detected");
     assert!(failure.violation.text.contains("Restless keeps requesting an immediate wake-up"), "{failure}");
 }
 
-/// Follows a flag of the cluster, and does not know that a flag can be deleted.
+/// Caches a flag from the KV store. Its deliberate bug is that it ignores deletions.
 #[derive(Debug, Default)]
 struct Flag(Option<String>);
 
@@ -262,17 +284,18 @@ impl App for Flag {
 
 #[test]
 #[ignore = "long"]
-fn the_story_tells_who_has_heard_of_a_delete() {
+fn report_shows_which_member_received_deletion() {
     let test = check(Flag::default).nodes(2..=3).seeds(0..20).workload(|_, cx| {
         let write = if cx.random().below(2) == 0 { Write::put("flag", "on") } else { Write::delete("flag") };
         let _ = cx.kv([write]);
     });
     let test = test.finally("the applications know the flag", |cluster| {
         cluster.nodes().all(|(index, node)| {
-            let own = cluster.app(index).and_then(|app| app.0.as_deref()).map(str::as_bytes);
-            own == node.kv().get("flag")
+            let cached = cluster.app(index).and_then(|app| app.0.as_deref()).map(str::as_bytes);
+            cached == node.kv().get("flag")
         })
     });
+
     let text = test.try_run().expect_err("a delete is ignored").to_string();
     assert!(text.contains("has flag deleted") && !text.contains("suspects"), "{text}");
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -282,11 +305,11 @@ fn the_story_tells_who_has_heard_of_a_delete() {
     );
 }
 
-/// A member that does nothing but wait for a lock, and forgets to ask whether it still has it if it is `careless`.
+/// Works while it holds a lock. With `ignores_lock_loss`, it keeps working after it has lost the lock.
 #[derive(Debug)]
 struct Worker {
-    is_careless: bool,
-    works: bool,
+    ignores_lock_loss: bool,
+    is_working: bool,
 }
 
 impl App for Worker {
@@ -298,7 +321,7 @@ impl App for Worker {
         if cx.node().locks().state("job").is_none() {
             let _ = cx.lock("job");
         }
-        self.works = cx.token("job").is_some() || self.is_careless && self.works;
+        self.is_working = cx.token("job").is_some() || self.ignores_lock_loss && self.is_working;
         cx.wake_in(millis(500));
     }
 }
@@ -306,9 +329,9 @@ impl App for Worker {
 // Rule E17.
 #[test]
 #[ignore = "deep"]
-fn voters_that_all_machines_name_alike_get_one_roster_and_give_out_a_lock() {
+fn named_voters_agree_on_roster_and_grant_lock() {
     for voters in [3, 2] {
-        let test = check(|| Worker { is_careless: false, works: false }).voters(voters);
+        let test = check(|| Worker { ignores_lock_loss: false, is_working: false }).voters(voters);
         test.nodes(3..=6)
             .config(Config::local("named"))
             .finally("all have the same roster", |cluster| {
@@ -317,18 +340,19 @@ fn voters_that_all_machines_name_alike_get_one_roster_and_give_out_a_lock() {
                 let first = rosters.next().flatten();
                 first.is_some() && rosters.all(|other| other == first)
             })
-            .finally("one works", |cluster| cluster.apps().filter(|worker| worker.works).count() == 1)
+            .finally("one works", |cluster| cluster.apps().filter(|worker| worker.is_working).count() == 1)
             .run();
     }
 }
 
 #[test]
 #[ignore = "deep"]
-fn the_story_of_work_without_a_lock_tells_who_has_got_it() {
-    let test = check(|| Worker { is_careless: true, works: false }).voters(3).seeds(0..400);
+fn report_of_exclusion_violation_names_lock_holders() {
+    let test = check(|| Worker { ignores_lock_loss: true, is_working: false }).voters(3).seeds(0..400);
     let test = test.config(Config::local("careless")).shrink_for(secs(5));
-    let test = test.always("one works", |cluster| cluster.apps().filter(|worker| worker.works).count() <= 1);
-    let text = test.try_run().expect_err("two work").to_string();
+    let test =
+        test.always("one works", |cluster| cluster.apps().filter(|worker| worker.is_working).count() <= 1);
+    let text = test.try_run().expect_err("two members work concurrently").to_string();
     assert!(text.contains("has requested the lock \"job\", but does not hold it yet"), "{text}");
     assert!(text.matches("holds the lock \"job\"").count() > 1 && !text.contains("Tally"), "{text}");
 }

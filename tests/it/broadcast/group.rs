@@ -1,4 +1,4 @@
-//! A cluster that broadcasts, under every check, with a record of all deliveries.
+//! A simulated cluster for broadcast tests, which records all deliveries.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -14,13 +14,13 @@ use bruit_sim::{Check, Cluster, Happening, Index, Process, Violation};
 
 use crate::support::{Checked, Lan, lan, millis, secs};
 
-/// A check that records the deliveries and losses of each application, over all its boots. Clones share their records.
+/// Records the deliveries and losses at each member, across restarts. Clones share the records.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Deliveries(Arc<Mutex<Records>>);
 
 #[derive(Debug, Default)]
 struct Records {
-    given: BTreeMap<(Index, MessageId), Vec<Time>>,
+    delivery_times: BTreeMap<(Index, MessageId), Vec<Time>>,
     in_order: Vec<(Index, MessageId, Vec<u8>)>,
     lost: Vec<(Index, NodeId, u64, u64)>,
 }
@@ -32,11 +32,11 @@ impl Deliveries {
 
     /// The times at which a message was delivered to a process.
     pub(super) fn times(&self, index: u32, id: MessageId) -> Vec<Time> {
-        self.records().given.get(&(Index(index), id)).cloned().unwrap_or_default()
+        self.records().delivery_times.get(&(Index(index), id)).cloned().unwrap_or_default()
     }
 
     pub(super) fn has(&self, index: u32, id: MessageId) -> bool {
-        self.records().given.contains_key(&(Index(index), id))
+        self.records().delivery_times.contains_key(&(Index(index), id))
     }
 
     /// The messages that were delivered to a process, in order.
@@ -45,12 +45,12 @@ impl Deliveries {
         records.in_order.iter().filter(|(by, ..)| by.0 == index).map(|(_, id, _)| *id).collect()
     }
 
-    /// The payloads that were delivered to a process as text, sorted.
+    /// Returns the payloads delivered to a process, as sorted strings.
     pub(super) fn texts(&self, index: u32) -> Vec<String> {
         let records = self.records();
-        let own = records.in_order.iter().filter(|(by, ..)| by.0 == index);
+        let delivered = records.in_order.iter().filter(|(by, ..)| by.0 == index);
         let mut texts: Vec<String> =
-            own.map(|(_, _, payload)| String::from_utf8_lossy(payload).into_owned()).collect();
+            delivered.map(|(_, _, payload)| String::from_utf8_lossy(payload).into_owned()).collect();
         texts.sort();
         texts
     }
@@ -72,8 +72,9 @@ impl<P: Process> Check<Cluster<P>> for Deliveries {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Checked {
         let Happening::Notice { node, notice } = *happening else { return Ok(()) };
         let mut records = self.records();
+
         if let Notice::Delivered { id, payload, .. } = notice {
-            records.given.entry((node, *id)).or_default().push(cluster.now());
+            records.delivery_times.entry((node, *id)).or_default().push(cluster.now());
             records.in_order.push((node, *id, payload.to_vec()));
         }
         if let Notice::Lost { origin, first, last, .. } = notice {
@@ -83,14 +84,14 @@ impl<P: Process> Check<Cluster<P>> for Deliveries {
     }
 }
 
-/// A cluster that broadcasts.
-pub(super) struct Group {
+/// A simulated cluster with its recorded deliveries and traffic costs.
+pub(super) struct BroadcastCluster {
     pub(super) lan: Lan,
     pub(super) deliveries: Deliveries,
     pub(super) costs: Costs,
 }
 
-pub(super) fn with(broadcast: BroadcastConfig) -> Config {
+pub(super) fn config_with(broadcast: BroadcastConfig) -> Config {
     Config { broadcast, ..lan() }
 }
 
@@ -105,44 +106,47 @@ pub(super) fn presets() -> [(&'static str, BroadcastConfig); 5] {
     ]
 }
 
-impl Group {
-    /// An empty cluster under every check.
+impl BroadcastCluster {
+    /// Creates an empty cluster with all checks enabled.
     pub(super) fn empty(seed: u64, config: &Config) -> Result<Self, Violation> {
-        Self::around(Lan::new(seed, config)?)
+        Self::from_lan(Lan::new(seed, config)?)
     }
 
-    fn around(mut lan: Lan) -> Result<Self, Violation> {
-        let (deliveries, costs) = (Deliveries::default(), Costs::default());
+    fn from_lan(mut lan: Lan) -> Result<Self, Violation> {
+        let deliveries = Deliveries::default();
+        let costs = Costs::default();
         lan.sim.check(deliveries.clone());
         lan.sim.check(costs.clone());
         Ok(Self { lan, deliveries, costs })
     }
 
-    /// A cluster of this many members, which know each other.
+    /// Starts `members` members and waits until their views have converged.
     pub(super) fn of(seed: u64, members: u32, broadcast: BroadcastConfig) -> Result<Self, Violation> {
-        Self::configured(seed, members, &with(broadcast))
+        Self::configured(seed, members, &config_with(broadcast))
     }
 
     pub(super) fn configured(seed: u64, members: u32, config: &Config) -> Result<Self, Violation> {
         let mut group = Self::empty(seed, config)?;
         group.lan.sim.spawn_many(members)?;
         let within = group.lan.bounds().join;
-        group.lan.until_all_know_all(within)?;
+        group.lan.until_converged(within)?;
         Ok(group)
     }
 
-    /// A cluster of this many members, which know each other, under these checks.
-    pub(super) fn judged(
+    /// Like [`Self::configured`], but runs only the given checks.
+    pub(super) fn with_checks(
         seed: u64,
         members: u32,
         config: &Config,
         checks: Checks,
     ) -> Result<Self, Violation> {
-        let own = config.clone();
-        let mut group = Self::around(Lan::judged(seed, config, move |_| own.clone(), checks)?)?;
+        let node_config = config.clone();
+        let mut group =
+            Self::from_lan(Lan::with_checks(seed, config, move |_| node_config.clone(), checks)?)?;
+
         group.lan.sim.spawn_many(members)?;
         let within = group.lan.bounds().join;
-        group.lan.until_all_know_all(within)?;
+        group.lan.until_converged(within)?;
         Ok(group)
     }
 
@@ -158,26 +162,26 @@ impl Group {
     pub(super) fn accepted(&mut self, index: u32, broadcast: Broadcast) -> Result<MessageId, Violation> {
         match self.submit(index, broadcast)? {
             Ok(Answer::Sent(id)) => Ok(id),
-            other => panic!("it is accepted: {other:?}"),
+            other => panic!("the broadcast was not accepted: {other:?}"),
         }
     }
 
-    /// Lets a member broadcast a text.
+    /// Broadcasts a string from the member at `index`.
     #[track_caller]
-    pub(super) fn broadcasts(&mut self, index: u32, text: &str) -> Result<MessageId, Violation> {
+    pub(super) fn broadcast_text(&mut self, index: u32, text: &str) -> Result<MessageId, Violation> {
         self.accepted(index, Broadcast::new("", text.as_bytes()))
     }
 
-    /// Lets a member broadcast a payload of this length.
+    /// Broadcasts a payload of `bytes` bytes from the member at `index`.
     #[track_caller]
-    pub(super) fn broadcasts_bytes(&mut self, index: u32, bytes: usize) -> Result<MessageId, Violation> {
+    pub(super) fn broadcast_bytes(&mut self, index: u32, bytes: usize) -> Result<MessageId, Violation> {
         let payload = bruit_sim::payload(self.lan.sim.cluster().id(Index(index)), u64::MAX, bytes);
         self.accepted(index, Broadcast::new("", payload))
     }
 
     /// Runs until these messages were delivered to every running member. Returns how long it took.
     #[track_caller]
-    pub(super) fn until_all_have(
+    pub(super) fn until_delivered(
         &mut self,
         ids: &[MessageId],
         within: Duration,
@@ -185,51 +189,53 @@ impl Group {
         let deliveries = self.deliveries.clone();
         let has_all = move |index: Index| ids.iter().all(|id| deliveries.has(index.0, *id));
         match self.lan.sim.run_until(within, |cluster| cluster.running().all(&has_all))? {
-            Some(took) => Ok(took),
-            None => panic!("not within {within:?}; {}", self.missing(ids)),
+            Some(elapsed) => Ok(elapsed),
+            None => panic!("not within {within:?}; {}", self.describe_missing(ids)),
         }
     }
 
-    fn missing(&self, ids: &[MessageId]) -> String {
+    fn describe_missing(&self, ids: &[MessageId]) -> String {
         let cluster = self.lan.sim.cluster();
-        let lacks = |index: Index| {
-            let lacking: Vec<String> = ids
+        let describe_member = |index: Index| {
+            let missing_ids: Vec<String> = ids
                 .iter()
                 .filter(|id| !self.deliveries.has(index.0, **id))
                 .map(MessageId::to_string)
                 .collect();
             let marks: Vec<_> = cluster.node(index).into_iter().flat_map(Node::marks).collect();
-            (!lacking.is_empty()).then(|| format!("{index} lacks {} and knows {marks:?}", lacking.join(", ")))
+            (!missing_ids.is_empty())
+                .then(|| format!("{index} lacks {} and knows {marks:?}", missing_ids.join(", ")))
         };
-        cluster.running().filter_map(lacks).take(5).collect::<Vec<_>>().join("\n")
+
+        cluster.running().filter_map(describe_member).take(5).collect::<Vec<_>>().join("\n")
     }
 
     /// The number of processes to which a message was delivered exactly once.
-    pub(super) fn given_once(&self, id: MessageId) -> usize {
+    pub(super) fn count_delivered_once(&self, id: MessageId) -> usize {
         let indices = self.lan.sim.cluster().indices();
         indices.filter(|index| self.deliveries.times(index.0, id).len() == 1).count()
     }
 
-    /// Runs without a disturbance until all bounds have passed, and lets every check conclude.
-    pub(super) fn rest(mut self) -> Checked {
-        let members = u32::try_from(self.lan.sim.cluster().len()).expect("few");
+    /// Runs without faults until all time bounds have passed, then runs the final checks.
+    pub(super) fn finish(mut self) -> Checked {
+        let members = u32::try_from(self.lan.sim.cluster().len()).expect("the count fits");
         let bounds = self.lan.bounds().broadcast;
-        // More bytes than any of these tests broadcasts.
+        // No test that calls this function broadcasts more than 4 MiB.
         self.lan.sim.run_for(bounds.quiet + bounds.transfer(4 << 20, members) + secs(10))?;
         self.lan.sim.conclude()
     }
 }
 
-/// The messages for broadcasts in a datagram, in order.
+/// Decodes the broadcast messages in a datagram, in order.
 pub(super) fn gossip(bytes: &[u8]) -> Vec<Gossip<'_>> {
     let Ok(described) = wire::describe(bytes) else { return Vec::new() };
     let Ok(datagram) = wire::open(bytes, described.header.cluster) else { return Vec::new() };
-    datagram.messages.map_while(Result::ok).filter_map(of_broadcast).collect()
+    datagram.messages.map_while(Result::ok).filter_map(as_gossip).collect()
 }
 
-/// A time in which a datagram arrives if nothing is lost.
-pub(super) const SOON: Duration = millis(100);
+/// An upper bound for the delivery of a datagram on a lossless link.
+pub(super) const DELIVERY_TIME: Duration = millis(100);
 
-const fn of_broadcast(message: Message<'_>) -> Option<Gossip<'_>> {
+const fn as_gossip(message: Message<'_>) -> Option<Gossip<'_>> {
     if let Message::Gossip(gossip) = message { Some(gossip) } else { None }
 }

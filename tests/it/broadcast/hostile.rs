@@ -1,27 +1,26 @@
-//! Messages for broadcasts that no member of this version sends: from unknown senders, from addresses that are not a member's,
-//! with numbers out of range, or repeated. They make no member send much, deliver nothing, and let nothing grow (check CB10,
-//! rule F6).
+//! Invalid broadcast messages: from unknown senders or addresses, with out-of-range numbers, or replayed.
+//! They must not cause traffic amplification, deliveries or memory growth (check CB10, rule F6).
 
 use bruit_core::broadcast::Order;
 use bruit_core::wire::Header;
 use bruit_core::{Broadcast, BroadcastConfig, Command, Event, Node, NodeId, Notice, virtual_addr};
 use bruit_sim::forge;
 
-use super::group::with;
-use crate::support::{Bench, millis, secs};
+use super::group::config_with;
+use crate::support::{BareCluster, millis, secs};
 
 const PUBLISH: u8 = 64;
 const PUBLISH_ACK: u8 = 65;
 const STATES: u8 = 66;
 const REQUEST: u8 = 67;
 
-const TELLS: u8 = 0;
-const ASKS: u8 = 1;
+const PURPOSE_ANNOUNCE: u8 = 0;
+const PURPOSE_REQUEST: u8 = 1;
 
-/// A message of any tag and body.
+/// Encodes a message with an arbitrary tag and body.
 fn message(tag: u8, body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![tag];
-    bytes.extend(u16::try_from(body.len()).expect("short").to_le_bytes());
+    bytes.extend(u16::try_from(body.len()).expect("the length fits").to_le_bytes());
     bytes.extend(body);
     bytes
 }
@@ -30,32 +29,32 @@ fn words(words: &[u64]) -> Vec<u8> {
     words.iter().flat_map(|word| word.to_le_bytes()).collect()
 }
 
-fn run(origin: u64, epoch: u64, first: u64, last: u64) -> Vec<u8> {
+fn encode_run(origin: u64, epoch: u64, first: u64, last: u64) -> Vec<u8> {
     words(&[origin, epoch, first, last])
 }
 
-/// A Publish with this code, these fields of its errand, and this content.
-fn publish(id: [u64; 3], code: u8, errand: &[u8], content: &[u8]) -> Vec<u8> {
+/// Encodes a Publish from its raw code, forward task fields and content.
+fn publish(id: [u64; 3], code: u8, forward_task: &[u8], content: &[u8]) -> Vec<u8> {
     let mut body = words(&id);
     body.extend([1, code]);
-    body.extend(errand);
+    body.extend(forward_task);
     body.extend(content);
     message(PUBLISH, &body)
 }
 
-/// A Publish of a whole broadcast, to keep.
-fn tell(origin: u64, epoch: u64, seq: u64, payload: &[u8]) -> Vec<u8> {
-    publish([origin, epoch, seq], 4, &[0; 4], &item(payload))
+/// Encodes an unfragmented Publish without a forward task.
+fn plain_publish(origin: u64, epoch: u64, seq: u64, payload: &[u8]) -> Vec<u8> {
+    publish([origin, epoch, seq], 4, &[0; 4], &encode_item(payload))
 }
 
-fn item(payload: &[u8]) -> Vec<u8> {
+fn encode_item(payload: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0, 0];
-    bytes.extend(u32::try_from(payload.len()).expect("short").to_le_bytes());
+    bytes.extend(u32::try_from(payload.len()).expect("the length fits").to_le_bytes());
     bytes.extend(payload);
     bytes
 }
 
-/// States with one state, which holds everything from 1 to `top`.
+/// Encodes a States message which claims that the sender has messages 1 to `top` of one origin.
 fn state(purpose: u8, origin: u64, epoch: u64, top: u64) -> Vec<u8> {
     let mut body = vec![purpose];
     body.extend(words(&[origin, epoch, 0, 1, top]));
@@ -63,51 +62,54 @@ fn state(purpose: u8, origin: u64, epoch: u64, top: u64) -> Vec<u8> {
     message(STATES, &body)
 }
 
-/// A Request of these runs, by a new member that wants all that was ever sent.
+/// Encodes a Request for `runs`, as sent by a joiner that wants the full history.
 fn request(runs: &[u8]) -> Vec<u8> {
     let mut body = vec![0, 0, 0, 0, 1];
     body.extend(runs);
     message(REQUEST, &body)
 }
 
-/// The epoch of a member of [`pair`]; any for another origin.
+/// Returns the epoch of a member of [`pair`], or 1 for any other origin.
 fn epoch(origin: u64) -> u64 {
     if origin > 2 {
         return 1;
     }
-    Bench::of(2, &with(BroadcastConfig::relay())).node(origin).incarnation().epoch
+    BareCluster::of(2, &config_with(BroadcastConfig::relay())).node(origin).incarnation().epoch
 }
 
-/// One message of each kind that could make a node send something.
-fn everything(origin: u64) -> Vec<Vec<u8>> {
+/// Returns one message of each kind that could trigger a response.
+fn messages_of_each_kind(origin: u64) -> Vec<Vec<u8>> {
     let epoch = epoch(origin);
     let id = [origin, epoch, 7];
     let mut relay = vec![1, 0, 0, 0];
     relay.extend(words(&[0, u64::MAX]));
+
     vec![
-        tell(origin, epoch, 7, b"forged"),
-        publish(id, 1 | 4, &relay, &item(b"forged")),
+        plain_publish(origin, epoch, 7, b"forged"),
+        publish(id, 1 | 4, &relay, &encode_item(b"forged")),
         publish(id, 1, &relay, &[]),
-        publish(id, 2 | 4, &[1, 0, 0, 0], &item(b"forged")),
-        publish(id, 3 | 4, &[], &item(b"forged")),
+        publish(id, 2 | 4, &[1, 0, 0, 0], &encode_item(b"forged")),
+        publish(id, 3 | 4, &[], &encode_item(b"forged")),
         message(PUBLISH_ACK, &[1, 0, 0, 0, 0]),
-        state(TELLS, origin, epoch, 1_000),
-        message(STATES, &[ASKS]),
-        request(&run(origin, epoch, 1, 1_000)),
+        state(PURPOSE_ANNOUNCE, origin, epoch, 1_000),
+        message(STATES, &[PURPOSE_REQUEST]),
+        request(&encode_run(origin, epoch, 1, 1_000)),
     ]
 }
 
-/// A bench of two members, of which the first has made many broadcasts that are cached.
-fn pair(broadcast: BroadcastConfig) -> Bench {
-    let mut bench = Bench::of(2, &with(broadcast));
+/// Starts two members. Both have cached 50 broadcasts from the first member.
+fn pair(broadcast: BroadcastConfig) -> BareCluster {
+    let mut bench = BareCluster::of(2, &config_with(broadcast));
     bench.join(1, 1);
     bench.join(2, 1);
     bench.run_for(secs(5));
+
     for _ in 0..50 {
-        bench.give(1, Event::Command(Command::Broadcast(Broadcast::new("", vec![1; 1_000]))));
+        bench.dispatch(1, Event::Command(Command::Broadcast(Broadcast::new("", vec![1; 1_000]))));
     }
     bench.run_for(secs(5));
     assert_eq!(bench.node(2).recent("").count(), 50);
+
     bench.sent.clear();
     bench.notices.clear();
     bench
@@ -115,25 +117,32 @@ fn pair(broadcast: BroadcastConfig) -> Bench {
 
 fn header(sender: &Node) -> Header {
     let mut header = forge::header("test", sender.id(), NodeId(1));
-    (header.incarnation, header.boot) = (sender.incarnation(), sender.boot());
+    header.incarnation = sender.incarnation();
+    header.boot = sender.boot();
     header
 }
 
-fn delivered(bench: &Bench) -> usize {
+fn delivered(bench: &BareCluster) -> usize {
     bench.notices.iter().filter(|(_, notice)| matches!(notice, Notice::Delivered { .. })).count()
 }
 
 #[test]
-fn an_unknown_sender_gets_nothing_for_a_broadcast() {
+fn unknown_sender_causes_no_delivery_or_amplification() {
     for origin in [1, 2, 77] {
-        for body in everything(origin) {
+        for body in messages_of_each_kind(origin) {
             let mut bench = pair(BroadcastConfig::relay());
             let header = forge::header("test", NodeId(77), NodeId(1));
             let bytes = forge::raw(&header, &body);
-            let (_, answers) = bench.handle(1, Event::Datagram { from: virtual_addr(77), bytes: &bytes });
-            let back: usize = answers.iter().map(|(_, _, bytes)| bytes.len()).sum();
-            assert!(back <= bytes.len(), "{back} bytes for {} of tag {}", bytes.len(), body[0]);
-            assert!(answers.len() <= 1);
+            let (_, responses) = bench.handle(1, Event::Datagram { from: virtual_addr(77), bytes: &bytes });
+
+            let response_bytes: usize = responses.iter().map(|(_, _, bytes)| bytes.len()).sum();
+            assert!(
+                response_bytes <= bytes.len(),
+                "{response_bytes} bytes for {} of tag {}",
+                bytes.len(),
+                body[0]
+            );
+            assert!(responses.len() <= 1);
             assert_eq!(delivered(&bench), 0, "tag {}", body[0]);
         }
     }
@@ -141,155 +150,173 @@ fn an_unknown_sender_gets_nothing_for_a_broadcast() {
 
 // Rule C12.
 #[test]
-fn a_member_at_another_address_draws_no_more_than_it_sends() {
+fn spoofed_source_address_causes_no_amplification() {
     // A forged sender can have the id and epoch of a member and the address of a victim.
-    for body in everything(1) {
+    for body in messages_of_each_kind(1) {
         let mut bench = pair(BroadcastConfig::relay());
         let bytes = forge::raw(&header(bench.node(2)), &body);
-        let (_, answers) = bench.handle(1, Event::Datagram { from: virtual_addr(66), bytes: &bytes });
+        let (_, responses) = bench.handle(1, Event::Datagram { from: virtual_addr(66), bytes: &bytes });
         bench.run_for(millis(500));
-        let there: usize = bench
+
+        let victim_bytes: usize = bench
             .sent
             .iter()
             .filter(|(_, to, _)| *to == virtual_addr(66))
             .map(|(_, _, bytes)| bytes.len())
             .sum();
         assert!(
-            there <= bytes.len(),
-            "{there} bytes for {} of tag {}: {}",
+            victim_bytes <= bytes.len(),
+            "{victim_bytes} bytes for {} of tag {}: {}",
             bytes.len(),
             body[0],
-            answers.len()
+            responses.len()
         );
     }
 }
 
 #[test]
-fn an_errand_from_another_address_is_declined() {
-    let mut bench = Bench::of(3, &with(BroadcastConfig::relay()));
-    (1..=3).for_each(|id| bench.join(id, 1));
+fn forward_task_from_unvalidated_address_is_ignored() {
+    let mut bench = BareCluster::of(3, &config_with(BroadcastConfig::relay()));
+    for id in 1..=3 {
+        bench.join(id, 1);
+    }
     bench.run_for(secs(5));
     bench.sent.clear();
-    let mut errand = vec![1, 0, 0, 0];
-    errand.extend(words(&[0, u64::MAX]));
-    let forged = publish([2, epoch(2), 1], 1 | 4, &errand, &item(b"forged"));
+
+    let mut forward_task = vec![1, 0, 0, 0];
+    forward_task.extend(words(&[0, u64::MAX]));
+    let forged = publish([2, epoch(2), 1], 1 | 4, &forward_task, &encode_item(b"forged"));
     bench.handle(
         1,
         Event::Datagram { from: virtual_addr(66), bytes: &forge::raw(&header(bench.node(2)), &forged) },
     );
-    assert_eq!(delivered(&bench), 1, "it is a broadcast like any other");
-    assert!(bench.sent.iter().all(|(_, to, _)| *to != virtual_addr(3)), "and is not relayed");
+
+    assert_eq!(delivered(&bench), 1, "the message is delivered");
+    assert!(bench.sent.iter().all(|(_, to, _)| *to != virtual_addr(3)), "the message is not relayed");
 }
 
 // Rule C12.
 #[test]
-fn a_member_is_served_a_quarter_of_the_rate() {
+fn repair_responses_use_at_most_quarter_of_rate_limit() {
     let mut bench = pair(BroadcastConfig { rate_bytes_max: 1 << 20, ..BroadcastConfig::bimodal() });
-    let asks = request(&run(1, epoch(1), 1, 50));
-    let bytes = forge::raw(&header(bench.node(2)), &asks);
+    let body = request(&encode_run(1, epoch(1), 1, 50));
+    let bytes = forge::raw(&header(bench.node(2)), &body);
     for _ in 0..100 {
         bench.handle(1, Event::Datagram { from: virtual_addr(2), bytes: &bytes });
         bench.run_for(millis(20));
     }
-    let back: usize =
+
+    let response_bytes: usize =
         bench.sent.iter().filter(|(from, ..)| *from == virtual_addr(1)).map(|(_, _, b)| b.len()).sum();
-    // A quarter of a mebibyte each second, for two seconds, and one in reserve.
-    assert!(back <= 900_000, "{back} bytes");
-    assert!(back >= 400_000, "{back} bytes: it is served");
+    // The limit allows 256 KiB per second for two seconds, plus a burst of one second.
+    assert!(response_bytes <= 900_000, "{response_bytes} bytes");
+    assert!(response_bytes >= 400_000, "{response_bytes} bytes are too few");
 }
 
 #[test]
-fn numbers_out_of_range_and_epochs_from_nowhere_change_nothing() {
+fn out_of_range_numbers_and_unknown_epochs_are_ignored() {
     let mut bench = pair(BroadcastConfig::relay());
     let head = header(bench.node(2));
     let bodies = [
-        tell(2, u64::MAX, 1, b"x"),
-        tell(2, 1 << 63, 1, b"x"),
-        tell(2, epoch(2) + 1, 1, b"of no epoch that its origin has published"),
-        tell(2, epoch(2), 0, b"x"),
-        tell(2, epoch(2), 1 << 63, b"x"),
-        tell(99, 1, 1, b"of nobody"),
-        state(TELLS, 2, epoch(2), u64::MAX),
-        state(TELLS, 2, u64::MAX, 1),
-        state(TELLS, 1, epoch(1), 1 << 40),
-        state(TELLS, 99, 1, 7),
+        plain_publish(2, u64::MAX, 1, b"x"),
+        plain_publish(2, 1 << 63, 1, b"x"),
+        plain_publish(2, epoch(2) + 1, 1, b"of no epoch that its origin has published"),
+        plain_publish(2, epoch(2), 0, b"x"),
+        plain_publish(2, epoch(2), 1 << 63, b"x"),
+        plain_publish(99, 1, 1, b"of nobody"),
+        state(PURPOSE_ANNOUNCE, 2, epoch(2), u64::MAX),
+        state(PURPOSE_ANNOUNCE, 2, u64::MAX, 1),
+        state(PURPOSE_ANNOUNCE, 1, epoch(1), 1 << 40),
+        state(PURPOSE_ANNOUNCE, 99, 1, 7),
     ];
+
     for body in bodies {
         bench.datagram(1, virtual_addr(2), &forge::raw(&head, &body));
     }
     bench.run_for(secs(60));
+
     assert_eq!(delivered(&bench), 0);
-    let own = |node: &Node| node.marks().find(|mark| mark.origin == NodeId(1)).map(|mark| mark.highest);
-    assert_eq!(own(bench.node(1)), Some(50), "no other member changes its own numbers");
+    let local_highest =
+        |node: &Node| node.marks().find(|mark| mark.origin == NodeId(1)).map(|mark| mark.highest);
+    assert_eq!(local_highest(bench.node(1)), Some(50), "no other member changes its own numbers");
 }
 
 // Rule C12.
 #[test]
-fn numbers_far_ahead_harm_no_later_message() {
+fn forged_high_water_mark_does_not_block_later_messages() {
     for order in [Order::Arrival, Order::Origin] {
         let config = BroadcastConfig { lost_after: secs(2), order, ..BroadcastConfig::relay() };
         let mut bench = pair(config);
-        let far = state(TELLS, 2, epoch(2), 1 << 40);
-        bench.datagram(1, virtual_addr(2), &forge::raw(&header(bench.node(2)), &far));
+        let far_ahead = state(PURPOSE_ANNOUNCE, 2, epoch(2), 1 << 40);
+        bench.datagram(1, virtual_addr(2), &forge::raw(&header(bench.node(2)), &far_ahead));
+
         for number in 0..60 {
-            bench.give(2, Event::Command(Command::Broadcast(Broadcast::new("", vec![number]))));
+            bench.dispatch(2, Event::Command(Command::Broadcast(Broadcast::new("", vec![number]))));
             bench.run_for(secs(1));
         }
+
         let lost = bench.notices.iter().filter(|(_, notice)| matches!(notice, Notice::Lost { .. })).count();
         assert_eq!(delivered(&bench), 2 * 60, "{order:?}");
-        // The origin hears of messages that it has not sent, and goes on in another epoch, which ends the former one.
+        // The origin learns of numbers that it never used, so it starts a new epoch, which closes the forged
+        // gap.
         assert!(lost <= 2, "{lost}, {order:?}");
         assert!(bench.node(1).usage().gaps <= 1, "{:?}", bench.node(1).usage());
     }
 }
 
 #[test]
-fn a_forged_fragment_does_not_keep_a_long_message_from_being_put_together() {
+fn forged_fragment_does_not_block_reassembly() {
     let mut bench = pair(BroadcastConfig::relay());
-    let mut piece = vec![0, 72];
-    piece.extend([9; 1_024]);
-    let forged = publish([2, epoch(2), 1], 8, &[0; 4], &piece);
+    let mut fragment = vec![0, 72];
+    fragment.extend([9; 1_024]);
+    let forged = publish([2, epoch(2), 1], 8, &[0; 4], &fragment);
     bench.datagram(1, virtual_addr(66), &forge::raw(&header(bench.node(2)), &forged));
     assert_eq!(bench.node(1).usage().reassemblies, 1);
-    bench.give(2, Event::Command(Command::Broadcast(Broadcast::new("", vec![5; 5_000]))));
+
+    bench.dispatch(2, Event::Command(Command::Broadcast(Broadcast::new("", vec![5; 5_000]))));
     bench.run_for(secs(5));
     assert_eq!(delivered(&bench), 2);
 }
 
 #[test]
-fn the_same_datagram_again_and_again_causes_nothing() {
+fn replayed_publish_causes_no_delivery_or_response() {
     let mut bench = pair(BroadcastConfig::push_ack());
-    bench.give(2, Event::Command(Command::Broadcast(Broadcast::new("", "once"))));
-    let publishes = |bytes: &[u8]| {
+    bench.dispatch(2, Event::Command(Command::Broadcast(Broadcast::new("", "once"))));
+
+    let has_publish = |bytes: &[u8]| {
         bruit_core::wire::describe(bytes)
             .is_ok_and(|datagram| datagram.kinds().any(|kind| kind == bruit_core::wire::Kind::Publish))
     };
-    let captured = bench.sent.iter().find(|(from, _, bytes)| *from == virtual_addr(2) && publishes(bytes));
-    let (from, _, bytes) = captured.expect("it was sent").clone();
+    let captured = bench.sent.iter().find(|(from, _, bytes)| *from == virtual_addr(2) && has_publish(bytes));
+    let (from, _, bytes) = captured.expect("n2 sent a Publish").clone();
+
     bench.run_for(secs(5));
     bench.sent.clear();
     bench.notices.clear();
     for _ in 0..1_000 {
         bench.datagram(1, from, &bytes);
     }
+
     assert_eq!(delivered(&bench), 0);
-    assert_eq!(bench.sent.len(), 0, "and nothing is answered");
+    assert_eq!(bench.sent.len(), 0, "a replay gets no response");
 }
 
 #[test]
-fn a_claim_beyond_all_reason_is_not_asked_for_forever() {
+fn requests_for_forged_gap_eventually_stop() {
     let config = BroadcastConfig { lost_after: secs(2), ..BroadcastConfig::relay() };
     let mut bench = pair(config);
-    bench.give(2, Event::Command(Command::Broadcast(Broadcast::new("", "true"))));
-    let far = state(TELLS, 2, epoch(2), 1 << 60);
-    bench.datagram(1, virtual_addr(2), &forge::raw(&header(bench.node(2)), &far));
+    bench.dispatch(2, Event::Command(Command::Broadcast(Broadcast::new("", "true"))));
+    let far_ahead = state(PURPOSE_ANNOUNCE, 2, epoch(2), 1 << 60);
+    bench.datagram(1, virtual_addr(2), &forge::raw(&header(bench.node(2)), &far_ahead));
     bench.run_for(secs(60));
+
     bench.sent.clear();
     bench.run_for(secs(30));
-    let asks = |bytes: &[u8]| {
+
+    let has_request = |bytes: &[u8]| {
         bruit_core::wire::describe(bytes)
             .is_ok_and(|datagram| datagram.kinds().any(|kind| kind == bruit_core::wire::Kind::Request))
     };
-    let asked = bench.sent.iter().filter(|(_, _, bytes)| asks(bytes)).count();
-    assert_eq!(asked, 0, "requests in half a minute, a minute later");
+    let requests = bench.sent.iter().filter(|(_, _, bytes)| has_request(bytes)).count();
+    assert_eq!(requests, 0, "requests in half a minute, a minute later");
 }

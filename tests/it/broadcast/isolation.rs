@@ -1,5 +1,5 @@
-//! CB9: members that are paused, lose nearly everything, or are slow cost the others at most a tenth of their timely deliveries
-//! (the main claim of pbcast).
+//! Check CB9: paused, lossy or slow members reduce the timely deliveries at healthy members by at most 10%.
+//! This is the main claim of pbcast.
 
 use core::time::Duration;
 
@@ -7,15 +7,15 @@ use bruit_core::{BroadcastConfig, MessageId, Time};
 use bruit_sim::checks::Checks;
 use bruit_sim::{Index, Link, Loss, NetworkConfig, PairLink, Violation};
 
-use super::group::{Group, presets, with};
+use super::group::{BroadcastCluster, config_with, presets};
 use crate::support::{Checked, ROUND_TRIP, link, millis, secs};
 
 const MEMBERS: u32 = 20;
 const HEALTHY: u32 = 15;
 
-/// The fault of the last quarter of the members.
+/// The fault that affects the last quarter of the members.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Trouble {
+enum Fault {
     None,
     Paused,
     Lossy,
@@ -23,45 +23,54 @@ enum Trouble {
 }
 
 /// A delivery is timely if it takes at most this long.
-const IN_TIME: Duration = secs(1);
+const DEADLINE: Duration = secs(1);
 
 /// The number of timely deliveries at the healthy members.
-fn deliveries(broadcast: BroadcastConfig, trouble: Trouble) -> Result<usize, Violation> {
-    // Members that are so slow are rightly called Down, so only checks of the broadcast apply.
-    let config = with(broadcast);
+fn deliveries(broadcast: BroadcastConfig, fault: Fault) -> Result<usize, Violation> {
+    // Such slow members are correctly marked Down, so only the broadcast checks apply.
+    let config = config_with(broadcast);
     let checks = Checks::new(&config, ROUND_TRIP, 0).only(&["CB1", "CB2", "CB3", "CB7"]);
-    let mut group = Group::judged(370, MEMBERS, &config, checks)?;
-    // The members learn the tree.
+    let mut group = BroadcastCluster::with_checks(370, MEMBERS, &config, checks)?;
+
+    // Warm up with one broadcast from each healthy member.
     for index in 0..HEALTHY {
-        group.broadcasts(index, "warm")?;
+        group.broadcast_text(index, "warm")?;
         group.lan.sim.run_for(millis(200))?;
     }
+
     for index in HEALTHY..MEMBERS {
-        if trouble == Trouble::Paused {
+        if fault == Fault::Paused {
             group.lan.sim.pause(Index(index))?;
         }
     }
-    if matches!(trouble, Trouble::Lossy | Trouble::Slow) {
-        group.lan.sim.set_network(troubled(trouble))?;
+    if matches!(fault, Fault::Lossy | Fault::Slow) {
+        group.lan.sim.set_network(faulty_network(fault))?;
     }
+
     let mut sent: Vec<(Time, MessageId)> = Vec::new();
     for number in 0..250 {
-        let id = group.broadcasts(number % HEALTHY, "a word")?;
+        let id = group.broadcast_text(number % HEALTHY, "a word")?;
         sent.push((group.lan.sim.now(), id));
         group.lan.sim.run_for(millis(20))?;
     }
     group.lan.sim.run_for(secs(5))?;
+
     let in_time = |index: u32, at: Time, id: MessageId| {
-        group.deliveries.times(index, id).first().is_some_and(|given| given.since(at) <= IN_TIME)
+        group
+            .deliveries
+            .times(index, id)
+            .first()
+            .is_some_and(|delivered_at| delivered_at.since(at) <= DEADLINE)
     };
     Ok(sent.iter().map(|(at, id)| (0..HEALTHY).filter(|index| in_time(*index, *at, *id)).count()).sum())
 }
 
-fn troubled(trouble: Trouble) -> NetworkConfig {
-    let bad = match trouble {
-        Trouble::Slow => Link { pair_offset: secs(2), ..link() },
+fn faulty_network(fault: Fault) -> NetworkConfig {
+    let bad = match fault {
+        Fault::Slow => Link { pair_offset: secs(2), ..link() },
         _ => Link { loss: Loss::Independent { ppm: 800_000 }, ..link() },
     };
+
     let pairs = (0..MEMBERS).flat_map(|a| (HEALTHY..MEMBERS).map(move |b| (a, b))).filter(|(a, b)| a != b);
     let both = pairs.flat_map(|(a, b)| [(a, b), (b, a)]);
     let links = both.map(|(a, b)| PairLink { from: Index(a), to: Index(b), link: bad.clone() }).collect();
@@ -70,13 +79,13 @@ fn troubled(trouble: Trouble) -> NetworkConfig {
 
 #[test]
 #[ignore = "deep"]
-fn troubled_members_do_not_slow_the_others() -> Checked {
+fn faulty_members_do_not_delay_healthy_members() -> Checked {
     for (name, broadcast) in presets() {
-        let baseline = deliveries(broadcast.clone(), Trouble::None)?;
+        let baseline = deliveries(broadcast.clone(), Fault::None)?;
         assert!(baseline >= 250 * HEALTHY as usize * 9 / 10, "{name}: {baseline} without trouble");
-        for trouble in [Trouble::Paused, Trouble::Lossy, Trouble::Slow] {
-            let with = deliveries(broadcast.clone(), trouble)?;
-            assert!(with * 10 >= baseline * 9, "{name}: {with} of {baseline} with a quarter {trouble:?}");
+        for fault in [Fault::Paused, Fault::Lossy, Fault::Slow] {
+            let timely = deliveries(broadcast.clone(), fault)?;
+            assert!(timely * 10 >= baseline * 9, "{name}: {timely} of {baseline} with a quarter {fault:?}");
         }
     }
     Ok(())

@@ -1,97 +1,105 @@
-//! Loss, cuts and small caches: each member gets the messages that some member within reach holds, and a report of the others.
+//! Packet loss, partitions and small caches. A member receives every message that a reachable member still
+//! caches, and reports the other messages as lost.
 
 use bruit_core::wire::Kind;
 use bruit_core::{BroadcastConfig, MessageId, broadcast::Repair};
 use bruit_sim::{Filter, Index, NetworkConfig, Partition};
 
-use super::group::{Group, presets};
+use super::group::{BroadcastCluster, presets};
 use crate::support::{Checked, link, millis, secs};
 
 #[test]
 #[ignore = "deep"]
-fn the_last_message_of_a_silent_origin_is_found_after_a_cut() -> Checked {
-    // Rule C3: no message follows that would show the gap, and no member announces it any more.
+fn last_message_of_idle_origin_is_repaired_after_partition() -> Checked {
+    // No later message reveals the gap, and the announcements have stopped by the time of the heal (rule C3).
     for (name, broadcast) in presets() {
-        let mut group = Group::of(320, 6, broadcast)?;
+        let mut group = BroadcastCluster::of(320, 6, broadcast)?;
         group.lan.sim.run_for(secs(5))?;
-        let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
+
+        let partition = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
         group.lan.sim.run_for(millis(10))?;
-        let id = group.broadcasts(0, "the last")?;
+        let id = group.broadcast_text(0, "the last")?;
         group.lan.sim.run_for(secs(60))?;
         assert!(!group.deliveries.has(5, id), "{name}");
-        group.lan.sim.heal(cut)?;
+
+        group.lan.sim.heal(partition)?;
         let within = group.lan.bounds().broadcast.repair;
-        group.until_all_have(&[id], within)?;
-        group.rest()?;
+        group.until_delivered(&[id], within)?;
+        group.finish()?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "deep"]
-fn the_last_message_of_an_origin_that_was_cut_off_reaches_all_in_groups_of_any_size() -> Checked {
-    // Rules B9 and C3: only the origin has the newer mark. In these groups some sixteenth of the line holds more than
-    // eight members, all but one of them equal on both sides.
+fn last_message_of_isolated_origin_is_repaired_at_any_cluster_size() -> Checked {
+    // Only the origin has the newer high-water mark (rules B9 and C3). At these cluster sizes, one of the 16
+    // fingerprint ranges contains more than eight members, of which only one differs between the sides.
     for members in 28..=47 {
-        let mut group = Group::of(330 + u64::from(members), members, BroadcastConfig::relay())?;
+        let mut group = BroadcastCluster::of(330 + u64::from(members), members, BroadcastConfig::relay())?;
         let others: Vec<MessageId> =
-            (0..members).map(|origin| group.broadcasts(origin, "hello")).collect::<Result<_, _>>()?;
-        group.until_all_have(&others, secs(20))?;
-        let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(7)]] })?;
+            (0..members).map(|origin| group.broadcast_text(origin, "hello")).collect::<Result<_, _>>()?;
+        group.until_delivered(&others, secs(20))?;
+
+        let partition = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(7)]] })?;
         group.lan.sim.run_for(millis(10))?;
-        let id = group.broadcasts(7, "the last")?;
+        let id = group.broadcast_text(7, "the last")?;
         group.lan.sim.run_for(secs(30))?;
-        group.lan.sim.heal(cut)?;
-        group.until_all_have(&[id], secs(40))?;
+
+        group.lan.sim.heal(partition)?;
+        group.until_delivered(&[id], secs(40))?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn the_last_message_of_a_crashed_origin_is_found_after_a_cut() -> Checked {
-    let mut group = Group::of(321, 6, BroadcastConfig::relay())?;
-    let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
-    let id = group.broadcasts(0, "the last")?;
+fn last_message_of_crashed_origin_is_repaired_after_partition() -> Checked {
+    let mut group = BroadcastCluster::of(321, 6, BroadcastConfig::relay())?;
+    let partition = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
+    let id = group.broadcast_text(0, "the last")?;
     group.lan.sim.run_for(secs(10))?;
     group.lan.sim.crash(Index(0))?;
     group.lan.sim.run_for(secs(30))?;
-    group.lan.sim.heal(cut)?;
+
+    group.lan.sim.heal(partition)?;
     let within = group.lan.bounds().broadcast.repair;
-    group.until_all_have(&[id], within)?;
-    group.rest()
+    group.until_delivered(&[id], within)?;
+    group.finish()
 }
 
 #[test]
 #[ignore = "long"]
-fn a_last_message_that_no_member_holds_is_reported_as_lost() -> Checked {
+fn evicted_last_message_is_reported_as_lost() -> Checked {
     let small = BroadcastConfig {
         cache_bytes_max: 256 << 10,
         pending_bytes_max: 128 << 10,
         lost_after: secs(5),
         ..BroadcastConfig::bimodal()
     };
-    let mut group = Group::of(322, 6, small)?;
-    let first = group.broadcasts(0, "the first")?;
-    group.until_all_have(&[first], secs(10))?;
-    let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
+    let mut group = BroadcastCluster::of(322, 6, small)?;
+    let first = group.broadcast_text(0, "the first")?;
+    group.until_delivered(&[first], secs(10))?;
+
+    let partition = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
     group.lan.sim.run_for(millis(10))?;
-    let id = group.broadcasts_bytes(0, 60_000)?;
+    let id = group.broadcast_bytes(0, 60_000)?;
     for number in 0..20 {
-        group.broadcasts_bytes(1 + number % 4, 60_000)?;
+        group.broadcast_bytes(1 + number % 4, 60_000)?;
         group.lan.sim.run_for(secs(1))?;
     }
     assert!((0..5).all(|index| group.lan.node(index).cached(id).is_none()), "the caches have dropped it");
-    group.lan.sim.heal(cut)?;
+
+    group.lan.sim.heal(partition)?;
     let deliveries = group.deliveries.clone();
     let within = group.lan.bounds().broadcast.repair + secs(5);
     group.lan.until(within, move |_| deliveries.is_lost(5, id))?;
-    group.rest()
+    group.finish()
 }
 
 #[test]
 #[ignore = "deep"]
-fn a_cache_smaller_than_what_is_in_flight_loses_the_oldest_and_says_so() -> Checked {
+fn small_cache_loses_oldest_messages_and_reports_them() -> Checked {
     for (name, broadcast) in presets() {
         let small = BroadcastConfig {
             cache_bytes_max: 256 << 10,
@@ -99,107 +107,123 @@ fn a_cache_smaller_than_what_is_in_flight_loses_the_oldest_and_says_so() -> Chec
             lost_after: secs(3),
             ..broadcast
         };
-        let mut group = Group::of(323, 5, small)?;
-        let first = group.broadcasts(0, "before")?;
-        group.until_all_have(&[first], secs(10))?;
-        let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(4)]] })?;
+        let mut group = BroadcastCluster::of(323, 5, small)?;
+        let first = group.broadcast_text(0, "before")?;
+        group.until_delivered(&[first], secs(10))?;
+
+        let partition = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(4)]] })?;
         let mut ids: Vec<MessageId> = Vec::new();
         for _ in 0..30 {
-            ids.push(group.broadcasts_bytes(0, 30_000)?);
+            ids.push(group.broadcast_bytes(0, 30_000)?);
             group.lan.sim.run_for(secs(1))?;
         }
         assert!(
             (1..4).all(|index| ids.iter().all(|id| group.deliveries.has(index, *id))),
-            "{name}: those within reach"
+            "{name}: reachable members have all messages"
         );
-        group.lan.sim.heal(cut)?;
+
+        group.lan.sim.heal(partition)?;
         let within = group.lan.bounds().broadcast.repair + secs(10);
-        let (deliveries, sent) = (group.deliveries.clone(), ids.clone());
+        let deliveries = group.deliveries.clone();
+        let sent = ids.clone();
         group.lan.until(within, move |_| {
             sent.iter().all(|id| deliveries.has(4, *id) || deliveries.is_lost(4, *id))
         })?;
+
         let lost = ids.iter().filter(|id| group.deliveries.is_lost(4, **id)).count();
         let kept = ids.iter().filter(|id| group.deliveries.has(4, **id)).count();
-        assert_eq!(lost + kept, 30, "{name}: each is one or the other");
-        // About eight of them fit in 256 KiB.
+        assert_eq!(lost + kept, 30, "{name}: each message is delivered or lost");
+        // About eight messages fit in 256 KiB.
         assert!((5..=9).contains(&kept), "{name}: {kept} were still held");
-        assert!(group.deliveries.has(4, *ids.last().expect("there are some")), "{name}: the latest is");
-        group.rest()?;
+        assert!(
+            group.deliveries.has(4, *ids.last().expect("messages were sent")),
+            "{name}: the newest is kept"
+        );
+        group.finish()?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn at_25_percent_loss_no_member_misses_a_message() -> Checked {
+fn all_messages_are_delivered_at_25_percent_loss() -> Checked {
     for (name, broadcast) in presets() {
-        let mut group = Group::of(324, 12, broadcast)?;
+        let mut group = BroadcastCluster::of(324, 12, broadcast)?;
         group.lan.sim.set_network(NetworkConfig::uniform(link().with_loss(250_000)))?;
+
         let mut ids = Vec::new();
         for number in 0..40 {
-            ids.push(group.broadcasts(number % 12, &format!("m{number}"))?);
+            ids.push(group.broadcast_text(number % 12, &format!("m{number}"))?);
             group.lan.sim.run_for(millis(50))?;
         }
-        group.until_all_have(&ids, secs(180))?;
-        assert!(ids.iter().all(|id| group.given_once(*id) == 12), "{name}");
+
+        group.until_delivered(&ids, secs(180))?;
+        assert!(ids.iter().all(|id| group.count_delivered_once(*id) == 12), "{name}");
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn without_the_first_phase_and_without_rounds_the_marks_are_enough() -> Checked {
+fn high_water_mark_reconciliation_alone_delivers_messages() -> Checked {
     let marks = BroadcastConfig {
         first: bruit_core::broadcast::FirstPhase::None,
         repair: Repair::None,
         ..BroadcastConfig::relay()
     };
-    let mut group = Group::of(325, 16, marks)?;
-    let ids: Vec<MessageId> = (0..8).map(|index| group.broadcasts(index, "x")).collect::<Result<_, _>>()?;
+    let mut group = BroadcastCluster::of(325, 16, marks)?;
+
+    let ids: Vec<MessageId> =
+        (0..8).map(|index| group.broadcast_text(index, "x")).collect::<Result<_, _>>()?;
     let within = group.lan.bounds().broadcast.everywhere;
-    group.until_all_have(&ids, within)?;
-    group.rest()
+    group.until_delivered(&ids, within)?;
+    group.finish()
 }
 
 #[test]
 #[ignore = "long"]
-fn a_message_that_its_holders_do_not_refuse_is_not_lost() -> Checked {
-    let impatient = BroadcastConfig { lost_after: secs(3), ..BroadcastConfig::relay() };
-    let mut group = Group::of(326, 5, impatient)?;
-    let cut = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(4)]] })?;
-    let missed = group.broadcasts(0, "missed")?;
+fn unanswered_requests_do_not_mark_message_lost() -> Checked {
+    let short_timeout = BroadcastConfig { lost_after: secs(3), ..BroadcastConfig::relay() };
+    let mut group = BroadcastCluster::of(326, 5, short_timeout)?;
+    let partition = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(4)]] })?;
+    let missed = group.broadcast_text(0, "missed")?;
     group.lan.sim.run_for(millis(500))?;
-    group.lan.sim.heal(cut)?;
-    // The members that are asked have the message, but their answers are lost. That is not a refusal.
+    group.lan.sim.heal(partition)?;
+
+    // The peers have the message, but their responses are dropped. A missing response must not count as a
+    // refusal.
     group.lan.sim.set_filter(Some(Filter::without(&[Kind::Publish])));
     group.lan.sim.run_for(secs(20))?;
     assert!(
         !group.deliveries.has(4, missed) && !group.deliveries.is_lost(4, missed),
         "the members that have it did not refuse it"
     );
+
     group.lan.sim.set_filter(None);
     let within = group.lan.bounds().broadcast.repair;
-    group.until_all_have(&[missed], within)?;
-    group.rest()
+    group.until_delivered(&[missed], within)?;
+    group.finish()
 }
 
 #[test]
-fn a_group_address_reaches_all_in_one_datagram() -> Checked {
+fn multicast_reaches_all_members_with_one_datagram() -> Checked {
     let address = "239.7.5.69:7569".parse().expect("an address");
     let first = bruit_core::broadcast::FirstPhase::Multicast { group: Some(address) };
-    let mut group = Group::of(327, 10, BroadcastConfig { first, ..BroadcastConfig::bimodal() })?;
+    let mut group = BroadcastCluster::of(327, 10, BroadcastConfig { first, ..BroadcastConfig::bimodal() })?;
     group.lan.sim.run_for(secs(5))?;
+
     let copies = group.lan.sim.cluster().counters().fanned_out;
-    let id = group.broadcasts(3, "x")?;
-    group.until_all_have(&[id], millis(20))?;
+    let id = group.broadcast_text(3, "x")?;
+    group.until_delivered(&[id], millis(20))?;
     assert_eq!(group.lan.sim.cluster().counters().fanned_out - copies, 8, "one datagram, nine copies");
     assert_eq!(group.costs.sent(Kind::Publish).0, 1);
+
     group.lan.sim.set_network(NetworkConfig::uniform(link().with_loss(90_000)))?;
     let mut ids = Vec::new();
     for number in 0..30 {
-        ids.push(group.broadcasts(number % 10, &format!("m{number}"))?);
+        ids.push(group.broadcast_text(number % 10, &format!("m{number}"))?);
         group.lan.sim.run_for(millis(30))?;
     }
-    group.until_all_have(&ids, secs(60))?;
+    group.until_delivered(&ids, secs(60))?;
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! The promises of gogossip: push, acknowledgements of first infections, a majority of them, and the pull after a push without one.
+//! The guarantees of gogossip: a member acknowledges the first copy of a push, and the origin falls back to
+//! pull if no majority acknowledges.
 
 use std::collections::BTreeSet;
 
@@ -6,16 +7,16 @@ use bruit_core::wire::{Content, ForwardTask, Gossip, Kind, Message, Progress, Pu
 use bruit_core::{BroadcastConfig, Notice, broadcast::Repair};
 use bruit_sim::{Delay, Filter, Index, Link, NetworkConfig, Violation};
 
-use super::group::{Group, SOON, gossip};
+use super::group::{BroadcastCluster, DELIVERY_TIME, gossip};
 use crate::support::{Capture, Checked, link, millis, secs};
 
-/// Push alone, without any repair but the comparison of marks.
-fn push_alone() -> BroadcastConfig {
+/// Returns the push preset without repair rounds. High-water marks are still reconciled.
+fn push_only() -> BroadcastConfig {
     BroadcastConfig { repair: Repair::None, ..BroadcastConfig::push_ack() }
 }
 
-/// The notices of the origin at the end of a push: the members that acknowledged, and those that were contacted.
-fn pushed(group: &Group) -> Vec<(u8, u8)> {
+/// Returns the numbers of acknowledging and contacted members from each `Pushed` notice.
+fn pushed(group: &BroadcastCluster) -> Vec<(u8, u8)> {
     let counts = |notice: &Notice<'static>| match notice {
         Notice::Pushed { acked, contacted, .. } => Some((*acked, *contacted)),
         _ => None,
@@ -23,8 +24,8 @@ fn pushed(group: &Group) -> Vec<(u8, u8)> {
     group.lan.notices.all().iter().filter_map(|(_, _, notice)| counts(notice)).collect()
 }
 
-fn constant(members: u32) -> Result<Group, Violation> {
-    let mut group = Group::of(310, members, push_alone())?;
+fn constant_delay_cluster(members: u32) -> Result<BroadcastCluster, Violation> {
+    let mut group = BroadcastCluster::of(310, members, push_only())?;
     group.lan.sim.set_network(NetworkConfig::uniform(Link::with_delay(Delay::Constant(millis(5)))))?;
     group.lan.sim.run_for(secs(1))?;
     Ok(group)
@@ -32,32 +33,35 @@ fn constant(members: u32) -> Result<Group, Violation> {
 
 #[test]
 #[ignore = "deep"]
-fn a_lossless_push_reaches_all_once_and_a_majority_acknowledges_it() -> Checked {
+fn lossless_push_is_delivered_once_and_acknowledged_by_majority() -> Checked {
     for members in [3, 10, 50] {
-        let mut group = constant(members)?;
-        let id = group.broadcasts(1, "x")?;
-        group.until_all_have(&[id], secs(10))?;
+        let mut group = constant_delay_cluster(members)?;
+        let id = group.broadcast_text(1, "x")?;
+        group.until_delivered(&[id], secs(10))?;
         group.lan.sim.run_for(secs(1))?;
-        assert_eq!(group.given_once(id), members as usize);
+
+        assert_eq!(group.count_delivered_once(id), members as usize);
         let [(acked, contacted)] = pushed(&group)[..] else {
             panic!("the push ends once: {:?}", pushed(&group))
         };
         assert_eq!(u32::from(contacted), 3.min(members - 1));
         assert!(acked > contacted / 2, "{acked} of {contacted} acknowledged among {members}");
-        group.rest()?;
+        group.finish()?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn without_acknowledgements_the_origin_announces_to_more_members() -> Checked {
-    let mut group = constant(20)?;
+fn unacknowledged_push_is_announced_to_more_members() -> Checked {
+    let mut group = constant_delay_cluster(20)?;
     group.lan.sim.set_filter(Some(Filter::without(&[Kind::PublishAck])));
     let capture = Capture::default();
     group.lan.sim.check(capture.clone());
-    let id = group.broadcasts(0, "x")?;
+
+    let id = group.broadcast_text(0, "x")?;
     group.lan.sim.run_for(group.lan.config.broadcast.ack_timeout - millis(20))?;
+
     let announcements = |capture: &Capture| {
         let by_origin = |captured: &crate::support::Captured| captured.from == Index(0);
         let is_offer = |message: &Gossip<'_>| {
@@ -66,22 +70,24 @@ fn without_acknowledgements_the_origin_announces_to_more_members() -> Checked {
         let announces = |bytes: &[u8]| gossip(bytes).iter().any(is_offer);
         capture.datagrams().iter().filter(|sent| by_origin(sent) && announces(&sent.bytes)).count()
     };
-    assert_eq!((announcements(&capture), pushed(&group).len()), (0, 0), "it waits for acknowledgements");
+    assert_eq!((announcements(&capture), pushed(&group).len()), (0, 0), "the origin waits for acks");
+
     group.lan.sim.run_for(millis(40))?;
-    assert_eq!(announcements(&capture), 6, "twice as many as it was pushed to");
+    assert_eq!(announcements(&capture), 6, "twice the push fanout");
     assert_eq!(pushed(&group), [(0, 3)]);
-    group.until_all_have(&[id], secs(2))?;
+
+    group.until_delivered(&[id], secs(2))?;
     group.lan.sim.run_for(secs(5))?;
-    assert_eq!(group.given_once(id), 20);
+    assert_eq!(group.count_delivered_once(id), 20);
     group.lan.sim.set_filter(None);
-    group.rest()
+    group.finish()
 }
 
 #[test]
 #[ignore = "long"]
-fn without_pushes_the_pull_alone_brings_it_to_all() -> Checked {
-    for broadcast in [push_alone(), BroadcastConfig::push_ack()] {
-        let mut group = Group::of(311, 12, broadcast)?;
+fn pull_delivers_message_if_all_pushes_are_lost() -> Checked {
+    for broadcast in [push_only(), BroadcastConfig::push_ack()] {
+        let mut group = BroadcastCluster::of(311, 12, broadcast)?;
         let is_pushed = |message: &Message<'_>| {
             matches!(
                 message,
@@ -89,12 +95,14 @@ fn without_pushes_the_pull_alone_brings_it_to_all() -> Checked {
             )
         };
         group.lan.sim.set_filter(Some(Filter::new(move |passing| !is_pushed(&passing.message))));
-        let id = group.broadcasts(0, "x")?;
+
+        let id = group.broadcast_text(0, "x")?;
         let within = group.lan.bounds().broadcast.everywhere;
-        group.until_all_have(&[id], within)?;
-        assert_eq!(group.given_once(id), 12);
+        group.until_delivered(&[id], within)?;
+        assert_eq!(group.count_delivered_once(id), 12);
+
         group.lan.sim.set_filter(None);
-        group.rest()?;
+        group.finish()?;
     }
     Ok(())
 }
@@ -102,21 +110,24 @@ fn without_pushes_the_pull_alone_brings_it_to_all() -> Checked {
 #[test]
 #[ignore = "long"]
 fn duplicates_are_delivered_once_and_acknowledged_once() -> Checked {
-    let mut group = Group::of(312, 10, push_alone())?;
-    let twice = Link { duplicate_ppm: 1_000_000, ..link() };
-    group.lan.sim.set_network(NetworkConfig::uniform(twice))?;
+    let mut group = BroadcastCluster::of(312, 10, push_only())?;
+    let duplicating = Link { duplicate_ppm: 1_000_000, ..link() };
+    group.lan.sim.set_network(NetworkConfig::uniform(duplicating))?;
     let capture = Capture::default();
     group.lan.sim.check(capture.clone());
+
     let mut ids = Vec::new();
     for index in 0..10 {
-        ids.push(group.broadcasts(index, "x")?);
+        ids.push(group.broadcast_text(index, "x")?);
     }
-    group.until_all_have(&ids, secs(10))?;
+    group.until_delivered(&ids, secs(10))?;
     group.lan.sim.run_for(secs(2))?;
     for id in &ids {
-        assert_eq!(group.given_once(*id), 10);
+        assert_eq!(group.count_delivered_once(*id), 10);
     }
-    let (mut pushes, mut acknowledged) = (BTreeSet::new(), BTreeSet::new());
+
+    let mut pushes = BTreeSet::new();
+    let mut acknowledged = BTreeSet::new();
     for captured in capture.datagrams() {
         for message in gossip(&captured.bytes) {
             if let Gossip::Publish(Publish { errand: ForwardTask::Push { tag }, .. }) = message {
@@ -131,25 +142,26 @@ fn duplicates_are_delivered_once_and_acknowledged_once() -> Checked {
             }
         }
     }
+
     assert!(acknowledged.len() <= 10 * 9, "at most one first infection of each");
     assert!(acknowledged.len() >= 5 * 9, "most were infected by a push");
-    group.rest()
+    group.finish()
 }
 
 #[test]
-fn a_push_to_a_pair_counts_the_only_peer() -> Checked {
-    let mut group = Group::of(313, 2, push_alone())?;
-    let id = group.broadcasts(0, "x")?;
-    group.until_all_have(&[id], SOON)?;
-    group.lan.sim.run_for(SOON)?;
+fn push_in_two_member_cluster_counts_one_peer() -> Checked {
+    let mut group = BroadcastCluster::of(313, 2, push_only())?;
+    let id = group.broadcast_text(0, "x")?;
+    group.until_delivered(&[id], DELIVERY_TIME)?;
+    group.lan.sim.run_for(DELIVERY_TIME)?;
     assert_eq!(pushed(&group), [(1, 1)]);
     Ok(())
 }
 
 #[test]
-fn a_lone_member_pushes_to_nobody() -> Checked {
-    let mut group = Group::of(314, 1, push_alone())?;
-    let id = group.broadcasts(0, "x")?;
+fn push_without_peers_completes() -> Checked {
+    let mut group = BroadcastCluster::of(314, 1, push_only())?;
+    let id = group.broadcast_text(0, "x")?;
     group.lan.sim.run_for(secs(5))?;
     assert!(group.deliveries.has(0, id));
     assert_eq!(group.lan.node(0).pending(), bruit_core::broadcast::Pending::default());

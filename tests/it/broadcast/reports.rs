@@ -1,14 +1,14 @@
-//! Reports of the delivery of a broadcast (rule C6): a majority, all members, the missing ones, and the costs.
+//! Delivery reports (rule C6).
 
 use bruit_core::wire::Kind;
 use bruit_core::{Broadcast, BroadcastConfig, MessageId, NodeId, Notice, Rejected, broadcast::Reached};
 use bruit_sim::{Filter, Index, Partition};
 
-use super::group::{Group, presets, with};
+use super::group::{BroadcastCluster, config_with, presets};
 use crate::support::{Checked, millis, secs};
 
-/// What the application was told of the delivery of a broadcast.
-pub(super) fn reports(group: &Group, id: MessageId) -> Vec<Reached> {
+/// Returns the delivery reports that the application received for a broadcast.
+pub(super) fn reports(group: &BroadcastCluster, id: MessageId) -> Vec<Reached> {
     let reached = |notice: &Notice<'static>| match notice {
         Notice::Report { id: of, reached } if *of == id => Some(reached.clone()),
         _ => None,
@@ -18,70 +18,74 @@ pub(super) fn reports(group: &Group, id: MessageId) -> Vec<Reached> {
 
 #[test]
 #[ignore = "deep"]
-fn a_majority_and_then_all() -> Checked {
+fn report_announces_majority_then_all() -> Checked {
     for (name, broadcast) in presets() {
-        let mut group = Group::of(380, 9, broadcast)?;
+        let mut group = BroadcastCluster::of(380, 9, broadcast)?;
         let id = group.accepted(2, Broadcast::new("", "x").report(secs(30)))?;
-        let spread = group.lan.node(2).report(id).expect("it is reported on");
+        let spread = group.lan.node(2).report(id).expect("the report is pending");
         assert_eq!((spread.of, spread.have), (9, 1), "{name}");
         assert_eq!(spread.missing.len(), 8, "{name}");
+
         group.lan.sim.run_for(secs(25))?;
         let expected = [Reached::Majority, Reached::All { without: Vec::new() }];
         assert_eq!(reports(&group, id), expected, "{name}");
-        assert_eq!(group.lan.node(2).report(id), None, "{name}: it is over");
-        group.rest()?;
+        assert_eq!(group.lan.node(2).report(id), None, "{name}: the report is complete");
+        group.finish()?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "deep"]
-fn a_report_names_the_missing_members_when_its_time_is_over() -> Checked {
+fn timed_out_report_lists_missing_members() -> Checked {
     for (name, broadcast) in presets() {
-        let mut group = Group::of(381, 5, broadcast)?;
-        // The time is too short for the two to be called Down.
+        let mut group = BroadcastCluster::of(381, 5, broadcast)?;
+
+        // The report times out before the two isolated members are marked Down.
         group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(3), Index(4)]] })?;
         let id = group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
         group.lan.sim.run_for(millis(1_900))?;
         let missing = vec![NodeId(4), NodeId(5)];
-        assert_eq!(group.lan.node(0).report(id).expect("not over").missing, missing, "{name}");
+        assert_eq!(group.lan.node(0).report(id).expect("the report is pending").missing, missing, "{name}");
+
         group.lan.sim.run_for(millis(200))?;
         assert_eq!(reports(&group, id), [Reached::Majority, Reached::TimedOut { missing }], "{name}");
+
         group.lan.sim.heal_all()?;
-        group.rest()?;
+        group.finish()?;
     }
     Ok(())
 }
 
 #[test]
 #[ignore = "long"]
-fn a_report_lists_members_that_fail_and_ignores_members_that_join() -> Checked {
-    let mut group = Group::of(382, 5, BroadcastConfig::relay())?;
+fn report_lists_failed_members_and_ignores_joiners() -> Checked {
+    let mut group = BroadcastCluster::of(382, 5, BroadcastConfig::relay())?;
     group.lan.sim.crash(Index(4))?;
     let id = group.accepted(0, Broadcast::new("", "x").report(secs(120)))?;
     group.lan.sim.spawn_many(2)?;
     group.lan.sim.run_for(secs(100))?;
     let expected = [Reached::Majority, Reached::All { without: vec![NodeId(5)] }];
     assert_eq!(reports(&group, id), expected);
-    group.rest()
+    group.finish()
 }
 
 #[test]
 #[ignore = "long"]
-fn a_minority_is_no_majority() -> Checked {
-    let mut group = Group::of(383, 5, BroadcastConfig::relay())?;
+fn minority_side_does_not_report_majority() -> Checked {
+    let mut group = BroadcastCluster::of(383, 5, BroadcastConfig::relay())?;
     group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(0), Index(1)]] })?;
     let id = group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
     group.lan.sim.run_for(secs(3))?;
     let missing = vec![NodeId(3), NodeId(4), NodeId(5)];
     assert_eq!(reports(&group, id), [Reached::TimedOut { missing }]);
     group.lan.sim.heal_all()?;
-    group.rest()
+    group.finish()
 }
 
 #[test]
-fn a_lone_member_reaches_all() -> Checked {
-    let mut group = Group::of(384, 1, BroadcastConfig::relay())?;
+fn single_member_cluster_reports_full_delivery() -> Checked {
+    let mut group = BroadcastCluster::of(384, 1, BroadcastConfig::relay())?;
     let id = group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
     group.lan.sim.run_for(secs(3))?;
     assert_eq!(reports(&group, id).last(), Some(&Reached::All { without: Vec::new() }));
@@ -90,30 +94,33 @@ fn a_lone_member_reaches_all() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn answers_that_are_lost_are_asked_for() -> Checked {
-    let mut group = Group::of(385, 6, BroadcastConfig::relay())?;
+fn report_completes_after_lost_acks() -> Checked {
+    let mut group = BroadcastCluster::of(385, 6, BroadcastConfig::relay())?;
     group.lan.sim.set_filter(Some(Filter::without(&[Kind::PublishAck])));
     let id = group.accepted(0, Broadcast::new("", "x").report(secs(60)))?;
     group.lan.sim.run_for(secs(2))?;
     assert_eq!(reports(&group, id), []);
+
     group.lan.sim.set_filter(None);
     group.lan.sim.run_for(secs(58))?;
     assert_eq!(reports(&group, id), [Reached::Majority, Reached::All { without: Vec::new() }]);
-    group.rest()
+    group.finish()
 }
 
 #[test]
 #[ignore = "long"]
-fn so_many_at_a_time_and_no_more() -> Checked {
-    let mut group = Group::configured(386, 2, &with(BroadcastConfig::relay()))?;
+fn concurrent_reports_are_limited() -> Checked {
+    let mut group = BroadcastCluster::configured(386, 2, &config_with(BroadcastConfig::relay()))?;
     group.lan.sim.partition(&Partition::Isolate { nodes: vec![Index(0)] })?;
     for _ in 0..64 {
         group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
     }
+
     let answer = group.submit(0, Broadcast::new("", "x").report(secs(2)))?;
     assert!(matches!(answer, Err(Rejected::TooMany { len: 65, max: 64, .. })), "{answer:?}");
+
     group.lan.sim.run_for(secs(3))?;
     group.accepted(0, Broadcast::new("", "x").report(secs(2)))?;
     group.lan.sim.heal_all()?;
-    group.rest()
+    group.finish()
 }

@@ -1,4 +1,4 @@
-//! Restarts: the messages that are delivered again, and the epochs and numbers that an origin continues with.
+//! Restarts: redelivery at a receiver, and the epoch and sequence numbers of an origin.
 
 use core::time::Duration;
 
@@ -8,38 +8,42 @@ use bruit_core::{
 };
 use bruit_sim::{Cluster, Index, Memory};
 
-use super::group::{Group, presets};
+use super::group::{BroadcastCluster, presets};
 use crate::support::{Checked, millis, secs};
 
-/// The last of five members gets some messages, crashes and restarts. Returns how often each message was delivered to it.
+/// Restarts the last of five members after it has received ten messages. Returns its delivery count for each
+/// message.
 fn deliveries_after_restart(
     broadcast: BroadcastConfig,
     memory: Memory,
 ) -> Result<Vec<usize>, bruit_sim::Violation> {
-    let mut group = Group::of(330, 5, BroadcastConfig { history: History::Cached, ..broadcast })?;
+    let mut group = BroadcastCluster::of(330, 5, BroadcastConfig { history: History::Cached, ..broadcast })?;
     let mut ids = Vec::new();
     for number in 0..10 {
-        ids.push(group.broadcasts(number % 3, &format!("m{number}"))?);
+        ids.push(group.broadcast_text(number % 3, &format!("m{number}"))?);
         group.lan.sim.run_for(millis(200))?;
     }
-    group.until_all_have(&ids, secs(20))?;
+    group.until_delivered(&ids, secs(20))?;
     group.lan.sim.run_for(secs(3))?;
+
     group.lan.sim.crash(Index(4))?;
     group.lan.sim.run_for(secs(1))?;
-    let missed = group.broadcasts(0, "missed")?;
+    let missed = group.broadcast_text(0, "missed")?;
     group.lan.sim.run_for(secs(20))?;
     group.lan.sim.restart(Index(4), memory)?;
+
     let within = group.lan.bounds().broadcast.repair;
-    group.until_all_have(&[missed], within)?;
+    group.until_delivered(&[missed], within)?;
     group.lan.sim.run_for(within)?;
+
     let times = ids.iter().map(|id| group.deliveries.times(4, *id).len()).collect();
-    group.rest()?;
+    group.finish()?;
     Ok(times)
 }
 
 #[test]
 #[ignore = "deep"]
-fn with_a_durable_seen_set_nothing_is_delivered_again() -> Checked {
+fn durable_seen_set_prevents_redelivery() -> Checked {
     for (name, broadcast) in presets() {
         for persist_seen in [PersistSeen::BeforeDelivery, PersistSeen::Every(millis(500))] {
             for order in [Order::Arrival, Order::Origin] {
@@ -54,7 +58,7 @@ fn with_a_durable_seen_set_nothing_is_delivered_again() -> Checked {
 
 #[test]
 #[ignore = "long"]
-fn without_a_seen_set_a_later_boot_is_given_messages_again() -> Checked {
+fn restart_without_seen_set_redelivers_messages() -> Checked {
     // This shows that the test above can fail.
     let never = BroadcastConfig { persist_seen: PersistSeen::Never, ..BroadcastConfig::relay() };
     assert_eq!(deliveries_after_restart(never, Memory::Disk)?, [2; 10]);
@@ -65,16 +69,18 @@ fn without_a_seen_set_a_later_boot_is_given_messages_again() -> Checked {
 
 #[test]
 #[ignore = "deep"]
-fn a_crash_between_the_disk_and_the_application_delivers_at_most_once() -> Checked {
+fn crash_between_persist_and_delivery_delivers_at_most_once() -> Checked {
     let durable = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
     for number in 0..20 {
-        let mut group = Group::of(340 + number, 4, durable.clone())?;
+        let mut group = BroadcastCluster::of(340 + number, 4, durable.clone())?;
         group.lan.sim.set_disk_delay(millis(20));
-        let id = group.broadcasts(0, "x")?;
+        let id = group.broadcast_text(0, "x")?;
         group.lan.sim.run_for(Duration::from_millis(3 * number))?;
+
         group.lan.sim.crash(Index(3))?;
         group.lan.sim.run_for(secs(10))?;
         group.lan.sim.restart(Index(3), Memory::Disk)?;
+
         let within = group.lan.bounds().broadcast.repair;
         group.lan.sim.run_for(within)?;
         assert!(group.deliveries.times(3, id).len() <= 1);
@@ -84,15 +90,17 @@ fn a_crash_between_the_disk_and_the_application_delivers_at_most_once() -> Check
 
 #[test]
 #[ignore = "deep"]
-fn an_origin_with_an_epoch_that_was_used_goes_on_under_the_next() -> Checked {
-    // Rule A1: the clock was set back, so the origin boots in its first epoch, whose numbers are in every seen set.
+fn origin_that_reuses_epoch_moves_to_new_epoch() -> Checked {
+    // The clock is set back, so the origin reuses its first epoch, whose sequence numbers are already in
+    // every seen set (rule A1).
     for (name, broadcast) in presets() {
-        let mut group = Group::of(331, 5, broadcast)?;
+        let mut group = BroadcastCluster::of(331, 5, broadcast)?;
         let mut ids: Vec<MessageId> = Vec::new();
         for number in 0..10 {
-            ids.push(group.broadcasts(2, &format!("old {number}"))?);
+            ids.push(group.broadcast_text(2, &format!("old {number}"))?);
         }
-        group.until_all_have(&ids, secs(20))?;
+        group.until_delivered(&ids, secs(20))?;
+
         group.lan.sim.crash(Index(2))?;
         group.lan.sim.run_for(millis(300))?;
         group.lan.sim.restart(Index(2), Memory::AmnesiaClockBack)?;
@@ -100,33 +108,35 @@ fn an_origin_with_an_epoch_that_was_used_goes_on_under_the_next() -> Checked {
         assert_eq!(
             early,
             Err(bruit_core::Rejected::NotJoined),
-            "{name}: it does not know yet that its epoch was used"
+            "{name}: the origin does not know yet that its epoch was used"
         );
+
         group.lan.until(secs(30), |cluster| {
             cluster.all_know_all() && cluster.node(Index(2)).is_some_and(|node| node.incarnation().epoch > 1)
         })?;
-        // It may know all others before it gets an answer to its join.
+        // The view may converge before the join response arrives.
         group.lan.sim.run_for(secs(2))?;
-        let mut news = Vec::new();
+
+        let mut new_ids = Vec::new();
         for number in 0..10 {
-            news.push(group.broadcasts(2, &format!("new {number}"))?);
+            new_ids.push(group.broadcast_text(2, &format!("new {number}"))?);
         }
-        assert!(news[0].epoch > 1 && news[0].seq == 1, "{name}: {}", news[0]);
-        group.until_all_have(&news, secs(20))?;
-        assert!(news.iter().all(|id| group.given_once(*id) == 5), "{name}");
-        group.rest()?;
+        assert!(new_ids[0].epoch > 1 && new_ids[0].seq == 1, "{name}: {}", new_ids[0]);
+        group.until_delivered(&new_ids, secs(20))?;
+        assert!(new_ids.iter().all(|id| group.count_delivered_once(*id) == 5), "{name}");
+        group.finish()?;
     }
     Ok(())
 }
 
-/// Nobody is left who knows when the messages of the former processes were sent.
+/// After the restarts, no member knows when the messages of the previous boots were sent.
 // Rule C4.
 #[test]
 #[ignore = "long"]
-fn after_a_quick_restart_of_all_no_message_from_before_is_told_as_lost() -> Checked {
+fn fast_rolling_restart_reports_no_earlier_message_as_lost() -> Checked {
     for seed in 340..344 {
-        let mut group = Group::of(seed, 9, BroadcastConfig::relay())?;
-        let turn = |group: &mut Group| -> Checked {
+        let mut group = BroadcastCluster::of(seed, 9, BroadcastConfig::relay())?;
+        let broadcast_from_all = |group: &mut BroadcastCluster| -> Checked {
             for index in 0..9 {
                 if group.lan.sim.cluster().node(Index(index)).is_some() {
                     let _ = group.submit(index, Broadcast::new("", "w"))?;
@@ -134,19 +144,23 @@ fn after_a_quick_restart_of_all_no_message_from_before_is_told_as_lost() -> Chec
             }
             group.lan.sim.run_for(millis(200))
         };
+
         for _ in 0..20 {
-            turn(&mut group)?;
+            broadcast_from_all(&mut group)?;
         }
+
         for index in 0..9 {
             group.lan.sim.crash(Index(index))?;
             group.lan.sim.run_for(millis(50))?;
             group.lan.sim.restart(Index(index), Memory::Amnesia)?;
-            turn(&mut group)?;
+            broadcast_from_all(&mut group)?;
         }
+
         for _ in 0..20 {
-            turn(&mut group)?;
+            broadcast_from_all(&mut group)?;
         }
         group.lan.sim.run_for(secs(60))?;
+
         let lost: Vec<_> = (0..9).flat_map(|index| group.deliveries.lost(index)).collect();
         assert_eq!(lost, [], "seed {seed}");
     }
@@ -155,24 +169,27 @@ fn after_a_quick_restart_of_all_no_message_from_before_is_told_as_lost() -> Chec
 
 #[test]
 #[ignore = "long"]
-fn a_member_that_leaves_and_returns_goes_on() -> Checked {
+fn rejoined_member_resumes_sending_and_receiving() -> Checked {
     let cached = BroadcastConfig { history: History::Cached, ..BroadcastConfig::relay() };
-    let mut group = Group::of(332, 5, cached)?;
-    let before = group.broadcasts(3, "before")?;
-    group.until_all_have(&[before], secs(5))?;
+    let mut group = BroadcastCluster::of(332, 5, cached)?;
+    let before = group.broadcast_text(3, "before")?;
+    group.until_delivered(&[before], secs(5))?;
+
     group.lan.sim.command(Index(3), bruit_core::Command::Leave { within: secs(1) })?;
     group.lan.sim.run_for(secs(5))?;
     let refused = group.submit(3, Broadcast::new("", "gone"))?;
     assert_eq!(refused, Err(bruit_core::Rejected::Stopped));
-    let meanwhile = group.broadcasts(0, "meanwhile")?;
+    let meanwhile = group.broadcast_text(0, "meanwhile")?;
     group.lan.sim.run_for(secs(5))?;
     assert!(!group.deliveries.has(3, meanwhile), "a member that has left gets nothing");
+
     let seed = group.lan.sim.cluster().addr(Index(0));
     group.lan.sim.command(Index(3), bruit_core::Command::Join { seeds: vec![seed] })?;
     group.lan.until(secs(30), Cluster::all_know_all)?;
     group.lan.sim.run_for(secs(2))?;
-    let after = group.broadcasts(3, "after")?;
-    group.until_all_have(&[after, meanwhile], secs(60))?;
-    assert_eq!(group.given_once(after), 5);
-    group.rest()
+
+    let after = group.broadcast_text(3, "after")?;
+    group.until_delivered(&[after, meanwhile], secs(60))?;
+    assert_eq!(group.count_delivered_once(after), 5);
+    group.finish()
 }

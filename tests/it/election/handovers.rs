@@ -1,33 +1,33 @@
-//! Leaders that give their lease up: the next one leads some round trips later, whatever overtakes what.
+//! Lease handover: the successor leads within a few round trips, even if messages are reordered.
 
 use bruit_core::election::Leadership;
 use bruit_core::{Command, ElectionMode};
 use bruit_sim::{Index, Link, Memory, NetworkConfig, Partition, Reorder};
 
-use super::{config, group};
+use super::{config, elected_cluster};
 use crate::support::{Checked, ROUND_TRIP, link, millis, secs};
 
 // Rule E16.
 #[test]
 #[ignore = "long"]
-fn a_leader_that_resigns_hands_over_within_three_round_trips() -> Checked {
+fn resigning_leader_hands_over_within_three_round_trips() -> Checked {
     for seed in 0..120 {
-        let (mut lan, leader) = group(seed, 5, &config(ElectionMode::Lease))?;
-        lan.command(leader, Command::Resign)?.expect("it runs");
-        let took = lan.until(secs(16), |cluster| cluster.leaders().next().is_some())?;
-        assert!(took <= ROUND_TRIP * 3, "seed {seed}: {took:?}");
+        let (mut lan, leader) = elected_cluster(seed, 5, &config(ElectionMode::Lease))?;
+        lan.command(leader, Command::Resign)?.expect("the node is running");
+        let elapsed = lan.until(secs(16), |cluster| cluster.leaders().next().is_some())?;
+        assert!(elapsed <= ROUND_TRIP * 3, "seed {seed}: {elapsed:?}");
     }
     Ok(())
 }
 
-/// Those who hear of the leave before the release ignore what the former leader sends.
+/// Members that learn of the leave before the release ignore further messages from the former leader.
 // Rule E16.
 #[test]
-fn a_leader_that_leaves_hands_over() -> Checked {
+fn leaving_leader_hands_over() -> Checked {
     for seed in 0..20 {
-        let (mut lan, leader) = group(seed, 5, &config(ElectionMode::Lease))?;
-        lan.command(leader, Command::Leave { within: secs(1) })?.expect("it runs");
-        lan.until(secs(1), |cluster| cluster.leaders().next().is_some())?;
+        let (mut lan, leader) = elected_cluster(seed, 5, &config(ElectionMode::Lease))?;
+        lan.command(leader, Command::Leave { within: secs(1) })?.expect("the node is running");
+        lan.until(secs(1), |cluster| cluster.leaders().any(|index| index.0 != leader))?;
     }
     Ok(())
 }
@@ -35,57 +35,63 @@ fn a_leader_that_leaves_hands_over() -> Checked {
 // Rule E16.
 #[test]
 #[ignore = "long"]
-fn an_heir_that_leads_is_not_unseated_by_a_late_copy_of_the_release() -> Checked {
+fn late_duplicate_of_release_does_not_unseat_successor() -> Checked {
     for seed in 0..20 {
-        let (mut lan, leader) = group(seed, 5, &config(ElectionMode::Lease))?;
+        let (mut lan, leader) = elected_cluster(seed, 5, &config(ElectionMode::Lease))?;
         let reorder = Reorder { ppm: 300_000, by: millis(200) };
         let link = Link { duplicate_ppm: 1_000_000, reorder, ..link() };
         lan.sim.set_network(NetworkConfig::uniform(link))?;
-        lan.command(leader, Command::Resign)?.expect("it runs");
+
+        lan.command(leader, Command::Resign)?.expect("the node is running");
         lan.until(secs(8), |cluster| cluster.leaders().next().is_some())?;
         let lost = lan.sim.run_until(secs(3), |cluster| cluster.leaders().next().is_none())?;
-        assert_eq!(lost, None, "seed {seed}: the heir has lost its lease");
+        assert_eq!(lost, None, "seed {seed}: the successor has lost its lease");
     }
     Ok(())
 }
 
 // Rule E16.
 #[test]
-fn a_candidate_that_resigns_gives_back_what_it_was_granted() -> Checked {
+fn resigning_candidate_releases_its_votes() -> Checked {
     for wait in 10..30 {
-        let (mut lan, leader) = group(3, 5, &config(ElectionMode::Lease))?;
-        let heir = (0..5).rev().find(|index| *index != leader).expect("five");
-        lan.command(leader, Command::Resign)?.expect("it runs");
+        let (mut lan, leader) = elected_cluster(3, 5, &config(ElectionMode::Lease))?;
+        let successor = (0..5).rev().find(|index| *index != leader).expect("the cluster has other members");
+
+        lan.command(leader, Command::Resign)?.expect("the node is running");
         lan.sim.run_for(millis(wait))?;
-        lan.command(heir, Command::Resign)?.expect("it runs");
-        let took = lan.until(secs(30), |cluster| cluster.leaders().next().is_some())?;
-        assert!(took < secs(3), "it resigns {wait} ms after the leader: {took:?}");
+        lan.command(successor, Command::Resign)?.expect("the node is running");
+
+        let elapsed = lan.until(secs(30), |cluster| cluster.leaders().next().is_some())?;
+        assert!(elapsed < secs(3), "it resigns {wait} ms after the leader: {elapsed:?}");
     }
     Ok(())
 }
 
 #[test]
-fn who_has_left_follows_nobody() -> Checked {
-    let (mut lan, leader) = group(1, 5, &config(ElectionMode::Lease))?;
+fn departed_member_follows_no_leader() -> Checked {
+    let (mut lan, leader) = elected_cluster(1, 5, &config(ElectionMode::Lease))?;
     let other = (leader + 1) % 5;
-    lan.command(other, Command::Leave { within: secs(1) })?.expect("it runs");
+    lan.command(other, Command::Leave { within: secs(1) })?.expect("the node is running");
     lan.sim.run_for(secs(3))?;
     lan.sim.crash(Index(leader))?;
     lan.sim.run_for(secs(60))?;
-    let says = lan.node(other).election().leadership();
-    assert!(!matches!(says, Leadership::Following { .. }), "{says}");
+
+    let leadership = lan.node(other).election().leadership();
+    assert!(!matches!(leadership, Leadership::Following { .. }), "{leadership}");
     Ok(())
 }
 
 #[test]
-fn voters_that_restart_are_silent_as_long_as_a_lease_can_last() -> Checked {
+fn restarted_voters_abstain_for_one_lease_duration() -> Checked {
     for seed in 0..5 {
-        let (mut lan, leader) = group(seed, 3, &config(ElectionMode::Lease))?;
+        let (mut lan, leader) = elected_cluster(seed, 3, &config(ElectionMode::Lease))?;
         lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
         for index in (0..3).filter(|index| *index != leader) {
             lan.sim.crash(Index(index))?;
             lan.sim.restart(Index(index), Memory::Disk)?;
         }
+
+        // Check CE1 fails if the restarted voters elect a leader while the old lease is valid.
         lan.sim.run_for(secs(10))?;
     }
     Ok(())

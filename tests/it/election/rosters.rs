@@ -1,10 +1,11 @@
-//! Leases and changes of the roster: two members never lead at a time, and the change that a leader makes leaves a group that can elect the next one.
+//! Roster changes under leases: there is never more than one leader, and the new roster can always elect a
+//! leader.
 
 use bruit_core::quorum::{Roster, RosterChange, Rule, Seat};
 use bruit_core::{Answer, Command, ElectionMode, NodeId, Rejected};
 use bruit_sim::{Index, Memory, Partition, Violation};
 
-use super::{config, group, mixed};
+use super::{config, elected_cluster, elected_cluster_with};
 use crate::support::{Checked, Lan, indices, millis, secs};
 
 fn roster(ids: impl IntoIterator<Item = u64>) -> Roster {
@@ -16,7 +17,7 @@ fn id(index: u32) -> NodeId {
     NodeId(u64::from(index) + 1)
 }
 
-/// Lets a member change the roster, and tries again as long as the last change is unsettled.
+/// Submits a roster change at member `by`, and retries until the previous change is committed.
 fn change(lan: &mut Lan, by: u32, change: &RosterChange) -> Result<Result<Answer, Rejected>, Violation> {
     loop {
         let answer = lan.command(by, Command::ChangeRoster(change.clone()))?;
@@ -27,18 +28,19 @@ fn change(lan: &mut Lan, by: u32, change: &RosterChange) -> Result<Result<Answer
     }
 }
 
-/// Who grants a lease for a shorter time than its owner has it would soon grant it to the next.
+/// A voter with a shorter lease duration would vote again while the leader still holds the lease.
 // Rule E3.
 #[test]
-fn voters_with_another_lease_grant_none() -> Checked {
+fn mismatched_lease_durations_do_not_cause_two_leaders() -> Checked {
     for seed in 0..5 {
         let config = config(ElectionMode::Lease);
-        let config_of = config.clone();
-        let (mut lan, leader) = mixed(seed, 3, &config, move |id| {
-            let mut config = config_of.clone();
+        let node_config = config.clone();
+        let (mut lan, leader) = elected_cluster_with(seed, 3, &config, move |id| {
+            let mut config = node_config.clone();
             config.election.lease *= if id == NodeId(3) { 8 } else { 1 };
             config
         })?;
+
         lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
         lan.sim.run_for(secs(60))?;
     }
@@ -47,16 +49,17 @@ fn voters_with_another_lease_grant_none() -> Checked {
 
 // Rule E2.
 #[test]
-fn a_member_without_elections_does_not_change_the_roster_of_a_leader() -> Checked {
+fn member_with_elections_off_cannot_change_roster() -> Checked {
     let config = config(ElectionMode::Lease);
-    let config_of = config.clone();
-    let (mut lan, _) = mixed(1, 7, &config, move |id| {
-        let mut config = config_of.clone();
+    let node_config = config.clone();
+    let (mut lan, _) = elected_cluster_with(1, 7, &config, move |id| {
+        let mut config = node_config.clone();
         if id == NodeId(7) {
             config.election.mode = ElectionMode::Off;
         }
         config
     })?;
+
     lan.sim.partition(&Partition::Split { groups: vec![indices(0..3)] })?;
     let answer = lan.command(6, Command::ChangeRoster(RosterChange::Replace(roster(4..=6))))?;
     assert_eq!(answer, Err(Rejected::NotLeader));
@@ -67,15 +70,17 @@ fn a_member_without_elections_does_not_change_the_roster_of_a_leader() -> Checke
 /// fifth voter. A partition then puts the two faulty voters on the same side, with the first roster.
 // Rule E2.
 #[test]
-fn a_voter_whose_disk_fails_does_not_count_as_one_that_holds_the_roster() -> Checked {
+fn voter_with_failing_disk_does_not_count_towards_roster_commit() -> Checked {
     let mut config = config(ElectionMode::Lease);
     config.election.durable = true;
-    let config_of = config.clone();
-    let (mut lan, leader) = mixed(1, 7, &config, move |_| config_of.clone())?;
-    let [forgets, away] = [1, 2].map(|step| Index((leader + step) % 3));
+    let node_config = config.clone();
+    let (mut lan, leader) = elected_cluster_with(1, 7, &config, move |_| node_config.clone())?;
+    let [failing_disk, isolated] = [1, 2].map(|step| Index((leader + step) % 3));
     lan.sim.run_for(secs(7))?;
-    lan.sim.partition(&Partition::Isolate { nodes: vec![away] })?;
-    lan.sim.set_disk_fails(forgets, true)?;
+
+    lan.sim.partition(&Partition::Isolate { nodes: vec![isolated] })?;
+    lan.sim.set_disk_fails(failing_disk, true)?;
+
     let mut voters = 4;
     let change = |lan: &mut Lan, voters: &mut u64| -> Checked {
         for _ in 0..20 {
@@ -87,71 +92,76 @@ fn a_voter_whose_disk_fails_does_not_count_as_one_that_holds_the_roster() -> Che
         Ok(())
     };
     change(&mut lan, &mut voters)?;
-    lan.sim.crash(forgets)?;
-    lan.sim.set_disk_fails(forgets, false)?;
+
+    lan.sim.crash(failing_disk)?;
+    lan.sim.set_disk_fails(failing_disk, false)?;
     lan.sim.heal_all()?;
-    lan.sim.partition(&Partition::Split { groups: vec![vec![forgets, away]] })?;
-    lan.sim.restart(forgets, Memory::Disk)?;
+    lan.sim.partition(&Partition::Split { groups: vec![vec![failing_disk, isolated]] })?;
+    lan.sim.restart(failing_disk, Memory::Disk)?;
+
     change(&mut lan, &mut voters)?;
     lan.sim.run_for(secs(60))
 }
 
 // Rule E2.
 #[test]
-fn a_change_after_which_nobody_could_lead_is_refused() -> Checked {
-    let (mut lan, leader) = group(1, 5, &config(ElectionMode::Lease))?;
+fn roster_change_with_too_few_voters_is_rejected() -> Checked {
+    let (mut lan, leader) = elected_cluster(1, 5, &config(ElectionMode::Lease))?;
     let mut domains = Roster { rule: Rule::ActiveDomains, ..roster(1..=5) };
     for (node, seat) in &mut domains.nodes {
         let is_west = *node == id(leader) || *node == id((leader + 1) % 5);
         seat.domain = if is_west { "west" } else { "east" }.to_owned();
     }
-    change(&mut lan, leader, &RosterChange::Replace(domains))?.expect("it leads");
+    change(&mut lan, leader, &RosterChange::Replace(domains))?.expect("the member is the leader");
     lan.sim.run_for(secs(3))?;
-    let silent = |domain: &str| RosterChange::SetActive { domain: domain.to_owned(), active: false };
-    assert_eq!(change(&mut lan, leader, &silent("east"))?, Err(Rejected::TooFewVoters), "three of five");
+
+    let deactivate = |domain: &str| RosterChange::SetActive { domain: domain.to_owned(), active: false };
+    assert_eq!(change(&mut lan, leader, &deactivate("east"))?, Err(Rejected::TooFewVoters), "three of five");
     let none = RosterChange::Replace(Roster::default());
     assert_eq!(change(&mut lan, leader, &none)?, Err(Rejected::TooFewVoters));
     assert!(lan.leads(leader));
-    // The leader is in the west, and hands over before it falls silent.
-    change(&mut lan, leader, &silent("west"))?.expect("a majority stays");
-    let took = lan.until(secs(30), |cluster| cluster.leaders().any(|index| index.0 != leader))?;
-    assert!(took < secs(20), "{took:?}");
+
+    // The leader is in the domain "west", and hands over before it becomes dormant.
+    change(&mut lan, leader, &deactivate("west"))?.expect("a majority stays");
+    let elapsed = lan.until(secs(30), |cluster| cluster.leaders().any(|index| index.0 != leader))?;
+    assert!(elapsed < secs(20), "{elapsed:?}");
     Ok(())
 }
 
 #[test]
-fn a_leader_that_is_removed_hands_over_and_a_removed_voter_does_not_lead() -> Checked {
-    let (mut lan, leader) = group(1, 5, &config(ElectionMode::Lease))?;
+fn removed_leader_hands_over_and_removed_voter_does_not_lead() -> Checked {
+    let (mut lan, leader) = elected_cluster(1, 5, &config(ElectionMode::Lease))?;
     let closed = Roster { closed: true, ..roster(1..=5) };
-    change(&mut lan, leader, &RosterChange::Replace(closed))?.expect("it leads");
+    change(&mut lan, leader, &RosterChange::Replace(closed))?.expect("the member is the leader");
     lan.sim.run_for(secs(3))?;
-    change(&mut lan, leader, &RosterChange::Remove(id(leader)))?.expect("it leads");
+    change(&mut lan, leader, &RosterChange::Remove(id(leader)))?.expect("the member is the leader");
     lan.until(secs(2), |cluster| cluster.leaders().any(|index| index.0 != leader))?;
 
-    let (mut lan, leader) = group(2, 5, &config(ElectionMode::Lease))?;
-    let heir = (0..5).rev().find(|index| *index != leader).expect("five");
-    change(&mut lan, leader, &RosterChange::Remove(id(heir)))?.expect("it leads");
+    let (mut lan, leader) = elected_cluster(2, 5, &config(ElectionMode::Lease))?;
+    let successor = (0..5).rev().find(|index| *index != leader).expect("the cluster has other members");
+    change(&mut lan, leader, &RosterChange::Remove(id(successor)))?.expect("the member is the leader");
     lan.sim.run_for(secs(10))?;
-    lan.command(leader, Command::Resign)?.expect("it runs");
+    lan.command(leader, Command::Resign)?.expect("the node is running");
     lan.until(secs(2), |cluster| cluster.leaders().next().is_some())?;
-    assert!(!lan.leads(heir));
+    assert!(!lan.leads(successor));
     Ok(())
 }
 
 // Rule E16.
 #[test]
-fn a_leader_that_ceases_to_vote_hands_over() -> Checked {
-    let (mut lan, leader) = group(1, 4, &config(ElectionMode::Lease))?;
-    let rest = (0..4).filter(|index| *index != leader).map(|index| id(index).0);
-    change(&mut lan, leader, &RosterChange::Replace(roster(rest)))?.expect("it leads");
-    lan.until(secs(2), |cluster| cluster.leaders().next().is_some()).map(drop)
+fn leader_that_loses_its_vote_hands_over() -> Checked {
+    let (mut lan, leader) = elected_cluster(1, 4, &config(ElectionMode::Lease))?;
+    let remaining = (0..4).filter(|index| *index != leader).map(|index| id(index).0);
+    change(&mut lan, leader, &RosterChange::Replace(roster(remaining)))?.expect("the member is the leader");
+    lan.until(secs(2), |cluster| cluster.leaders().any(|index| index.0 != leader)).map(drop)
 }
 
 #[test]
-fn a_bully_that_a_closed_roster_does_not_name_does_not_lead() -> Checked {
-    let (mut lan, _) = group(1, 4, &config(ElectionMode::Bully))?;
+fn bully_does_not_elect_member_outside_closed_roster() -> Checked {
+    let (mut lan, _) = elected_cluster(1, 4, &config(ElectionMode::Bully))?;
     let closed = Roster { closed: true, ..roster(1..=3) };
-    lan.command(0, Command::ChangeRoster(RosterChange::Replace(closed)))?.expect("free");
+    lan.command(0, Command::ChangeRoster(RosterChange::Replace(closed)))?
+        .expect("any member may create the first roster");
     lan.sim.run_for(secs(60))?;
     assert!(lan.sim.cluster().leaders().map(|index| index.0).eq([2]));
     Ok(())

@@ -23,16 +23,22 @@ impl Member {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mio-member"));
         command.arg(name).arg(dir.join(name)).arg(addr).args(seeds).stdout(Stdio::piped());
         let mut child = command.spawn().expect("the example was built");
+
         let mut output = BufReader::new(child.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
-        let addr = output.next().expect("it prints its address").replace("listening on ", "");
+        let addr = output.next().expect("the process prints its address").replace("listening on ", "");
+
         let lines = Arc::new(Mutex::new(Vec::new()));
         let shared = Arc::clone(&lines);
-        thread::spawn(move || output.for_each(|line| shared.lock().expect("no panic").push(line)));
+        thread::spawn(move || {
+            for line in output {
+                shared.lock().expect("no thread panicked").push(line);
+            }
+        });
         Self { name, child, addr, lines }
     }
 
     fn line(&self, parts: &[&str]) -> Option<String> {
-        let lines = self.lines.lock().expect("no panic");
+        let lines = self.lines.lock().expect("no thread panicked");
         lines.iter().find(|line| parts.iter().all(|part| line.contains(part))).cloned()
     }
 
@@ -41,7 +47,7 @@ impl Member {
         line.split("token: ").nth(1)?.split(' ').next()?.parse().ok()
     }
 
-    fn sees_holder(&self, name: &str) {
+    fn wait_for_holder(&self, name: &str) {
         eventually("the KV key", || self.line(&[&format!("holder = Some({name:?})")]));
     }
 }
@@ -53,28 +59,29 @@ impl Drop for Member {
     }
 }
 
-fn eventually<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
+fn eventually<T>(description: &str, poll: impl Fn() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(90);
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for {description}");
         thread::sleep(Duration::from_millis(20));
     }
 }
 
 /// Waits until one member holds the lock and all have received its broadcast and its write.
 fn holder(members: &[Member]) -> (usize, u64) {
-    let holder = || members.iter().enumerate().find_map(|(at, member)| Some((at, member.token()?)));
-    let (at, token) = eventually("a holder", holder);
-    let payload = format!("payload: {:?}", members[at].name.as_bytes());
+    let holder = || members.iter().enumerate().find_map(|(index, member)| Some((index, member.token()?)));
+    let (index, token) = eventually("a holder", holder);
+
+    let payload = format!("payload: {:?}", members[index].name.as_bytes());
     for member in members {
         eventually("the broadcast", || member.line(&["Delivered", &payload]));
-        member.sees_holder(members[at].name);
+        member.wait_for_holder(members[index].name);
     }
     assert_eq!(members.iter().filter_map(Member::token).count(), 1);
-    (at, token)
+    (index, token)
 }
 
 #[test]
@@ -84,17 +91,17 @@ fn three_mio_members_share_a_lock_through_a_failover_and_a_restart() {
     let seed = first.addr.clone();
     let others = NAMES[1..].iter().map(|name| Member::start(name, dir.path(), "127.0.0.1:0", &[&seed]));
     let mut members: Vec<Member> = [first].into_iter().chain(others).collect();
-    let (at, first_token) = holder(&members);
+    let (index, first_token) = holder(&members);
 
-    let crashed = members.remove(at).name;
+    let crashed = members.remove(index).name;
     for member in &members {
         eventually("the failure", || member.line(&["change: Down", &format!("name: {crashed:?}")]));
     }
-    let (at, second_token) = holder(&members);
+    let (index, second_token) = holder(&members);
     assert!(second_token > first_token);
 
     // The key is restored from disk, because no other member runs.
-    let name = members[at].name;
+    let name = members[index].name;
     let is_stored = |file: Vec<u8>| file.windows(6).any(|bytes| bytes == b"holder");
     let files = ["kv.slot", "kv-recent.slot", "kv-latest.slot"].map(|file| dir.path().join(name).join(file));
     eventually("the disk", || files.iter().flat_map(std::fs::read).any(is_stored).then_some(()));
@@ -110,6 +117,6 @@ fn three_mio_members_share_a_lock_through_a_failover_and_a_restart() {
 }
 
 #[test]
-fn the_mio_example_has_at_most_120_lines() {
+fn mio_example_has_at_most_120_lines() {
     assert!(include_str!("../../../core/examples/mio_member.rs").lines().count() <= 120);
 }
