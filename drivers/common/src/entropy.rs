@@ -1,11 +1,13 @@
-//! Randomness of the operating system: new keys, and the seed of a boot. That cannot be set (rule F1), because a seed that repeats
-//! would repeat the random number that tells two boots of a member apart.
+//! Random bytes from the operating system, for new keys and for the seed of a boot.
+//!
+//! The seed is not configurable (rule F1): a repeated seed would repeat the random number that distinguishes
+//! two boots of a member.
 
 use bruit_core::Key;
 
 use crate::error::StartError;
 
-/// The seed of a boot.
+/// Generates the random seed of a boot.
 pub(crate) fn seed() -> Result<[u8; 32], StartError> {
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(|error| StartError::Randomness(error.to_string()))?;

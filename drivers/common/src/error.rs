@@ -1,4 +1,4 @@
-//! The errors of a start and of a join.
+//! The error types of the drivers' public API.
 
 use std::error::Error;
 use std::fmt;
@@ -12,8 +12,8 @@ use crate::keyring::KeyFileError;
 use crate::names::BadSeed;
 use crate::state::StateError;
 
-/// Writes `Debug` for an error with these variants: the name of the variant, the text for people, and the
-/// errors behind it. A program whose `main` returns the error prints that.
+/// Implements `Debug` for an error enum as the variant name, the `Display` text and the chain of sources. An
+/// application prints this form when its `main` returns the error.
 macro_rules! debug_with_text {
     ($error:ident: $($variant:ident)*) => {
         impl fmt::Debug for $error {
@@ -330,10 +330,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_that_ends_main_gives_its_reason() {
+    fn debug_output_includes_message_and_source() {
         let refused = io::Error::other("no such device");
         let bind = StartError::Bind { addr: SocketAddr::from(([10, 0, 0, 1], 7000)), source: refused };
         assert_eq!(format!("{bind:?}"), "Bind: cannot bind 10.0.0.1:7000: no such device");
+
         let stopped = JoinError::from(Rejected::Stopped);
         assert_eq!(format!("{stopped:?}"), "Rejected: the node has stopped");
     }

@@ -27,22 +27,22 @@ pub enum KvUpdate {
     Changed(kv::Change<'static>),
 }
 
-/// What the drivers' iterators follow.
+/// A source of updates for the drivers' watch iterators.
 #[doc(hidden)]
 pub trait Follows {
-    /// What a reader is given.
+    /// The type of update that the reader receives.
     type Update;
 
     /// The topic of the changes.
     const TOPIC: Topic = Topic::Status;
 
-    /// Begins with the present values of the keys that begin with `prefix`.
+    /// Creates a watch that starts with the current values of the keys under `prefix`.
     fn from_prefix(prefix: String) -> Self;
 
-    /// The next update; `None` if nothing has changed since the last one.
+    /// Returns the next update, or `None` if nothing has changed.
     fn next_of(&mut self, node: &Node) -> Option<Self::Update>;
 
-    /// The place behind the last change of a node.
+    /// Returns the cursor after the node's latest change.
     fn cursor_of(node: &Node) -> Cursor;
 }
 
@@ -174,26 +174,32 @@ mod tests {
     use bruit_core::{Boot, Command, Config, Event, Node, NodeId, Time, Write};
 
     #[test]
-    fn a_follower_is_given_all_and_then_each_change_and_all_again_if_it_was_too_slow() {
+    fn follower_yields_snapshot_then_changes_and_new_snapshot_after_lagging() {
         let boot = Boot::new(NodeId(1), "one", "127.0.0.1:1".parse().expect("an address"), 1, [1; 32]);
         let mut node = Node::new(boot, Config::local("test"), Time::ZERO).expect("valid");
         let write =
             |node: &mut Node, writes| drop(node.handle(Event::Command(Command::Write(writes)), Time::ZERO));
+
         node.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
         write(&mut node, vec![Write::put("a/1", "x"), Write::put("b", "y")]);
         let mut follower = Follower::new("a/".to_owned());
-        let seen = |update: Option<StoreUpdate>| match update {
+        let describe = |update: Option<StoreUpdate>| match update {
             Some(StoreUpdate::All(values)) => format!("{} values", values.len()),
             Some(StoreUpdate::Changed(Change { key, value, .. })) => format!("{key} {}", value.is_some()),
             None => String::new(),
         };
-        assert_eq!(seen(follower.next(node.store())), "1 values");
-        assert_eq!(seen(follower.next(node.store())), "");
+
+        assert_eq!(describe(follower.next(node.store())), "1 values");
+        assert_eq!(describe(follower.next(node.store())), "");
+
         write(&mut node, vec![Write::put("a/2", "x"), Write::put("b", "z"), Write::delete("a/1")]);
-        let both = [seen(follower.next(node.store())), seen(follower.next(node.store()))];
+        let both = [describe(follower.next(node.store())), describe(follower.next(node.store()))];
         assert_eq!(both, ["a/1 false", "a/2 true"]);
-        assert_eq!(seen(follower.next(node.store())), "");
-        (0..=CHANGES_MAX).for_each(|number| write(&mut node, vec![Write::put("b", number.to_string())]));
-        assert_eq!(seen(follower.next(node.store())), "1 values");
+        assert_eq!(describe(follower.next(node.store())), "");
+
+        for number in 0..=CHANGES_MAX {
+            write(&mut node, vec![Write::put("b", number.to_string())]);
+        }
+        assert_eq!(describe(follower.next(node.store())), "1 values");
     }
 }

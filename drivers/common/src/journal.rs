@@ -7,8 +7,10 @@
 //! number, and the oldest are deleted.
 //!
 //! ```text
-//! segment = "bruitjnl" format u16, then frames      frame  = length u32, crc-32c u32, payload      (little-endian)
-//! frames  = head, node, record …                    record = (now, event) by postcard, running hash u64
+//! segment = "bruitjnl", format u16, frames
+//! frames  = head, node, record …
+//! frame   = length u32, crc-32c u32, payload      (little-endian)
+//! record  = (now, event) by postcard, running hash u64
 //! ```
 //!
 //! Only the version that wrote a segment can replay it, because other versions may behave differently. Other
@@ -28,15 +30,16 @@ mod writer;
 pub use error::JournalError;
 pub use listing::{Entry, Listing};
 pub use reader::{Item, Report, Step, replay, replay_or_list, replay_or_list_with};
-pub(crate) use writer::Plan;
+pub(crate) use writer::PendingJournal;
 pub use writer::{Journal, JournalSettings};
 
 const MAGIC: &[u8; 8] = b"bruitjnl";
 const FORMAT: u16 = 1;
-const OPENING_BYTES: usize = 8 + 2;
-const FRAME_BYTES: usize = 4 + 4;
+const PREAMBLE_BYTES: usize = 8 + 2;
+const FRAME_HEADER_BYTES: usize = 4 + 4;
 const HASH_BYTES: usize = 8;
-/// The version that writes a segment. Another version may decide differently, so only an equal one can replay it.
+/// The version recorded in each segment. Only the same version can replay the segment, because other versions
+/// may behave differently.
 const CRATE_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 fn file_name(segment: u32) -> String {
@@ -47,12 +50,12 @@ fn segment_number(file_name: &str) -> Option<u32> {
     file_name.strip_prefix("journal-")?.strip_suffix(".bruit")?.parse().ok()
 }
 
-/// Whether a directory holds a journal.
-pub(crate) fn is_in(dir: &std::path::Path) -> bool {
+/// Returns whether a directory contains a journal.
+pub(crate) fn exists_in(dir: &std::path::Path) -> bool {
     segments(dir).is_ok_and(|segments| !segments.is_empty())
 }
 
-/// The numbers of the segments in a directory, in order.
+/// Returns the numbers of the segments in a directory, in ascending order.
 fn segments(dir: &std::path::Path) -> std::io::Result<Vec<u32>> {
     let mut numbers = Vec::new();
     for entry in std::fs::read_dir(dir)? {

@@ -1,6 +1,6 @@
-//! The keys of a member that encrypts its datagrams: from a key file, which is read again when it changes, or from the program.
+//! A member's encryption keys. They come from the application, or from a key file that is reloaded on change.
 //!
-//! Files: [`file`] (reading the key file, and adding a key to it), [`watch`] (its changes while the member runs).
+//! Files: [`file`] (reads and edits the key file), [`watch`] (reloads it while the member runs).
 
 mod file;
 #[cfg(feature = "udp")]

@@ -44,7 +44,7 @@ impl LiveView {
 pub struct LiveFollower {
     prefix: String,
     /// The driver's view version and store version at the last read.
-    seen: Option<(u64, u64)>,
+    seen_versions: Option<(u64, u64)>,
     last: Option<Arc<LiveView>>,
     /// The revision of each map in `last`.
     revisions: Vec<Option<Revision>>,
@@ -61,13 +61,13 @@ impl LiveFollower {
     /// Creates a reader that starts with the current snapshot.
     #[must_use]
     pub const fn new(prefix: String) -> Self {
-        Self { prefix, seen: None, last: None, revisions: Vec::new() }
+        Self { prefix, seen_versions: None, last: None, revisions: Vec::new() }
     }
 
     /// Returns whether a member or a map may have changed since the last read.
     #[must_use]
     pub fn is_behind(&self, driver: &Driver) -> bool {
-        self.seen != Some((driver.view_version(), driver.store_version()))
+        self.seen_versions != Some((driver.view_version(), driver.store_version()))
     }
 
     /// Returns a new snapshot, or `None` if no member and no key under the prefix has changed.
@@ -75,12 +75,14 @@ impl LiveFollower {
         if !self.is_behind(driver) {
             return None;
         }
-        self.seen = Some((driver.view_version(), driver.store_version()));
+        self.seen_versions = Some((driver.view_version(), driver.store_version()));
+
         let view = driver.view();
         let store = driver.node().store();
         let ids: Vec<NodeId> = view.live_members().map(|member| member.id).collect();
         let (revisions, maps): (_, Vec<_>) = ids.iter().map(|id| self.read_map(*id, store)).unzip();
         self.revisions = revisions;
+
         let is_same = |last: &Arc<LiveView>| {
             last.view.version() == view.version()
                 && last.maps.iter().map(Arc::as_ptr).eq(maps.iter().map(Arc::as_ptr))
@@ -88,6 +90,7 @@ impl LiveFollower {
         if self.last.as_ref().is_some_and(is_same) {
             return None;
         }
+
         self.last = Some(Arc::new(LiveView { view, maps, ids }));
         self.last.clone()
     }
@@ -96,12 +99,14 @@ impl LiveFollower {
     fn read_map(&self, id: NodeId, store: Maps<'_>) -> (Option<Revision>, Arc<MemberMap>) {
         let revision = store.current_revision(id);
         let values = || store.current(id, &self.prefix).map(|value| (value.key, value.bytes));
+
         let unchanged = self.last.as_ref().and_then(|last| {
-            let place = last.ids.binary_search(&id).ok()?;
-            let map = &last.maps[place];
+            let index = last.ids.binary_search(&id).ok()?;
+            let map = &last.maps[index];
             let is_equal = || values().eq(map.iter().map(|(key, bytes)| (key.into(), bytes.into())));
-            (self.revisions[place] == revision || is_equal()).then(|| Arc::clone(map))
+            (self.revisions[index] == revision || is_equal()).then(|| Arc::clone(map))
         });
+
         let copy = || Arc::new(values().map(|(key, bytes)| (key.into_owned(), bytes.into_owned())).collect());
         (revision, unchanged.unwrap_or_else(copy))
     }

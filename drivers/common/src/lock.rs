@@ -1,5 +1,5 @@
-//! A lock on a directory, held while its owner runs. Two processes that write one state directory would each
-//! restore the other's promises as their own.
+//! An exclusive lock on a directory. If two processes shared a state directory, each could restore the
+//! other's election promises.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -7,9 +7,9 @@ use std::path::Path;
 
 /// The mode of a file that only its owner can read.
 #[cfg(unix)]
-const PRIVATE: u32 = 0o600;
+const PRIVATE_MODE: u32 = 0o600;
 
-/// The name of the lock file. The file is never removed; only the lock on it counts.
+/// The name of the lock file. The file is never removed, so its existence does not mean that it is locked.
 pub(crate) const LOCK_FILE: &str = "lock";
 
 /// The lock of a directory. Dropping it releases the lock.
@@ -37,8 +37,8 @@ pub(crate) fn try_lock(dir: &Path) -> io::Result<Option<DirLock>> {
     }
 }
 
-/// Opens what is locked for `dir`: its lock file, which others can neither read nor lock. In a directory that
-/// cannot be written that is the file as it is, or the directory itself.
+/// Opens the lock file of `dir`, which other users can neither read nor lock. If the directory is read-only,
+/// opens the existing lock file unchanged, or else the directory itself.
 #[cfg(unix)]
 fn open_lock(dir: &Path) -> io::Result<File> {
     use std::os::unix::fs::PermissionsExt;
@@ -46,20 +46,21 @@ fn open_lock(dir: &Path) -> io::Result<File> {
     match private_file().create(true).truncate(false).open(&path) {
         Ok(file) => {
             // The file of another user keeps its mode.
-            let _ = file.set_permissions(std::fs::Permissions::from_mode(PRIVATE));
+            let _ = file.set_permissions(std::fs::Permissions::from_mode(PRIVATE_MODE));
             Ok(file)
         }
         Err(error) => File::open(&path).or_else(|_| File::open(dir)).map_err(|_| error),
     }
 }
 
-/// Whether `lock` still is the lock of `dir`. It is not if somebody has removed the file or the directory.
+/// Returns whether `lock` still protects `dir`, which is false if the lock file or the directory was removed.
 #[cfg(unix)]
 pub(crate) fn is_locked_by(dir: &Path, lock: &DirLock) -> bool {
     use std::os::unix::fs::MetadataExt;
     let Ok(held) = lock.0.metadata() else { return false };
     let is_held = |path: &Path| {
-        std::fs::metadata(path).is_ok_and(|there| (there.dev(), there.ino()) == (held.dev(), held.ino()))
+        std::fs::metadata(path)
+            .is_ok_and(|on_disk| (on_disk.dev(), on_disk.ino()) == (held.dev(), held.ino()))
     };
     is_held(&dir.join(LOCK_FILE)) || is_held(dir)
 }
@@ -74,7 +75,7 @@ pub(crate) fn unlock(lock: &DirLock) {
 #[cfg(not(unix))]
 pub(crate) fn unlock(_: &DirLock) {}
 
-/// An open file cannot be removed there.
+/// Always true: on Windows, the open lock file cannot be removed.
 #[cfg(not(unix))]
 pub(crate) fn is_locked_by(_: &Path, _: &DirLock) -> bool {
     true
@@ -113,7 +114,7 @@ pub(crate) fn private_file() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true);
     #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, PRIVATE);
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, PRIVATE_MODE);
     options
 }
 
@@ -123,22 +124,24 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn others_can_neither_read_nor_take_the_lock() {
+    fn lock_file_is_private_and_exclusive() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join(LOCK_FILE);
         std::fs::write(&path, b"").expect("written");
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).expect("changed");
+
         let lock = try_lock(dir.path()).expect("opened").expect("free");
         let mode = lock.0.metadata().expect("readable").permissions().mode();
-        assert_eq!(mode & 0o777, PRIVATE);
-        assert!(try_lock(dir.path()).expect("opened").is_none(), "it is held");
+        assert_eq!(mode & 0o777, PRIVATE_MODE);
+        assert!(try_lock(dir.path()).expect("opened").is_none(), "the lock is held");
         assert!(is_locked_by(dir.path(), &lock));
+
         unlock(&lock);
-        assert!(try_lock(dir.path()).expect("opened").is_some(), "it is free, although its file is open");
+        assert!(try_lock(dir.path()).expect("opened").is_some(), "unlocked while the file is open");
     }
 
     #[test]
-    fn a_dropped_lock_is_free_although_its_descriptor_was_inherited() {
+    fn drop_releases_lock_despite_inherited_descriptor() {
         let dir = tempfile::tempdir().expect("a directory");
         let lock = try_lock(dir.path()).expect("opened").expect("free");
         let _inherited = lock.0.try_clone().expect("duplicated");

@@ -37,10 +37,10 @@ pub use kind::{Area, Kind, change_name};
 #[doc(hidden)]
 pub use text::{Known, REMOVED, Words, left, reached_all, timed_out};
 
-/// The most events that wait until no lock is held. A driver that never asks for them loses the later ones.
-const WAITING_MAX: usize = 1_024;
+/// The capacity of the event queue. If a driver does not drain the queue, further events are dropped.
+const QUEUE_MAX: usize = 1_024;
 
-/// One event, before it is given to the subscriber.
+/// A log event that has not been emitted yet.
 #[derive(Clone, Debug)]
 struct LogEvent {
     kind: Kind,
@@ -52,15 +52,15 @@ struct LogEvent {
     addr: Option<SocketAddr>,
 }
 
-/// The events that wait until no lock is held.
+/// Buffers log events until the driver's mutex is released.
 #[derive(Debug, Default)]
 pub(crate) struct LogQueue(Vec<LogEvent>);
 
 impl LogQueue {
-    /// Adds the event for a notice, if somebody may listen.
+    /// Queues the event for a notice, unless its level is disabled.
     pub(crate) fn push(&mut self, notice: &DriverNotice, node: &Node) {
         let kind = Kind::of(notice);
-        if is_heard(kind.level) && self.0.len() < WAITING_MAX {
+        if is_enabled(kind.level) && self.0.len() < QUEUE_MAX {
             self.0.push(LogEvent::of(notice, kind, node));
         }
     }
@@ -71,11 +71,12 @@ impl LogQueue {
     }
 }
 
-/// Whether somebody may listen to events of this level. Without a subscriber, `tracing` may pass them on to the crate `log`, which cannot be
-/// asked here: what happens seldom is told then.
-fn is_heard(level: Level) -> bool {
-    let has_none = || tracing::dispatcher::get_default(|it| it.is::<NoSubscriber>());
-    LevelFilter::current() >= level || level <= Level::INFO && has_none()
+/// Returns whether events of this level may be recorded. Without a subscriber, `tracing` may forward events
+/// to the `log` crate, whose filter is not available here. The infrequent levels (`INFO` and more severe)
+/// then count as enabled.
+fn is_enabled(level: Level) -> bool {
+    let has_no_subscriber = || tracing::dispatcher::get_default(|dispatch| dispatch.is::<NoSubscriber>());
+    LevelFilter::current() >= level || level <= Level::INFO && has_no_subscriber()
 }
 
 /// Returns the log level of a notice.
@@ -89,23 +90,26 @@ impl LogEvent {
         let name_of =
             |id| node.member(id).map(|member| member.name.into_owned()).filter(|name| !name.is_empty());
         let label = |id| name_of(id).map_or_else(|| format!("{id}"), |name| harmless(&name));
-        let Words { text, id, addr } = Words::of(notice, &Known::by(node, label));
-        let own = name_of(node.id()).unwrap_or_else(|| node.id().to_string());
-        // A member that is forgotten is not known any more.
+        let Words { text, id, addr } = Words::of(notice, &Known::from_node(node, label));
+        let local_name = name_of(node.id()).unwrap_or_else(|| node.id().to_string());
+
+        // The node no longer knows a forgotten member, so take the name from the notice.
         let member = match notice.node() {
             Some(Notice::Member { member, .. }) => Some(member.name.clone().into_owned()),
             _ => id.and_then(name_of),
         };
-        Self { kind, node: own, text, member, id, addr }
+        Self { kind, node: local_name, text, member, id, addr }
     }
 }
 
-/// Gives an event with this target to the subscriber. A target and a level are constants of their place in the program.
-macro_rules! tell {
+/// Emits an event. This is a macro because `tracing` needs a constant target and level at each call site.
+macro_rules! emit {
     ($target:literal, $event:expr) => {{
         let LogEvent { kind: Kind { event, level, .. }, node, text, member, id, addr } = $event;
-        let (member, id, addr) =
-            (member.as_deref(), id.map(tracing::field::display), addr.map(tracing::field::display));
+        let member = member.as_deref();
+        let id = id.map(tracing::field::display);
+        let addr = addr.map(tracing::field::display);
+
         match *level {
             Level::ERROR => tracing::error!(target: $target, node, event, member, id, addr, "{event}: {text}"),
             Level::WARN => tracing::warn!(target: $target, node, event, member, id, addr, "{event}: {text}"),
@@ -126,13 +130,13 @@ impl LogEvents {
     pub fn tell(&self) {
         for event in &self.0 {
             match event.kind.area {
-                Area::Membership => tell!("bruit::membership", event),
-                Area::Broadcast => tell!("bruit::broadcast", event),
-                Area::Store => tell!("bruit::store", event),
-                Area::Quorum => tell!("bruit::quorum", event),
-                Area::Election => tell!("bruit::election", event),
-                Area::Encryption => tell!("bruit::encryption", event),
-                Area::Driver => tell!("bruit::driver", event),
+                Area::Membership => emit!("bruit::membership", event),
+                Area::Broadcast => emit!("bruit::broadcast", event),
+                Area::Store => emit!("bruit::store", event),
+                Area::Quorum => emit!("bruit::quorum", event),
+                Area::Election => emit!("bruit::election", event),
+                Area::Encryption => emit!("bruit::encryption", event),
+                Area::Driver => emit!("bruit::driver", event),
             }
         }
     }

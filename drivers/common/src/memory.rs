@@ -95,6 +95,7 @@ impl MemoryNetwork {
             let text = format!("cannot bind {addr} in memory: use one host's IP address and a non-zero port");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
+
         match self.lock().inboxes.entry(addr) {
             Entry::Vacant(entry) => _ = entry.insert(Inbox::default()),
             Entry::Occupied(_) => {
@@ -166,14 +167,20 @@ impl Socket for MemorySocket {
             let text = format!("the datagram has {} bytes; the limit is {MTU_MAX}", bytes.len());
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
+
         let mut state = self.network.lock();
         let is_connected = state.sides.get(&self.addr) == state.sides.get(&to);
-        let Some(inbox) = state.inboxes.get_mut(&to).filter(|_| is_connected) else { return Ok(bytes.len()) };
+        let inbox = match state.inboxes.get_mut(&to) {
+            Some(inbox) if is_connected => inbox,
+            _ => return Ok(bytes.len()),
+        };
         if inbox.datagrams.len() == QUEUE_MAX || inbox.bytes + bytes.len() > QUEUE_BYTES_MAX {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+
         inbox.bytes += bytes.len();
         inbox.datagrams.push_back((self.addr, bytes.to_vec()));
+
         let reader = inbox.reader.take();
         drop(state);
         if let Some(reader) = reader {
@@ -222,52 +229,56 @@ mod tests {
     }
 
     fn reaches(from: &Arc<dyn Socket>, to: &Arc<dyn Socket>) -> bool {
-        from.try_send_to(b"x", addr(to)).expect("a loss is no error");
+        from.try_send_to(b"x", addr(to)).expect("packet loss is not an error");
         to.try_recv_from(&mut [0; 1]).is_ok()
     }
 
     #[test]
-    fn each_partition_adds_a_side_until_all_heal() {
+    fn each_partition_adds_a_side_until_healed() {
         let network = MemoryNetwork::new();
         let sockets = [(); 5].map(|()| network.socket());
         network.partition(sockets[..2].iter().map(addr));
         network.partition([addr(&sockets[2])]);
+
         let sides = [1, 1, 2, 0, 0];
         for (from, to) in (0..5).flat_map(|from| (0..5).map(move |to| (from, to))) {
             assert_eq!(reaches(&sockets[from], &sockets[to]), sides[from] == sides[to], "{from} to {to}");
         }
+
         network.heal();
         assert!(sockets.iter().all(|to| reaches(&sockets[0], to)));
     }
 
     #[test]
-    fn a_full_queue_refuses_datagrams_until_it_is_read() {
-        for (len, fit) in [(0, QUEUE_MAX), (1 << 15, QUEUE_BYTES_MAX >> 15)] {
+    fn full_queue_rejects_datagrams_until_read() {
+        for (len, capacity) in [(0, QUEUE_MAX), (1 << 15, QUEUE_BYTES_MAX >> 15)] {
             let socket = MemoryNetwork::new().socket();
             let send = || socket.try_send_to(&vec![0; len], addr(&socket)).map_err(|error| error.kind());
-            assert!((0..fit).all(|_| send() == Ok(len)));
+            assert!((0..capacity).all(|_| send() == Ok(len)));
             assert_eq!(send(), Err(io::ErrorKind::WouldBlock));
-            socket.try_recv_from(&mut [0; 8]).expect("one is queued");
+            socket.try_recv_from(&mut [0; 8]).expect("a queued datagram");
             assert_eq!(send(), Ok(len));
         }
     }
 
     #[test]
-    fn a_datagram_that_udp_cannot_carry_is_refused() {
+    fn oversized_datagram_is_rejected() {
         let socket = MemoryNetwork::new().socket();
         assert!(socket.try_send_to(&vec![0; usize::from(MTU_MAX)], addr(&socket)).is_ok());
         assert!(socket.try_send_to(&vec![0; usize::from(MTU_MAX) + 1], addr(&socket)).is_err());
     }
 
     #[test]
-    fn an_address_belongs_to_one_socket_until_that_is_dropped() {
+    fn address_is_in_use_until_its_socket_is_dropped() {
         let network = MemoryNetwork::new();
         let bind = |addr: &str| network.bind(addr.parse().expect("an address")).map_err(|error| error.kind());
         let first = bind("10.0.0.1:7000").expect("free");
         assert_eq!(bind("10.0.0.1:7000").err(), Some(io::ErrorKind::AddrInUse));
         assert_eq!(addr(&network.socket()).to_string(), "10.0.0.2:7000");
+
         drop(first);
         assert!(bind("10.0.0.1:7000").is_ok());
+
         for unusable in ["0.0.0.0:7000", "10.0.0.1:0", "239.0.0.1:7000"] {
             assert_eq!(bind(unusable).err(), Some(io::ErrorKind::InvalidInput));
         }

@@ -45,9 +45,9 @@ impl Messages {
     pub fn next_within(&mut self, within: Duration) -> Option<Message> {
         let started = Instant::now();
         loop {
-            let left = within.saturating_sub(started.elapsed());
-            let notice = self.notices.recv_timeout(left).ok()?;
-            if let Some(message) = self.take(notice) {
+            let remaining = within.saturating_sub(started.elapsed());
+            let notice = self.notices.recv_timeout(remaining).ok()?;
+            if let Some(message) = self.on_notice(notice) {
                 return Some(message);
             }
         }
@@ -58,14 +58,14 @@ impl Messages {
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Message>> {
         loop {
             let Some(notice) = ready!(self.notices.poll_recv(cx)) else { return Poll::Ready(None) };
-            if let Some(message) = self.take(notice) {
+            if let Some(message) = self.on_notice(notice) {
                 return Poll::Ready(Some(message));
             }
         }
     }
 
-    /// The message of a notice, if it is a delivery.
-    fn take(&mut self, notice: DriverNotice) -> Option<Message> {
+    /// Converts a delivery notice to a message, and counts dropped notices.
+    fn on_notice(&mut self, notice: DriverNotice) -> Option<Message> {
         match notice {
             DriverNotice::Node(Notice::Delivered { id, payload, .. }) => Some(Message {
                 origin: id.origin,

@@ -1,7 +1,9 @@
-//! Host names. A name is looked up again while the node runs, because the machine behind it may change. After an answer
-//! the next look-up is due in [`RESOLVE_INTERVAL`]. After a failure it is due in one second, then two, four and so on up to
-//! that interval, and also after an answer while no member has answered at any address. A name whose look-up fails keeps
-//! its last addresses. A node whose last member has gone looks all names up within ten seconds (rule D16).
+//! Parses seeds, and schedules DNS lookups.
+//!
+//! A name is resolved again every [`RESOLVE_INTERVAL`], because its addresses may change. A failed lookup
+//! keeps the previous addresses, and is retried with exponential backoff from one second up to that interval.
+//! The backoff also applies while no member responds at any resolved address. A node that loses its last peer
+//! resolves all names within ten seconds (rule D16).
 
 use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs};
@@ -14,7 +16,7 @@ use bruit_core::Time;
 /// The interval at which a successfully resolved DNS name is resolved again.
 pub const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The most addresses taken from one name. A node is given some of them at a time.
+/// The maximum number of addresses kept for one name. The node tries a subset at a time.
 const ADDRESSES_MAX: usize = 4_096;
 
 /// A member to join through, given as an address or as a name with a port.
@@ -61,18 +63,20 @@ impl FromStr for Seed {
         if text.parse::<Ipv6Addr>().is_ok() {
             return Err(bad("an IPv6 address needs brackets and a port, such as [::1]:7946"));
         }
+
         if let Ok(addr) = text.parse::<SocketAddr>() {
             return match addr {
-                _ if addr.port() == 0 => Err(bad(NO_PORT)),
+                _ if addr.port() == 0 => Err(bad(PORT_ZERO)),
                 SocketAddr::V4(v4) if v4.ip().is_broadcast() => {
                     Err(bad("this is a broadcast address, not a host; use multicast instead"))
                 }
                 SocketAddr::V6(v6) if v6.ip().is_unicast_link_local() && v6.scope_id() == 0 => {
                     Err(bad("the network interface is missing, as in [fe80::1%eth0]:7946"))
                 }
-                SocketAddr::V4(_) | SocketAddr::V6(_) => Ok(Self::Addr(in_its_zone(addr))),
+                SocketAddr::V4(_) | SocketAddr::V6(_) => Ok(Self::Addr(strip_unneeded_zone(addr))),
             };
         }
+
         if text.contains(is_quote) {
             return Err(bad("remove the quotes"));
         }
@@ -82,32 +86,40 @@ impl FromStr for Seed {
         if text.contains('/') {
             return Err(bad("remove the / and everything after it"));
         }
+
         let missing = || bad("the port is missing, such as :7946");
-        let (host, port) = text.rsplit_once(':').filter(|_| !text.ends_with(']')).ok_or_else(missing)?;
+        if text.ends_with(']') {
+            return Err(missing());
+        }
+        let (host, port) = text.rsplit_once(':').ok_or_else(missing)?;
         let port: u16 = port.parse().map_err(|_| bad("the port must be a number from 1 to 65535"))?;
         if port == 0 {
-            return Err(bad(NO_PORT));
+            return Err(bad(PORT_ZERO));
         }
+
         if host.is_empty() {
             return Err(bad("the host is missing"));
         }
         if host.len() > 253 {
             return Err(bad("a host name has at most 253 bytes"));
         }
+
         if let Some(host) = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
             let (ip, zone) = host.split_once('%').unwrap_or((host, ""));
             let ip: Ipv6Addr = ip.parse().map_err(|_| bad("the brackets must hold an IPv6 address"))?;
-            return match (has_zone(ip), zone) {
+            return match (needs_zone(ip), zone) {
                 (false, _) => Ok(Self::Addr((ip, port).into())),
                 (true, "") => Err(bad("the network interface is missing after %")),
-                // The interface may come later, and its index may change.
+                // Resolve the interface like a name: it may appear later, and its index may change.
                 (true, _) => Ok(Self::Name(text.to_owned())),
             };
         }
+
         if host.contains(|c: char| c.is_whitespace() || matches!(c, ':' | '[' | ']')) {
             return Err(bad("the host is neither a name nor an address; an IPv6 address needs brackets"));
         }
-        // No domain ends in a number, and resolvers make some address of it.
+        // No domain ends in a number, and resolvers would interpret such a host as an unintended IPv4
+        // address.
         let is_number = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_digit());
         if host.rsplit_once('.').is_some_and(|(_, last)| is_number(last)) {
             return Err(bad("an IPv4 address has four numbers from 0 to 255, without leading zeros"));
@@ -118,13 +130,14 @@ impl FromStr for Seed {
         if host.contains(|c: char| c.escape_debug().len() > 1) {
             return Err(bad("the host name contains an invalid character, which may be invisible"));
         }
+
         Ok(Self::Name(text.to_owned()))
     }
 }
 
-const NO_PORT: &str = "port 0 cannot be reached";
+const PORT_ZERO: &str = "port 0 cannot be reached";
 
-/// Whether this is a quote, also one that an editor has made of a plain one.
+/// Returns whether `c` is a quotation mark, including the typographic forms that editors substitute.
 const fn is_quote(c: char) -> bool {
     matches!(c, '"' | '\'' | '`' | '«' | '»' | '\u{2018}'..='\u{201f}')
 }
@@ -134,29 +147,30 @@ pub fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| c.is_whitespace() || matches!(c, ',' | ';')).filter(|part| !part.is_empty())
 }
 
-/// Whether an address is one of a network interface, so that it means nothing without its zone.
-const fn has_zone(ip: Ipv6Addr) -> bool {
+/// Returns whether an address is specific to a network interface, and therefore needs a zone.
+const fn needs_zone(ip: Ipv6Addr) -> bool {
     ip.is_unicast_link_local() || ip.is_multicast()
 }
 
-/// An address without a zone that it does not need: datagrams from there come without one.
-fn in_its_zone(addr: SocketAddr) -> SocketAddr {
+/// Removes an unnecessary zone, because datagrams from such an address arrive without a zone.
+fn strip_unneeded_zone(addr: SocketAddr) -> SocketAddr {
     match addr {
-        SocketAddr::V6(v6) if !has_zone(*v6.ip()) => SocketAddrV6::new(*v6.ip(), v6.port(), 0, 0).into(),
+        SocketAddr::V6(v6) if !needs_zone(*v6.ip()) => SocketAddrV6::new(*v6.ip(), v6.port(), 0, 0).into(),
         SocketAddr::V4(_) | SocketAddr::V6(_) => addr,
     }
 }
 
-/// Looks up `host:port`. The host may also be an IPv6 address in the zone of an interface, such as `[fe80::1%eth0]`.
+/// Resolves `host:port`. The host may also be an IPv6 address with a zone, such as `[fe80::1%eth0]`.
 pub(crate) fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
     let zoned = name.strip_prefix('[').and_then(|name| name.split_once('%'));
     let Some((ip, (zone, port))) = zoned.and_then(|(ip, rest)| Some((ip, rest.split_once("]:")?))) else {
         return name.to_socket_addrs().map(Iterator::collect);
     };
-    if ip.parse().is_ok_and(|ip| !has_zone(ip)) {
+    if ip.parse().is_ok_and(|ip| !needs_zone(ip)) {
         return format!("[{ip}]:{port}").to_socket_addrs().map(Iterator::collect);
     }
-    // The resolver knows zones, and takes no brackets.
+
+    // The system resolver accepts zones, but not brackets.
     let found = format!("{ip}%{zone}:{port}").to_socket_addrs().map(Iterator::collect);
     found.map_err(|error| io::Error::new(error.kind(), format!("this host has no network interface {zone}")))
 }
@@ -175,20 +189,20 @@ struct Entry {
     addrs: Vec<SocketAddr>,
     due: Time,
     failures: u32,
-    /// Whether the last look-up had an answer, be it that there is no address.
+    /// Whether the last lookup had a definite result, which includes "no such name".
     answered: bool,
-    /// The look-ups in a row that have found addresses at which nobody has answered.
-    vain: u32,
+    /// The number of consecutive successful lookups during which this node had no peer.
+    isolated_lookups: u32,
 }
 
-/// The time until the next look-up after so many in a row that did not help.
-fn pause_after(tries: u32) -> Duration {
+/// Returns the delay before the next lookup, after `tries` consecutive lookups that found no peer.
+fn backoff(tries: u32) -> Duration {
     Duration::from_secs(1 << tries.min(6)).min(RESOLVE_INTERVAL)
 }
 
-/// Whether this error of a look-up is the answer that the name has no address. All others mean that nobody has answered. The standard
-/// library keeps only the text of the system.
-fn says_no_address(error: &str) -> bool {
+/// Returns whether a lookup error means that the name has no address. Any other error means that DNS did not
+/// respond. The standard library exposes only the system's error text.
+fn is_not_found(error: &str) -> bool {
     let texts = [
         "Name or service not known",           // glibc
         "No address associated with hostname", // glibc
@@ -202,38 +216,43 @@ fn says_no_address(error: &str) -> bool {
     texts.iter().any(|text| error.contains(text))
 }
 
-/// The names in use, each with its last addresses and the time of its next look-up.
+/// The DNS names in use, each with its latest addresses and the time of its next lookup.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Names {
+pub(crate) struct DnsCache {
     entries: BTreeMap<String, Entry>,
 }
 
-impl Names {
-    /// Replaces the names in use. New names are due at once; the others keep their addresses and their times.
+impl DnsCache {
+    /// Replaces the set of names. New names are due immediately. Existing names keep their addresses and
+    /// schedule.
     pub(crate) fn set<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
         let mut before = std::mem::take(&mut self.entries);
         self.entries = names.map(|name| (name.to_owned(), before.remove(name).unwrap_or_default())).collect();
     }
 
-    /// The time of the next look-up.
+    /// Returns the time of the next lookup.
     pub(crate) fn next_due(&self) -> Option<Time> {
         self.entries.values().map(|entry| entry.due).min()
     }
 
-    /// The names whose look-up is due.
+    /// Returns the names whose lookup is due.
     pub(crate) fn due(&self, now: Time) -> Vec<String> {
         self.entries.iter().filter(|(_, entry)| entry.due <= now).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Makes each name due whose addresses were good until now: this node is alone, and all others may have moved.
-    pub(crate) fn hurry(&mut self, now: Time) {
-        let good = self.entries.values_mut().filter(|entry| entry.failures == 0 && entry.vain == 0);
-        good.for_each(|entry| entry.due = entry.due.min(now));
+    /// Schedules an immediate lookup of each name that is not backing off. An isolated node needs this,
+    /// because all other members may have changed their addresses.
+    pub(crate) fn refresh_now(&mut self, now: Time) {
+        let healthy =
+            self.entries.values_mut().filter(|entry| entry.failures == 0 && entry.isolated_lookups == 0);
+        for entry in healthy {
+            entry.due = entry.due.min(now);
+        }
     }
 
-    /// Takes the answer of one look-up. `is_alone` says that no member has answered at any address so far. Returns
-    /// the error if it is to be reported, which is the first of several failures in a row.
-    pub(crate) fn answered(
+    /// Records the result of a lookup. `is_alone` means that no member has responded at any address. Returns
+    /// the error to report, which is only the first of consecutive failures.
+    pub(crate) fn on_result(
         &mut self,
         name: &str,
         answer: Result<Vec<SocketAddr>, String>,
@@ -246,24 +265,25 @@ impl Names {
                 addrs.sort_unstable();
                 addrs.dedup();
                 addrs.truncate(ADDRESSES_MAX);
-                let (pause, vain) = if is_alone {
-                    (pause_after(entry.vain + 1), entry.vain + 1)
+
+                let (delay, isolated_lookups) = if is_alone {
+                    (backoff(entry.isolated_lookups + 1), entry.isolated_lookups + 1)
                 } else {
                     (RESOLVE_INTERVAL, 0)
                 };
-                *entry = Entry { addrs, due: now + pause, failures: 0, answered: true, vain };
+                *entry = Entry { addrs, due: now + delay, failures: 0, answered: true, isolated_lookups };
                 None
             }
             Err(error) => {
-                entry.due = now + pause_after(entry.failures);
+                entry.due = now + backoff(entry.failures);
                 entry.failures += 1;
-                entry.answered = says_no_address(&error);
+                entry.answered = is_not_found(&error);
                 (entry.failures == 1).then_some(error)
             }
         }
     }
 
-    /// Whether the last look-up of every name had an answer.
+    /// Returns whether the last lookup of every name had a definite result.
     pub(crate) fn have_answered(&self) -> bool {
         self.entries.values().all(|entry| entry.answered)
     }
@@ -279,7 +299,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn refused(text: &str, reason: &str) {
+    fn assert_rejected(text: &str, reason: &str) {
         let error = text.parse::<Seed>().expect_err("refused").to_string();
         assert!(error.contains(reason) && error.contains(text), "{error}");
     }
@@ -288,49 +308,54 @@ mod tests {
     fn seeds_are_addresses_or_names_with_a_port() {
         assert!(matches!("[::1]:7000".parse(), Ok(Seed::Addr(_))));
         assert_eq!("web.example:7000".parse(), Ok(Seed::Name("web.example:7000".to_owned())));
-        refused("web.example", "port is missing");
-        refused("web:0", "port 0");
-        refused("1.2.3.4:0", "port 0");
-        refused("web:70000", "65535");
-        refused(":7000", "host is missing");
-        refused("::1:7000", "brackets");
-        refused("[::1]", "port is missing");
-        refused("[nonsense]:7000", "must hold an IPv6 address");
-        refused("http://web:7000", "remove the URL scheme");
+
+        assert_rejected("web.example", "port is missing");
+        assert_rejected("web:0", "port 0");
+        assert_rejected("1.2.3.4:0", "port 0");
+        assert_rejected("web:70000", "65535");
+        assert_rejected(":7000", "host is missing");
+        assert_rejected("::1:7000", "brackets");
+        assert_rejected("[::1]", "port is missing");
+        assert_rejected("[nonsense]:7000", "must hold an IPv6 address");
+        assert_rejected("http://web:7000", "remove the URL scheme");
         for text in ["10.0.0.256:7000", "010.0.0.2:7000", "10.0.2:7000"] {
-            refused(text, "four numbers from 0 to 255");
+            assert_rejected(text, "four numbers from 0 to 255");
         }
-        refused("255.255.255.255:7000", "a broadcast address");
-        refused("[fe80::1]:7000", "interface is missing");
+        assert_rejected("255.255.255.255:7000", "a broadcast address");
+        assert_rejected("[fe80::1]:7000", "interface is missing");
+
         assert_eq!("web.example.:7000".parse(), Ok(Seed::Name("web.example.:7000".to_owned())));
         assert_eq!(" web:7000\r".parse(), Ok(Seed::Name("web:7000".to_owned())));
+
         let invisible = "\u{feff}web:7000".parse::<Seed>().expect_err("refused").to_string();
         assert!(invisible.contains("\\u{feff}") && invisible.contains("invisible"), "{invisible}");
         assert!("".parse::<Seed>().expect_err("refused").to_string().contains("empty"));
     }
 
     #[test]
-    fn a_seed_in_quotes_or_with_a_slash_is_told_what_to_leave_out() {
+    fn seed_error_explains_quotes_and_slashes() {
         for text in
             ["\"web:7000\"", "'web:7000'", "“web:7000”", "„web:7000“", "‘10.0.0.1:7000’", "web:7000\""]
         {
             let error = text.parse::<Seed>().expect_err(text).to_string();
             assert!(error.ends_with("remove the quotes"), "{error}");
         }
-        refused("web:7000/", "remove the / and everything after it");
-        refused("10.0.0.1:7000/path", "remove the / and everything after it");
-        refused("http://web:7000/", "remove the URL scheme and any /");
-        refused("web:http", "a number from 1 to 65535");
+
+        assert_rejected("web:7000/", "remove the / and everything after it");
+        assert_rejected("10.0.0.1:7000/path", "remove the / and everything after it");
+        assert_rejected("http://web:7000/", "remove the URL scheme and any /");
+        assert_rejected("web:http", "a number from 1 to 65535");
     }
 
     #[test]
-    fn an_answer_without_an_address_is_told_from_no_answer() {
-        let mut names = Names::default();
+    fn unknown_name_is_a_definite_result_but_dns_failure_is_not() {
+        let mut names = DnsCache::default();
         names.set(["a:1", "b:1"].into_iter());
         let mut answer = |name, answer: Result<_, &str>| {
-            names.answered(name, answer.map_err(str::to_owned), true, Time::ZERO);
+            names.on_result(name, answer.map_err(str::to_owned), true, Time::ZERO);
             names.have_answered()
         };
+
         let failed = "failed to lookup address information: ";
         assert!(!answer("a:1", Ok(vec![])), "b was not looked up");
         assert!(!answer("b:1", Err(&format!("{failed}Temporary failure in name resolution"))));
@@ -338,22 +363,24 @@ mod tests {
     }
 
     #[test]
-    fn who_is_left_alone_looks_up_its_names_at_once_and_then_ever_more_seldom() {
-        let mut names = Names::default();
+    fn isolated_node_resolves_seeds_with_backoff() {
+        let mut names = DnsCache::default();
         let at = |seconds| Time::ZERO + Duration::from_secs(seconds);
         names.set(["a:1"].into_iter());
-        names.answered("a:1", Ok(vec![]), false, at(0));
+        names.on_result("a:1", Ok(vec![]), false, at(0));
         assert!(names.due(at(30)).is_empty());
-        names.hurry(at(30));
+
+        names.refresh_now(at(30));
         assert_eq!(names.due(at(30)), ["a:1"]);
-        names.answered("a:1", Ok(vec![]), true, at(30));
-        names.hurry(at(31));
-        assert!(names.due(at(31)).is_empty(), "nothing was found a second ago");
+
+        names.on_result("a:1", Ok(vec![]), true, at(30));
+        names.refresh_now(at(31));
+        assert!(names.due(at(31)).is_empty(), "the backoff still applies");
         assert_eq!(names.due(at(32)), ["a:1"]);
     }
 
     #[test]
-    fn a_list_may_have_spaces_and_a_comma_at_its_end() {
+    fn seed_list_accepts_spaces_and_trailing_comma() {
         let list = |text| split_list(text).collect::<Vec<_>>();
         assert_eq!(list("a:1, b:2"), ["a:1", "b:2"]);
         assert_eq!(list("a:1,"), ["a:1"]);
@@ -362,56 +389,64 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_is_looked_up_if_the_address_needs_one_and_left_out_otherwise() {
+    fn ipv6_zone_is_kept_only_if_the_address_needs_it() {
         let plain = Ok(Seed::Addr("[::1]:7000".parse().expect("an address")));
         assert_eq!("[::1%lo]:7000".parse(), plain);
-        assert_eq!("[::1%1]:7000".parse(), plain, "datagrams from there have none");
+        assert_eq!("[::1%1]:7000".parse(), plain, "the zone is removed");
+
         let zoned = "[fe80::1%nosuch0]:7000";
         assert_eq!(zoned.parse(), Ok(Seed::Name(zoned.to_owned())));
         let error = look_up(zoned).expect_err("there is no such interface").to_string();
         assert_eq!(error, "this host has no network interface nosuch0");
-        refused("[fe80::1%]:7000", "interface is missing");
+        assert_rejected("[fe80::1%]:7000", "interface is missing");
+
         assert_eq!(look_up("[::1%lo]:0").expect("an address"), ["[::1]:0".parse().expect("an address")]);
     }
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn an_address_in_the_zone_of_an_interface_is_found() {
+    fn interface_name_resolves_to_scope_id() {
         let found = look_up("[fe80::1%lo]:7000").expect("every machine has this interface");
         assert!(matches!(found.as_slice(), [SocketAddr::V6(addr)] if addr.scope_id() > 0), "{found:?}");
     }
 
     #[test]
-    fn a_name_is_asked_again_after_a_minute_and_a_failure_sooner() {
-        let mut names = Names::default();
+    fn name_is_refreshed_every_minute_and_retried_sooner_after_failure() {
+        let mut names = DnsCache::default();
         names.set(["a:1"].into_iter());
         let second = Time::from_secs;
         assert_eq!(names.due(second(0)), ["a:1"]);
-        assert!(names.answered("a:1", Err("no".to_owned()), false, second(0)).is_some());
+
+        assert!(names.on_result("a:1", Err("no".to_owned()), false, second(0)).is_some());
         assert_eq!(names.next_due(), Some(second(1)));
-        assert!(names.answered("a:1", Err("no".to_owned()), false, second(1)).is_none(), "reported once");
+        assert!(names.on_result("a:1", Err("no".to_owned()), false, second(1)).is_none(), "reported once");
         assert_eq!(names.next_due(), Some(second(3)));
+
         let addr = "10.0.0.1:1".parse().expect("an address");
-        names.answered("a:1", Ok(vec![addr]), false, second(3));
+        names.on_result("a:1", Ok(vec![addr]), false, second(3));
         assert_eq!(names.next_due(), Some(second(63)));
-        assert!(names.answered("a:1", Err("no".to_owned()), false, second(63)).is_some());
+
+        assert!(names.on_result("a:1", Err("no".to_owned()), false, second(63)).is_some());
         assert_eq!(names.iter().collect::<Vec<_>>(), [("a:1", [addr].as_slice())], "the last answer stays");
+
         names.set(["a:1", "b:2"].into_iter());
         assert_eq!(names.due(second(63)), ["b:2"]);
     }
 
     #[test]
-    fn a_name_at_whose_addresses_nobody_answers_is_asked_again_soon() {
-        let mut names = Names::default();
+    fn lookup_backoff_is_capped_and_resets_when_a_peer_responds() {
+        let mut names = DnsCache::default();
         names.set(["a:1"].into_iter());
+
         let mut now = Time::ZERO;
-        let mut pauses = Vec::new();
+        let mut delays = Vec::new();
         for is_alone in [true, true, true, true, true, true, false, true] {
-            names.answered("a:1", Ok(vec![]), is_alone, now);
-            let due = names.next_due().expect("it is asked again");
-            pauses.push(due.since(now).as_secs());
+            names.on_result("a:1", Ok(vec![]), is_alone, now);
+            let due = names.next_due().expect("a lookup is scheduled");
+            delays.push(due.since(now).as_secs());
             now = due;
         }
-        assert_eq!(pauses, [2, 4, 8, 16, 32, 60, 60, 2]);
+
+        assert_eq!(delays, [2, 4, 8, 16, 32, 60, 60, 2]);
     }
 }

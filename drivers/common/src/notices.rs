@@ -1,6 +1,5 @@
-//! The queue of notices between a node and the application. A reader that is slow, or reads nothing, costs
-//! the node a bounded queue and never a wait: the oldest notices are dropped first, and the reader is told
-//! how many it missed.
+//! The bounded queue of notices between a node and the application. A slow reader never blocks the node: the
+//! oldest notices are dropped, and the reader receives their count.
 //!
 //! A reader that missed notices catches up by reading the members again, and broadcasts by
 //! [`Node::recent`](bruit_core::Node::recent).
@@ -45,7 +44,8 @@ impl DriverNotice {
         }
     }
 
-    /// The length of a delivered broadcast, of a query or of a response, which other members decide; 0 for every other notice.
+    /// Returns the size of a broadcast, query or response, which other members control. Other notices count
+    /// as 0.
     fn bytes(&self) -> usize {
         match self {
             Self::Node(Notice::Delivered { topic, payload, .. }) => topic.len() + payload.len(),
@@ -58,15 +58,15 @@ impl DriverNotice {
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: VecDeque<DriverNotice>,
+    pending: VecDeque<DriverNotice>,
     bytes: usize,
     missed: u64,
     ended: bool,
     abandoned: bool,
     /// Wakes the reading task, if the reader is asynchronous and waits.
     waker: Option<Waker>,
-    /// Whether the reading thread sleeps. To wake nobody would cost a system call.
-    sleeps: bool,
+    /// Whether the reading thread is blocked on the condition variable. Avoids a system call when it is not.
+    is_reader_blocked: bool,
 }
 
 impl Queue {
@@ -78,14 +78,14 @@ impl Queue {
     }
 
     fn pop_front(&mut self) -> Option<DriverNotice> {
-        let notice = self.waiting.pop_front()?;
+        let notice = self.pending.pop_front()?;
         self.bytes -= notice.bytes();
         Some(notice)
     }
 
-    /// True if there is no room for one more notice with this many bytes.
+    /// Returns whether a further notice of this size would exceed a limit.
     fn is_full(&self, max: usize, bytes: usize) -> bool {
-        self.waiting.len() >= max || (!self.waiting.is_empty() && self.bytes + bytes > NOTICES_BYTES_MAX)
+        self.pending.len() >= max || (!self.pending.is_empty() && self.bytes + bytes > NOTICES_BYTES_MAX)
     }
 }
 
@@ -160,6 +160,7 @@ impl NoticeSender {
         if queue.abandoned {
             return 0;
         }
+
         let bytes = notice.bytes();
         let mut dropped = 0;
         while queue.is_full(self.shared.max, bytes) && queue.pop_front().is_some() {
@@ -167,13 +168,17 @@ impl NoticeSender {
         }
         queue.missed += dropped;
         queue.bytes += bytes;
-        queue.waiting.push_back(notice);
-        let (waker, sleeps) = (queue.waker.take(), std::mem::take(&mut queue.sleeps));
+        queue.pending.push_back(notice);
+
+        let waker = queue.waker.take();
+        let is_reader_blocked = std::mem::take(&mut queue.is_reader_blocked);
         drop(queue);
-        if sleeps {
+        if is_reader_blocked {
             self.shared.arrived.notify_one();
         }
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
         dropped
     }
 
@@ -190,8 +195,11 @@ impl Drop for NoticeSender {
         queue.ended = true;
         let waker = queue.waker.take();
         drop(queue);
+
         self.shared.arrived.notify_all();
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 }
 
@@ -206,7 +214,7 @@ impl Notices {
             if queue.ended {
                 return None;
             }
-            queue.sleeps = true;
+            queue.is_reader_blocked = true;
             queue = self.shared.arrived.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
     }
@@ -226,9 +234,10 @@ impl Notices {
             if queue.ended {
                 return Err(RecvError::Ended);
             }
-            let left = timeout.checked_sub(started.elapsed()).ok_or(RecvError::Timeout)?;
-            queue.sleeps = true;
-            let waited = self.shared.arrived.wait_timeout(queue, left);
+
+            let remaining = timeout.checked_sub(started.elapsed()).ok_or(RecvError::Timeout)?;
+            queue.is_reader_blocked = true;
+            let waited = self.shared.arrived.wait_timeout(queue, remaining);
             queue = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -266,7 +275,7 @@ impl Drop for Notices {
     fn drop(&mut self) {
         let mut queue = self.shared.lock();
         queue.abandoned = true;
-        queue.waiting = VecDeque::new();
+        queue.pending = VecDeque::new();
         queue.bytes = 0;
     }
 }
@@ -277,23 +286,24 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
     use std::task::Wake;
 
-    fn failed(number: u64) -> DriverNotice {
+    fn ping_failed(number: u64) -> DriverNotice {
         DriverNotice::Node(Notice::PingFailed { ping: bruit_core::PingId(number), id: bruit_core::NodeId(1) })
     }
 
     #[test]
-    fn a_slow_reader_is_told_how_many_it_missed_and_reads_the_newest() {
+    fn slow_reader_gets_lag_count_and_newest_notices() {
         let (sender, mut notices) = notices(2);
-        let full: Vec<_> = (0..5).map(|number| sender.push(failed(number))).collect();
-        assert_eq!(full, [0, 0, 1, 1, 1]);
+        let dropped: Vec<_> = (0..5).map(|number| sender.push(ping_failed(number))).collect();
+        assert_eq!(dropped, [0, 0, 1, 1, 1]);
+
         drop(sender);
         let read: Vec<_> = notices.by_ref().collect();
-        assert_eq!(read, vec![DriverNotice::Lagged { missed: 3 }, failed(3), failed(4)]);
+        assert_eq!(read, vec![DriverNotice::Lagged { missed: 3 }, ping_failed(3), ping_failed(4)]);
         assert_eq!(notices.recv_timeout(Duration::ZERO), Err(RecvError::Ended));
     }
 
     #[test]
-    fn broadcasts_that_nobody_reads_are_bounded_in_bytes() {
+    fn unread_broadcasts_are_bounded_in_bytes() {
         let (sender, mut notices) = notices(NOTICES_MAX);
         let delivered = |seq, len| {
             let id = bruit_core::MessageId { origin: bruit_core::NodeId(1), epoch: 1, seq };
@@ -305,37 +315,42 @@ mod tests {
             })
         };
         let mib = 1 << 20;
+
         assert_eq!((0..16).map(|seq| sender.push(delivered(seq, mib))).sum::<u64>(), 0);
-        assert_eq!(sender.push(failed(1)), 0, "a notice without a payload takes no bytes");
+        assert_eq!(sender.push(ping_failed(1)), 0, "a notice without a payload takes no bytes");
+
         assert_eq!(sender.push(delivered(16, 3 * mib)), 3);
         assert_eq!(notices.try_recv(), Some(DriverNotice::Lagged { missed: 3 }));
         assert_eq!(notices.try_recv(), Some(delivered(3, mib)));
-        assert_eq!(sender.push(delivered(17, 99 * mib)), 14, "one is always kept");
+
+        assert_eq!(sender.push(delivered(17, 99 * mib)), 14, "an oversized notice is still queued");
         drop(notices.try_recv());
         assert_eq!(notices.try_recv(), Some(delivered(17, 99 * mib)));
         assert_eq!(sender.push(delivered(18, mib)), 0);
     }
 
     #[derive(Default)]
-    struct Woken(AtomicU64);
+    struct WakeCounter(AtomicU64);
 
-    impl Wake for Woken {
+    impl Wake for WakeCounter {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     #[test]
-    fn a_task_is_woken_by_a_notice_and_by_the_end() {
+    fn task_is_woken_by_notice_and_by_sender_drop() {
         let (sender, mut notices) = notices(2);
-        let woken = Arc::new(Woken::default());
+        let woken = Arc::new(WakeCounter::default());
         let waker = Waker::from(Arc::clone(&woken));
         let mut cx = Context::from_waker(&waker);
+
         assert_eq!(notices.poll_recv(&mut cx), Poll::Pending);
-        assert_eq!((sender.push(failed(0)), sender.push(failed(1))), (0, 0));
-        assert_eq!(woken.0.load(Ordering::Relaxed), 1, "once for each time it waits");
-        assert_eq!(notices.poll_recv(&mut cx), Poll::Ready(Some(failed(0))));
-        assert_eq!(notices.poll_recv(&mut cx), Poll::Ready(Some(failed(1))));
+        assert_eq!((sender.push(ping_failed(0)), sender.push(ping_failed(1))), (0, 0));
+        assert_eq!(woken.0.load(Ordering::Relaxed), 1, "one wake-up per pending poll");
+        assert_eq!(notices.poll_recv(&mut cx), Poll::Ready(Some(ping_failed(0))));
+        assert_eq!(notices.poll_recv(&mut cx), Poll::Ready(Some(ping_failed(1))));
+
         assert_eq!(notices.poll_recv(&mut cx), Poll::Pending);
         drop(sender);
         assert_eq!(woken.0.load(Ordering::Relaxed), 2);
@@ -343,13 +358,14 @@ mod tests {
     }
 
     #[test]
-    fn waiting_ends_in_time_and_an_abandoned_queue_keeps_nothing() {
+    fn recv_times_out_and_abandoned_queue_discards_notices() {
         let (sender, mut notices) = notices(2);
         assert_eq!(notices.try_recv(), None);
         assert_eq!(notices.recv_timeout(Duration::from_millis(1)), Err(RecvError::Timeout));
+
         assert!(!sender.is_abandoned());
         drop(notices);
         assert!(sender.is_abandoned());
-        assert!((0..9).all(|number| sender.push(failed(number)) == 0));
+        assert!((0..9).all(|number| sender.push(ping_failed(number)) == 0));
     }
 }

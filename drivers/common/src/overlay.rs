@@ -11,7 +11,7 @@ use toml::{Table, Value};
 
 use crate::text::duration;
 
-/// The settings that are absent unless they are given.
+/// The optional settings, which a serialised preset may omit.
 const OPTIONAL: [&str; 1] = ["broadcast.first.multicast.group"];
 
 /// The settings of type `Option<Duration>` in [`ExtendedConfig`]. TOML has no null, so `None` is [`OFF`].
@@ -103,38 +103,41 @@ fn merge(base: &mut Table, over: Table, path: &str) -> Result<(), String> {
     for (key, value) in over {
         let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
         if OPTIONAL.contains(&path.as_str()) {
-            base.insert(key, fitting(value, &path)?);
+            base.insert(key, non_negative(value, &path)?);
             continue;
         }
+
         let Some(slot) = base.get_mut(&key) else {
             let known: Vec<_> = base.keys().map(String::as_str).collect();
             return Err(format!("there is no setting {path}; there are {}", known.join(", ")));
         };
+
         match (slot, value) {
             (slot, value) if OPTIONAL_DURATIONS.contains(&path.as_str()) => {
                 *slot = optional_duration(value, &path)?
             }
-            (slot, value) if is_phase(&path) => choose(slot, value, &path)?,
+            (slot, value) if is_phase(&path) => select_variant(slot, value, &path)?,
             (Value::Table(inner), Value::Table(over)) if !is_duration(inner) => merge(inner, over, &path)?,
-            (slot, value) => *slot = converted(slot, value, &path)?,
+            (slot, value) => *slot = convert(slot, value, &path)?,
         }
     }
     Ok(())
 }
 
-/// True for a choice whose alternatives have settings of their own.
+/// Returns whether the setting is a broadcast phase, which is an enum whose variants have settings.
 fn is_phase(path: &str) -> bool {
     matches!(path, "broadcast.first" | "broadcast.repair")
 }
 
-/// Makes a choice that is given by its name, or by a table with its name and settings.
-fn choose(slot: &mut Value, value: Value, path: &str) -> Result<(), String> {
-    let (name, over) = named(value, path)?;
-    let alternatives = alternatives(path)?;
-    let Some((_, content)) = alternatives.iter().find(|(known, _)| *known == name) else {
-        let known: Vec<_> = alternatives.iter().map(|(known, _)| *known).collect();
+/// Selects an enum variant, given by its name or by a table with its name and settings.
+fn select_variant(slot: &mut Value, value: Value, path: &str) -> Result<(), String> {
+    let (name, over) = split_variant(value, path)?;
+    let variants = variants(path)?;
+    let Some((_, content)) = variants.iter().find(|(known, _)| *known == name) else {
+        let known: Vec<_> = variants.iter().map(|(known, _)| *known).collect();
         return Err(format!("{path} is {name:?}, but must be one of {}", known.join(", ")));
     };
+
     if slot.get(&name).is_none() {
         *slot = content.clone();
     }
@@ -145,25 +148,26 @@ fn choose(slot: &mut Value, value: Value, path: &str) -> Result<(), String> {
     }
 }
 
-/// Splits a choice into its name and its given settings.
-fn named(value: Value, path: &str) -> Result<(String, Table), String> {
-    let wrong = format!("{path} is {value}, but must be the name of one choice, or a table with that name");
+/// Splits an enum value into the variant's name and its overrides.
+fn split_variant(value: Value, path: &str) -> Result<(String, Table), String> {
+    let error = format!("{path} is {value}, but must be the name of one choice, or a table with that name");
     if let Some(name) = value.as_str() {
         return Ok((name.to_owned(), Table::new()));
     }
-    let Value::Table(table) = value else { return Err(wrong) };
+
+    let Value::Table(table) = value else { return Err(error) };
     let mut choices = table.into_iter();
     match (choices.next(), choices.next()) {
         (Some((name, Value::Table(over))), None) => Ok((name, over)),
         (Some((name, other)), None) => {
             Err(format!("{path}.{name} is {other}, but must be a table of settings"))
         }
-        _ => Err(wrong),
+        _ => Err(error),
     }
 }
 
-/// The alternatives of a choice, each with its default settings.
-fn alternatives(path: &str) -> Result<Vec<(&'static str, Value)>, String> {
+/// Returns the variants of a broadcast phase, each with its default settings.
+fn variants(path: &str) -> Result<Vec<(&'static str, Value)>, String> {
     let none = ("none", Ok(Value::from("none")));
     let choices = if path == "broadcast.first" {
         let multicast = Value::try_from(BroadcastConfig::bimodal().first);
@@ -176,50 +180,54 @@ fn alternatives(path: &str) -> Result<Vec<(&'static str, Value)>, String> {
         let ask = Value::try_from(BroadcastConfig::pull().repair);
         vec![none, ("tell", tell), ("ask", ask)]
     };
-    let named = |(name, value): (_, Result<Value, toml::ser::Error>)| {
+
+    let to_entry = |(name, value): (_, Result<Value, toml::ser::Error>)| {
         Ok((name, value.map_err(|error| error.to_string())?))
     };
-    choices.into_iter().map(named).collect()
+    choices.into_iter().map(to_entry).collect()
 }
 
 /// Converts `value` to the type of the setting that it replaces.
-fn converted(setting: &Value, value: Value, path: &str) -> Result<Value, String> {
+fn convert(setting: &Value, value: Value, path: &str) -> Result<Value, String> {
     match (setting, value) {
-        (Value::Table(table), Value::String(text)) if is_duration(table) => parsed(&text, path),
+        (Value::Table(table), Value::String(text)) if is_duration(table) => parse_duration(&text, path),
         (Value::Table(table), value) if is_duration(table) && !value.as_table().is_some_and(is_duration) => {
             Err(format!("{path} is {value}, but must be a duration such as \"500ms\" or \"2s\""))
         }
         // The setting is an enum whose default is a plain name; the value is a variant with a duration.
         (Value::String(_), Value::Table(variant)) => {
             let fields = variant.into_iter().map(|(key, value)| {
-                let duration = value.as_str().map(|text| parsed(text, path)).transpose()?;
+                let duration = value.as_str().map(|text| parse_duration(text, path)).transpose()?;
                 Ok((key, duration.unwrap_or(value)))
             });
             Ok(Value::Table(fields.collect::<Result<_, String>>()?))
         }
-        (setting, value) if setting.same_type(&value) => fitting(value, path),
-        (setting, value) => Err(format!("{path} is {value}, but must be {}", article(setting.type_str()))),
+        (setting, value) if setting.same_type(&value) => non_negative(value, path),
+        (setting, value) => {
+            Err(format!("{path} is {value}, but must be {}", with_article(setting.type_str())))
+        }
     }
 }
 
 fn optional_duration(value: Value, path: &str) -> Result<Value, String> {
     match value.as_str() {
         Some(OFF) => Ok(value),
-        Some(text) => parsed(text, path),
+        Some(text) => parse_duration(text, path),
         None if value.as_table().is_some_and(is_duration) => Ok(value),
         None => Err(format!("{path} is {value}, but must be a duration such as \"1s\", or \"{OFF}\"")),
     }
 }
 
-/// Refuses negative numbers, which no setting takes. The check stands here because this error can name the setting.
-fn fitting(value: Value, path: &str) -> Result<Value, String> {
+/// Rejects negative numbers, which no setting accepts. Unlike the deserialiser, this check can name the
+/// setting.
+fn non_negative(value: Value, path: &str) -> Result<Value, String> {
     match value.as_integer().filter(|number| *number < 0) {
         Some(number) => Err(format!("{path} is {number}, but must not be negative")),
         None => Ok(value),
     }
 }
 
-fn article(kind: &str) -> String {
+fn with_article(kind: &str) -> String {
     let vowel = kind.starts_with(['a', 'e', 'i', 'o', 'u']);
     format!("{} {kind}", if vowel { "an" } else { "a" })
 }
@@ -228,7 +236,7 @@ fn is_duration(table: &Table) -> bool {
     table.len() == 2 && table.contains_key("secs") && table.contains_key("nanos")
 }
 
-fn parsed(text: &str, path: &str) -> Result<Value, String> {
+fn parse_duration(text: &str, path: &str) -> Result<Value, String> {
     let duration = duration(text).map_err(|error| format!("{path}: {error}"))?;
     Value::try_from(duration).map_err(|error| format!("{path}: {error}"))
 }

@@ -1,7 +1,8 @@
-//! The peers file: one `host:port` a line, or several with commas between them; `#` starts a comment. A wrong line is
-//! reported with its number and skipped. While the file cannot be read, the peers that were read before stay in use.
+//! The peers file. Each line has one or more comma-separated `host:port` entries, and `#` starts a comment.
+//! An invalid line is reported with its number and skipped. While the file is unreadable, the previous peers
+//! stay in use.
 //!
-//! Its content is compared, and not its time: tools that copy files may keep the time and the length.
+//! Changes are detected by content, because copy tools may preserve the modification time and the length.
 
 use std::fs;
 use std::io::Read;
@@ -11,44 +12,46 @@ use crate::names::{Seed, split_list};
 use crate::text::decode_lossy;
 use crate::trouble::{BadLine, Trouble};
 
-/// The most bytes read of a peers file. The lines behind them are left out, which is reported.
+/// The maximum number of bytes read from a peers file. Further lines are ignored with a warning.
 const FILE_BYTES_MAX: usize = 256 * 1024;
 
 /// A peers file and its last content.
 #[derive(Debug)]
 pub(crate) struct PeersFile {
     path: PathBuf,
-    seen: Option<Vec<u8>>,
+    last_content: Option<Vec<u8>>,
     failing: bool,
     pub(crate) peers: Vec<Seed>,
 }
 
 impl PeersFile {
     pub(crate) const fn new(path: PathBuf) -> Self {
-        Self { path, seen: None, failing: false, peers: Vec::new() }
+        Self { path, last_content: None, failing: false, peers: Vec::new() }
     }
 
-    /// Whether the file could be read lately.
+    /// Returns whether the last read succeeded.
     pub(crate) const fn is_read(&self) -> bool {
-        self.seen.is_some()
+        self.last_content.is_some()
     }
 
-    /// Reads the file, and takes the peers from it if it has changed. Returns the errors found. A file that cannot be
-    /// read is reported once, until it can be read again.
+    /// Reloads the peers if the file has changed, and returns the errors found. Only the first of consecutive
+    /// read failures is reported.
     pub(crate) fn refresh(&mut self) -> Vec<Trouble> {
         match self.read() {
             Ok(bytes) => {
                 self.failing = false;
-                if self.seen.as_ref() == Some(&bytes) {
+                if self.last_content.as_ref() == Some(&bytes) {
                     return Vec::new();
                 }
-                let troubles = self.take(&bytes);
-                self.seen = Some(bytes);
+
+                let troubles = self.load(&bytes);
+                self.last_content = Some(bytes);
                 troubles
             }
             Err(_) if self.failing => Vec::new(),
             Err(error) => {
-                (self.failing, self.seen) = (true, None);
+                self.failing = true;
+                self.last_content = None;
                 vec![self.trouble(error.to_string())]
             }
         }
@@ -58,25 +61,26 @@ impl PeersFile {
         Trouble::PeersFile { path: self.path.clone(), error }
     }
 
-    /// Reads one byte more than are used, to see whether there is more.
+    /// Reads one byte beyond the limit, to detect an oversized file.
     fn read(&self) -> std::io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         fs::File::open(&self.path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
         Ok(bytes)
     }
 
-    /// Takes the peers from the content of the file.
-    fn take(&mut self, bytes: &[u8]) -> Vec<Trouble> {
-        let is_long = bytes.len() > FILE_BYTES_MAX;
-        let whole_lines = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte == b'\n').unwrap_or(0);
-        let end = if is_long { whole_lines(bytes) } else { bytes.len() };
+    /// Replaces the peers with the entries in the file's content.
+    fn load(&mut self, bytes: &[u8]) -> Vec<Trouble> {
+        let is_oversized = bytes.len() > FILE_BYTES_MAX;
+        let last_line_end = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte == b'\n').unwrap_or(0);
+        let end = if is_oversized { last_line_end(bytes) } else { bytes.len() };
+
         match decode_lossy(&bytes[..end]) {
             Ok(text) => {
                 let mut troubles = self.parse(&text);
                 if self.peers.is_empty() && troubles.is_empty() {
                     troubles.push(self.trouble("it lists no peers".to_owned()));
                 }
-                if is_long {
+                if is_oversized {
                     let max = FILE_BYTES_MAX / 1024;
                     troubles.push(self.trouble(format!("only the lines in its first {max} KiB are used")));
                 }
@@ -89,6 +93,7 @@ impl PeersFile {
     fn parse(&mut self, text: &str) -> Vec<Trouble> {
         self.peers.clear();
         let mut troubles = Vec::new();
+
         for (i, line) in text.lines().enumerate() {
             let entry = line.split('#').next().unwrap_or_default();
             match split_list(entry).map(str::parse).collect::<Result<Vec<Seed>, _>>() {
@@ -111,12 +116,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_read_again_on_change_and_bad_ones_skipped() {
+    fn file_is_reloaded_on_change_and_invalid_lines_are_skipped() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("peers");
         let mut file = PeersFile::new(path.clone());
         assert!(matches!(file.refresh().as_slice(), [Trouble::PeersFile { .. }]));
         assert_eq!(file.refresh(), vec![], "reported once");
+
         fs::write(&path, "# ours\n10.0.0.1:7000  # one\n\nweb-2\nweb-3:7000\n").expect("written");
         let troubles = file.refresh();
         assert!(matches!(troubles.as_slice(), [Trouble::PeersLine(BadLine { line: 4, .. })]), "{troubles:?}");
@@ -125,15 +131,17 @@ mod tests {
             ["10.0.0.1:7000", "web-3:7000"]
         );
         assert_eq!(file.refresh(), vec![]);
+
         fs::write(&path, "10.0.0.2:7000\n").expect("written");
         assert_eq!(file.refresh(), vec![]);
         assert_eq!(file.peers.len(), 1);
+
         fs::remove_file(&path).expect("removed");
         assert!(matches!(file.refresh().as_slice(), [Trouble::PeersFile { .. }]));
         assert_eq!(file.peers.len(), 1, "the peers stay");
     }
 
-    /// The peers in a file with this content, and what is reported of it.
+    /// Returns the peers and the error reports for a file with this content.
     fn read(content: &[u8]) -> (Vec<String>, String) {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("peers");
@@ -144,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_as_people_save_it() {
+    fn file_accepts_common_encodings_and_separators() {
         let both = ["10.0.0.1:7000".to_owned(), "web-2:7000".to_owned()];
         for content in [
             "10.0.0.1:7000\nweb-2:7000",
@@ -156,23 +164,28 @@ mod tests {
         ] {
             assert_eq!(read(content.as_bytes()), (both.to_vec(), String::new()), "{content:?}");
         }
+
         let utf16: Vec<u8> =
             "\u{feff}10.0.0.1:7000\r\nweb-2:7000\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(read(&utf16), (both.to_vec(), String::new()));
+
         let (peers, trouble) = read(b"# nobody yet\n");
         assert!(peers.is_empty() && trouble.ends_with("it lists no peers"), "{trouble}");
+
         let (peers, trouble) = read(b"a\0:\x001\0");
         assert!(peers.is_empty() && trouble.contains("save it as UTF-8"), "{trouble}");
+
         let (peers, trouble) = read(b"# B\xfcro\nb\xfcro:7000\nweb-2:7000\n");
         assert!(peers == both[1..] && trouble.contains("peers:2") && trouble.contains("UTF-8"), "{trouble}");
     }
 
     #[test]
-    fn a_change_is_seen_whatever_the_time_and_the_length_of_the_file_say() {
+    fn change_is_detected_despite_same_mtime_and_length() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("peers");
         let mut file = PeersFile::new(path.clone());
         let time = std::time::SystemTime::UNIX_EPOCH;
+
         for peer in ["10.0.0.1:7000", "10.0.0.2:7000"] {
             fs::write(&path, peer).expect("written");
             fs::File::options()
@@ -180,13 +193,14 @@ mod tests {
                 .open(&path)
                 .and_then(|file| file.set_modified(time))
                 .expect("set");
+
             assert_eq!(file.refresh(), vec![]);
             assert_eq!(file.peers, [peer.parse().expect("an address")]);
         }
     }
 
     #[test]
-    fn a_line_that_is_cut_off_by_the_limit_is_left_out_and_told() {
+    fn oversized_file_is_truncated_at_a_line_and_reported() {
         let line = "10.0.0.1:7000\n";
         let (peers, trouble) = read(line.repeat(FILE_BYTES_MAX / line.len() + 9).as_bytes());
         assert_eq!(peers.len(), FILE_BYTES_MAX / line.len());

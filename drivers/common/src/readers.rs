@@ -1,5 +1,5 @@
-//! The readers of one node's notices. Each has a queue of its own, so that a slow reader misses only its own
-//! notices, is told how many, and does not delay the others.
+//! The readers of one node's notices. Each reader has a separate queue, so a slow reader neither delays other
+//! readers nor makes them miss notices.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ pub struct Readers {
     ended: bool,
 }
 
-/// A reader's queue, and its choice of notices.
+/// A reader's queue and notice filter.
 struct Reader {
     wants: Box<dyn Fn(&DriverNotice) -> bool + Send + Sync>,
     sender: NoticeSender,
@@ -51,10 +51,11 @@ impl Readers {
     /// room.
     pub fn push(&mut self, notice: DriverNotice) -> u64 {
         self.open.retain(|reader| !reader.sender.is_abandoned());
+
         let is_for_all = matches!(notice, DriverNotice::Lagged { .. });
-        let mut wanting = self.open.iter().filter(|reader| is_for_all || (reader.wants)(&notice));
-        let Some(last) = wanting.next_back() else { return 0 };
-        let dropped: u64 = wanting.map(|reader| reader.sender.push(notice.clone())).sum();
+        let mut interested = self.open.iter().filter(|reader| is_for_all || (reader.wants)(&notice));
+        let Some(last) = interested.next_back() else { return 0 };
+        let dropped: u64 = interested.map(|reader| reader.sender.push(notice.clone())).sum();
         dropped + last.sender.push(notice)
     }
 
@@ -79,21 +80,24 @@ mod tests {
     const JOINED: DriverNotice = DriverNotice::Node(Notice::Joined { via: NodeId(1) });
 
     #[test]
-    fn each_reader_gets_what_it_wants_and_all_see_the_end() {
+    fn readers_receive_filtered_notices_until_closed() {
         let mut readers = Readers::default();
-        let (all, none) = (readers.add(9, |_| true), readers.add(9, |_| false));
+        let all = readers.add(9, |_| true);
+        let none = readers.add(9, |_| false);
         readers.push(JOINED);
         readers.push(DriverNotice::Lagged { missed: 2 });
         readers.end();
+
         assert_eq!(all.collect::<Vec<_>>(), [JOINED, DriverNotice::Lagged { missed: 2 }]);
         assert_eq!(none.collect::<Vec<_>>(), [DriverNotice::Lagged { missed: 2 }]);
         assert_eq!(readers.add(9, |_| true).next(), None, "a late reader sees the end");
     }
 
     #[test]
-    fn a_slow_reader_misses_only_its_own_notices() {
+    fn slow_reader_does_not_affect_other_readers() {
         let mut readers = Readers::default();
-        let (slow, quick) = (readers.add(1, |_| true), readers.add(9, |_| true));
+        let slow = readers.add(1, |_| true);
+        let quick = readers.add(9, |_| true);
         assert_eq!((0..3).map(|_| readers.push(JOINED)).sum::<u64>(), 2);
         readers.end();
         assert_eq!(slow.collect::<Vec<_>>(), [DriverNotice::Lagged { missed: 2 }, JOINED]);
@@ -101,9 +105,10 @@ mod tests {
     }
 
     #[test]
-    fn readers_that_were_dropped_are_forgotten() {
+    fn dropped_readers_are_removed() {
         let mut readers = Readers::default();
-        let (one, _two) = (readers.add(9, |_| true), readers.add(9, |_| true));
+        let one = readers.add(9, |_| true);
+        let _two = readers.add(9, |_| true);
         assert_eq!(readers.count(), 2);
         drop(one);
         assert_eq!(readers.count(), 1);

@@ -1,4 +1,4 @@
-//! The responses to one query, for its asker.
+//! The reader of the responses to one query.
 
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
@@ -73,9 +73,9 @@ impl Responses {
     pub fn next_within(&mut self, within: Duration) -> Option<Response> {
         let started = Instant::now();
         while self.end.is_none() {
-            let left = within.saturating_sub(started.elapsed());
-            let notice = self.notices.recv_timeout(left).ok()?;
-            if let Some(response) = self.take(notice) {
+            let remaining = within.saturating_sub(started.elapsed());
+            let notice = self.notices.recv_timeout(remaining).ok()?;
+            if let Some(response) = self.on_notice(notice) {
                 return Some(response);
             }
         }
@@ -87,15 +87,15 @@ impl Responses {
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Response>> {
         while self.end.is_none() {
             let Some(notice) = ready!(self.notices.poll_recv(cx)) else { return Poll::Ready(None) };
-            if let Some(response) = self.take(notice) {
+            if let Some(response) = self.on_notice(notice) {
                 return Poll::Ready(Some(response));
             }
         }
         Poll::Ready(None)
     }
 
-    /// The response in a notice, if it is one to this query.
-    fn take(&mut self, notice: DriverNotice) -> Option<Response> {
+    /// Extracts a response to this query from a notice, or records the query's completion.
+    fn on_notice(&mut self, notice: DriverNotice) -> Option<Response> {
         match notice {
             DriverNotice::Node(Notice::Response { query, from, reply }) if query == self.query => {
                 Some(Response { from, reply })

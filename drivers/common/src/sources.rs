@@ -1,7 +1,7 @@
-//! The sources of peers while the node runs: the names given to join through, and the peers file. A thread of its own
-//! looks the names up, because a resolver may take many seconds; the node only ever sees addresses.
+//! Peer discovery from DNS seeds and the peers file. A dedicated thread resolves the names, because a lookup
+//! may take many seconds. The node only sees addresses.
 //!
-//! All addresses found form one set, which is passed on whole whenever it changes.
+//! The thread publishes the complete set of addresses whenever that set changes.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,21 +13,21 @@ use std::{io, thread};
 use bruit_core::Time;
 
 use crate::clock::Clock;
-use crate::names::{self, Names, Seed};
+use crate::names::{self, DnsCache, Seed};
 use crate::peers::PeersFile;
 use crate::trouble::Trouble;
 
 /// The interval at which the peers file is checked for changes.
 const FILE_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest sleep of the thread. After the machine was suspended, the clock is read again within this time.
+/// The maximum sleep time, which bounds the delay until the thread notices that the host was suspended.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
-/// The interval at which a node with names checks whether it is alone, because all others may have moved.
-const ALONE_INTERVAL: Duration = Duration::from_secs(10);
-/// The most names that are looked up at a time.
-const LOOK_UPS_MAX: usize = 16;
+/// The interval at which the thread checks whether the node is isolated and needs fresh addresses.
+const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The maximum number of concurrent lookups.
+const CONCURRENT_LOOKUPS_MAX: usize = 16;
 
-/// The answer of one look-up.
-type Answer = io::Result<Vec<SocketAddr>>;
+/// The result of one DNS lookup.
+type LookupResult = io::Result<Vec<SocketAddr>>;
 
 /// A message from the resolver thread.
 #[derive(Debug)]
@@ -51,14 +51,14 @@ pub struct Source {
 }
 
 #[derive(Debug, Default)]
-struct Wanted {
+struct ResolverState {
     names: Vec<String>,
     changed: bool,
-    /// True if the peers are to be passed on, although they are the same.
-    again: bool,
-    /// True if every name and the peers file were looked up at least once.
+    /// Whether to publish the peers even if they are unchanged.
+    republish: bool,
+    /// Whether the first attempt to resolve each name and to read the peers file has completed.
     looked_up: bool,
-    /// True if the last look-up of every name, and of the peers file, had an answer.
+    /// Whether the last lookup of every name and the last read of the peers file had definite results.
     answered: bool,
     stop: bool,
     shown: Vec<Source>,
@@ -66,13 +66,13 @@ struct Wanted {
 
 #[derive(Debug, Default)]
 struct Shared {
-    wanted: Mutex<Wanted>,
+    state: Mutex<ResolverState>,
     changed: Condvar,
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Wanted> {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, ResolverState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -89,11 +89,11 @@ impl Sources {
     /// # Errors
     /// The thread could not be started.
     pub fn start(peers_file: Option<PathBuf>, feed: impl FnMut(Feed) + Send + 'static) -> io::Result<Self> {
-        Self::start_for(peers_file, || false, feed)
+        Self::start_with_isolation_check(peers_file, || false, feed)
     }
 
-    /// Starts the thread. While `is_alone` returns true, because no member answers, names are looked up more often.
-    pub(crate) fn start_for(
+    /// Starts the thread. Names are resolved more often while `is_alone` reports that no member responds.
+    pub(crate) fn start_with_isolation_check(
         peers_file: Option<PathBuf>,
         is_alone: impl Fn() -> bool + Send + 'static,
         feed: impl FnMut(Feed) + Send + 'static,
@@ -102,23 +102,25 @@ impl Sources {
         let worker = Worker {
             shared: Arc::clone(&shared),
             clock: Clock::start(),
-            names: Names::default(),
+            names: DnsCache::default(),
             file: peers_file.map(PeersFile::new),
-            told: Vec::new(),
+            published: Vec::new(),
             is_alone,
             feed,
         };
+
         thread::Builder::new().name("bruit-names".to_owned()).spawn(move || worker.run())?;
         Ok(Self { shared })
     }
 
     /// Adds DNS names to resolve. Duplicates are ignored.
     pub fn add_names(&self, names: impl IntoIterator<Item = String>) {
-        let mut wanted = self.shared.lock();
+        let mut state = self.shared.lock();
         for name in names {
-            if !wanted.names.contains(&name) {
-                wanted.names.push(name);
-                (wanted.changed, wanted.looked_up) = (true, false);
+            if !state.names.contains(&name) {
+                state.names.push(name);
+                state.changed = true;
+                state.looked_up = false;
             }
         }
         self.shared.changed.notify_one();
@@ -127,7 +129,7 @@ impl Sources {
     /// Makes the thread send [`Feed::Peers`] again. Call it when the set of usable addresses may have
     /// changed.
     pub fn tell_again(&self) {
-        self.shared.lock().again = true;
+        self.shared.lock().republish = true;
         self.shared.changed.notify_one();
     }
 
@@ -163,9 +165,9 @@ impl Drop for Sources {
 struct Worker<A, F> {
     shared: Arc<Shared>,
     clock: Clock,
-    names: Names,
+    names: DnsCache,
     file: Option<PeersFile>,
-    told: Vec<SocketAddr>,
+    published: Vec<SocketAddr>,
     is_alone: A,
     feed: F,
 }
@@ -174,47 +176,53 @@ impl<A: Fn() -> bool, F: FnMut(Feed)> Worker<A, F> {
     fn run(mut self) {
         while !self.shared.lock().stop {
             self.read_file();
-            self.take_names();
-            self.tell();
+            self.update_names();
+            self.publish_peers();
             self.look_up();
-            self.tell_end();
+            self.report_initial_lookup();
             self.sleep();
         }
     }
 
     fn read_file(&mut self) {
         let troubles = self.file.as_mut().map(PeersFile::refresh).unwrap_or_default();
-        troubles.into_iter().for_each(|trouble| (self.feed)(Feed::Trouble(trouble)));
+        for trouble in troubles {
+            (self.feed)(Feed::Trouble(trouble));
+        }
     }
 
-    fn take_names(&mut self) {
-        let mut wanted = self.shared.lock();
-        wanted.changed = false;
+    fn update_names(&mut self) {
+        let mut state = self.shared.lock();
+        state.changed = false;
         let listed = self.file.iter().flat_map(|file| &file.peers).filter_map(|seed| match seed {
             Seed::Name(name) => Some(name.as_str()),
             Seed::Addr(_) => None,
         });
-        self.names.set(wanted.names.iter().map(String::as_str).chain(listed));
+        self.names.set(state.names.iter().map(String::as_str).chain(listed));
     }
 
-    /// Looks up the names that are due, several at a time, because one of them may take many seconds.
+    /// Resolves the names that are due. The lookups run concurrently, because any of them may take many
+    /// seconds.
     fn look_up(&mut self) {
         if self.names.next_due().is_some() && (self.is_alone)() {
-            self.names.hurry(self.clock.now());
+            self.names.refresh_now(self.clock.now());
         }
-        for names in self.names.due(self.clock.now()).chunks(LOOK_UPS_MAX) {
-            let (sender, answers) = channel();
+
+        for names in self.names.due(self.clock.now()).chunks(CONCURRENT_LOOKUPS_MAX) {
+            let (sender, results) = channel();
             for name in names {
                 look_up(name.clone(), sender.clone());
             }
             drop(sender);
-            for (name, answer) in answers {
-                let answer = answer.map_err(|error| error.to_string());
+
+            for (name, result) in results {
+                let result = result.map_err(|error| error.to_string());
                 let is_alone = (self.is_alone)();
-                if let Some(error) = self.names.answered(&name, answer, is_alone, self.clock.now()) {
+                if let Some(error) = self.names.on_result(&name, result, is_alone, self.clock.now()) {
                     (self.feed)(Feed::Trouble(Trouble::Unresolved { name, error }));
                 }
-                self.tell();
+
+                self.publish_peers();
                 if self.shared.lock().stop {
                     return;
                 }
@@ -222,32 +230,34 @@ impl<A: Fn() -> bool, F: FnMut(Feed)> Worker<A, F> {
         }
     }
 
-    fn tell(&mut self) {
+    fn publish_peers(&mut self) {
         let shown = self.current();
         let mut addrs: Vec<_> = shown.iter().flat_map(|source| source.addrs.iter().copied()).collect();
         addrs.sort_unstable();
         addrs.dedup();
-        let mut wanted = self.shared.lock();
-        wanted.shown = shown;
+
+        let mut state = self.shared.lock();
+        state.shown = shown;
         let answered = self.names.have_answered() && self.file.as_ref().is_none_or(PeersFile::is_read);
-        // The end of the first look-up is told anyway.
-        let is_news = wanted.looked_up && answered != wanted.answered;
-        let again = std::mem::take(&mut wanted.again) || is_news;
-        wanted.answered = answered;
-        drop(wanted);
-        if again || addrs != self.told {
-            self.told.clone_from(&addrs);
+        // `Feed::LookedUp` already reports the result of the initial lookup.
+        let has_changed = state.looked_up && answered != state.answered;
+        let republish = std::mem::take(&mut state.republish) || has_changed;
+        state.answered = answered;
+        drop(state);
+
+        if republish || addrs != self.published {
+            self.published.clone_from(&addrs);
             (self.feed)(Feed::Peers(addrs));
         }
     }
 
-    /// Tells the end of the first look-up, unless there are new names already.
-    fn tell_end(&mut self) {
-        let mut wanted = self.shared.lock();
-        let ends = !wanted.changed && !wanted.looked_up;
-        wanted.looked_up |= ends;
-        drop(wanted);
-        if ends {
+    /// Reports that the initial lookup has completed, unless names were added in the meantime.
+    fn report_initial_lookup(&mut self) {
+        let mut state = self.shared.lock();
+        let is_complete = !state.changed && !state.looked_up;
+        state.looked_up |= is_complete;
+        drop(state);
+        if is_complete {
             (self.feed)(Feed::LookedUp);
         }
     }
@@ -265,21 +275,22 @@ impl<A: Fn() -> bool, F: FnMut(Feed)> Worker<A, F> {
     fn sleep(&self) {
         let until = self.names.next_due().map_or(SLEEP_MAX, |due: Time| due.since(self.clock.now()));
         let file = if self.file.is_some() { FILE_INTERVAL } else { SLEEP_MAX };
-        let alone = if self.names.next_due().is_some() { ALONE_INTERVAL } else { SLEEP_MAX };
-        let idle = |wanted: &mut Wanted| !wanted.changed && !wanted.again && !wanted.stop;
+        let alone = if self.names.next_due().is_some() { ISOLATION_CHECK_INTERVAL } else { SLEEP_MAX };
+        let idle = |state: &mut ResolverState| !state.changed && !state.republish && !state.stop;
         drop(self.shared.changed.wait_timeout_while(self.shared.lock(), until.min(file).min(alone), idle));
     }
 }
 
-/// Looks up a name on a thread of its own, which sends the answer.
-fn look_up(name: String, answers: Sender<(String, Answer)>) {
-    let (asked, sender) = (name.clone(), answers.clone());
-    let ask = move || {
-        let answer = names::look_up(&asked);
-        drop(sender.send((asked, answer)));
+/// Resolves a name on a new thread, which sends the result to `results`.
+fn look_up(name: String, results: Sender<(String, LookupResult)>) {
+    let host = name.clone();
+    let sender = results.clone();
+    let resolve = move || {
+        let result = names::look_up(&host);
+        drop(sender.send((host, result)));
     };
-    if let Err(error) = thread::Builder::new().name("bruit-name".to_owned()).spawn(ask) {
-        drop(answers.send((name, Err(error))));
+    if let Err(error) = thread::Builder::new().name("bruit-name".to_owned()).spawn(resolve) {
+        drop(results.send((name, Err(error))));
     }
 }
 
@@ -288,26 +299,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_a_file_feed_one_set() {
+    fn names_and_peers_file_are_merged_into_one_set() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("peers");
         std::fs::write(&path, "127.0.0.9:7000\n").expect("written");
-        let (sender, fed) = channel();
+        let (sender, receiver) = channel();
         let sources =
             Sources::start(Some(path.clone()), move |feed| drop(sender.send(feed))).expect("a thread");
-        let within = Duration::from_secs(10);
-        assert!(matches!(fed.recv_timeout(within), Ok(Feed::Peers(peers)) if peers.len() == 1));
-        assert!(matches!(fed.recv_timeout(within), Ok(Feed::LookedUp)) && sources.are_looked_up());
+
+        let timeout = Duration::from_secs(10);
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers(peers)) if peers.len() == 1));
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::LookedUp)) && sources.are_looked_up());
+
         sources.add_names(["127.0.0.8:7000".to_owned()]);
-        assert!(matches!(fed.recv_timeout(within), Ok(Feed::Peers(peers)) if peers.len() == 2));
-        assert!(matches!(fed.recv_timeout(within), Ok(Feed::LookedUp)));
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers(peers)) if peers.len() == 2));
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::LookedUp)));
+
         std::fs::write(&path, "127.0.0.9:7000\n127.0.0.7:7000\nnonsense\n").expect("written");
-        assert!(matches!(fed.recv_timeout(within), Ok(Feed::Trouble(Trouble::PeersLine(_)))));
-        assert!(matches!(fed.recv_timeout(within), Ok(Feed::Peers(peers)) if peers.len() == 3));
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Trouble(Trouble::PeersLine(_)))));
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers(peers)) if peers.len() == 3));
         assert_eq!(sources.shown().len(), 3);
+
         sources.tell_again();
-        assert!(matches!(fed.recv_timeout(within), Ok(Feed::Peers(peers)) if peers.len() == 3));
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers(peers)) if peers.len() == 3));
+
         drop(sources);
-        assert!(fed.recv_timeout(within).is_err(), "the thread ends");
+        assert!(receiver.recv_timeout(timeout).is_err(), "the thread ends");
     }
 }

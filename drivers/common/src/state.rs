@@ -25,7 +25,7 @@ mod owner;
 mod rewrite;
 
 pub use aside::Aside;
-pub(crate) use file::{SpaceBudget, must_fit};
+pub(crate) use file::{SpaceBudget, check_space};
 pub(crate) use owner::Restored;
 pub(crate) use rewrite::WrittenFiles;
 
@@ -34,7 +34,7 @@ pub(crate) use rewrite::WrittenFiles;
 pub const SLOT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How far the wall clock must be ahead of a stored epoch that cannot be replaced, in nanoseconds. An epoch
 /// starts up to a millisecond ahead of the wall clock.
-const EPOCH_DISTANCE: u64 = 10_000_000;
+const EPOCH_MARGIN_NANOS: u64 = 10_000_000;
 
 pub(crate) const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);
 
@@ -184,9 +184,9 @@ impl StateError {
 pub struct StateDir {
     path: PathBuf,
     owner: NodeId,
-    /// What the disk has refused at the start. It is written as soon as it can be.
+    /// The writes that failed at startup, to be retried.
     unwritten: Vec<(Slot, Vec<u8>)>,
-    /// The slots with damaged files that the disk has not let go. They count as missing.
+    /// The slots whose damaged files could not be renamed. They are treated as missing.
     ignored: Vec<Slot>,
     lock: DirLock,
 }
@@ -201,10 +201,13 @@ impl StateDir {
     /// I/O fails.
     pub fn open(path: impl Into<PathBuf>, owner: NodeId) -> Result<Self, StateError> {
         let path = path.into();
-        create_private_dir(&path).map_err(|source| failed("create the state directory", &path, source))?;
-        let locked = try_lock(&path).map_err(|source| failed("lock the state directory", &path, source))?;
+        create_private_dir(&path).map_err(|source| io_error("create the state directory", &path, source))?;
+        let locked = try_lock(&path).map_err(|source| io_error("lock the state directory", &path, source))?;
         let Some(lock) = locked else { return Err(StateError::Locked(path)) };
-        Slot::ALL.iter().for_each(|slot| file::remove_beside(&path.join(slot.file_name())));
+
+        for slot in Slot::ALL {
+            file::remove_temp_file(&path.join(slot.file_name()));
+        }
         Ok(Self { path, owner, unwritten: Vec::new(), ignored: Vec::new(), lock })
     }
 
@@ -220,7 +223,7 @@ impl StateDir {
             match fs::read(&path) {
                 Ok(bytes) => restored.push((slot, self.decode(&path, slot, &bytes)?)),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(source) => return Err(failed("read", &path, source)),
+                Err(source) => return Err(io_error("read", &path, source)),
             }
         }
         Ok(restored)
@@ -236,32 +239,35 @@ impl StateDir {
         if !is_store && content.len() > SLOT_BYTES_MAX {
             return Err(StateError::Oversized { slot, len: content.len() });
         }
+
         let path = self.path.join(slot.file_name());
         let bytes = state_file::encode(self.owner, slot, content);
-        let write = |beside: &Path| {
-            // Keys and values leave room for the other slots, which hold promises.
+        let write = |temp: &Path| {
+            // Store data must leave disk space for the other slots, which hold essential state such as
+            // election promises.
             if is_store {
-                must_fit(beside, bytes.len() as u64, SpaceBudget::Spare)?;
+                check_space(temp, bytes.len() as u64, SpaceBudget::KeepReserve)?;
             }
-            file::write_flushed(beside, &bytes)
+            file::write_flushed(temp, &bytes)
         };
-        file::replace(&path, write).map_err(|source| failed("write", &path, source))?;
-        file::flush_dir(&self.path).map_err(|source| failed("flush the directory", &self.path, source))
+
+        file::replace(&path, write).map_err(|source| io_error("write", &path, source))?;
+        file::flush_dir(&self.path).map_err(|source| io_error("flush the directory", &self.path, source))
     }
 
-    /// Writes `content` to `slot` later, because the disk refuses it for the moment.
+    /// Queues a write that has failed at startup, to be retried.
     pub(crate) fn write_later(&mut self, slot: Slot, content: &[u8]) {
         self.unwritten.push((slot, content.to_vec()));
     }
 
-    /// Takes the contents that are to be written later.
+    /// Takes the writes that [`write_later`](Self::write_later) has queued.
     pub(crate) fn take_unwritten(&mut self) -> Vec<(Slot, Vec<u8>)> {
         std::mem::take(&mut self.unwritten)
     }
 
-    /// Whether this is the same directory, also by another path.
+    /// Returns whether `path` refers to this directory, after resolving symbolic links.
     pub(crate) fn is_at(&self, path: &Path) -> bool {
-        let is_same = |own: PathBuf| path.canonicalize().is_ok_and(|path| path == own);
+        let is_same = |canonical: PathBuf| path.canonicalize().is_ok_and(|path| path == canonical);
         self.path.canonicalize().is_ok_and(is_same)
     }
 
@@ -295,15 +301,15 @@ fn stored_epoch(restored: &[(Slot, Vec<u8>)]) -> Option<u64> {
 /// the stored epoch, it gives this boot and the next one a new epoch. A member that has never written an
 /// epoch may not start, because its directory has never worked.
 pub(crate) fn may_start_unwritten(restored: &[(Slot, Vec<u8>)], calendar: u64) -> bool {
-    stored_epoch(restored).is_some_and(|stored| stored.saturating_add(EPOCH_DISTANCE) < calendar)
+    stored_epoch(restored).is_some_and(|stored| stored.saturating_add(EPOCH_MARGIN_NANOS) < calendar)
 }
 
-/// Whether a directory holds the state of a member.
-pub(crate) fn is_in(dir: &Path) -> bool {
+/// Returns whether a directory contains a member's state.
+pub(crate) fn exists_in(dir: &Path) -> bool {
     Slot::ALL.iter().any(|slot| dir.join(slot.file_name()).exists())
 }
 
-fn failed(what: &'static str, path: &Path, source: io::Error) -> StateError {
+fn io_error(what: &'static str, path: &Path, source: io::Error) -> StateError {
     StateError::Io { what, path: path.to_owned(), source }
 }
 

@@ -1,13 +1,13 @@
-//! Writes durable slots on a thread of its own, because flushing a disk takes milliseconds. At most one
-//! content for each slot waits: a newer one replaces it.
+//! Writes state slots on a dedicated thread, because an fsync takes milliseconds. Each slot has at most one
+//! pending write, which a newer write replaces.
 //!
-//! What this member has promised to others is written first, because they wait for it: a ballot that is not
-//! on the disk is a vote that is not given. Every other slot has its turn after a bounded number of writes.
+//! The slots that other members wait for have priority: a voter cannot vote until its ballot is on disk.
+//! Every other slot is delayed by a bounded number of writes.
 //!
-//! A write that the disk refuses is retried, because the node asks for it only once and may wait for it.
-//! Meanwhile the other slots are written.
+//! A failed write is retried, because the node requests it only once and may be waiting for it. Other slots
+//! are written in the meantime.
 //!
-//! Files that somebody removes meanwhile are written again: before the next write, and every few seconds.
+//! The thread also rewrites deleted files. It checks for them before each write, and every few seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -20,110 +20,114 @@ use bruit_core::{Life, Slot};
 use crate::state::{StateDir, StateError, WrittenFiles};
 use crate::trouble::Trouble;
 
-/// The pause before a refused write is retried.
-const RETRY: Duration = Duration::from_secs(1);
-/// The longest pause. Only those of the map and of the cluster's keys grow, because they are long and nobody waits for them.
-const RETRY_MAX: Duration = Duration::from_secs(60);
-/// The slots that other members may wait for, the most urgent one first. They are short and rarely written.
-const PROMISES: [Slot; 4] = [Slot::Ballot, Slot::Life, Slot::Roster, Slot::Epoch];
-/// The number of writes that a slot lets pass if it is no promise, or if the disk has refused it.
-const PATIENCE: u64 = 8;
-/// The pause between two looks at whether the files are still there.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// The serial of a content that the node does not know of, so that it is not confirmed.
-const UNASKED: u64 = 0;
-/// The longest time that a stop waits for one write.
+/// The initial delay before a failed write is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The maximum retry delay. Only the member map and the KV store back off, because they are large and nothing
+/// waits for them.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+/// The slots that other members may wait for, in order of priority. They are small and rarely written.
+const URGENT_SLOTS: [Slot; 4] = [Slot::Ballot, Slot::Life, Slot::Roster, Slot::Epoch];
+/// The number of writes that may overtake a non-urgent write or a retry.
+const OVERTAKES_MAX: u64 = 8;
+/// The interval between checks for deleted files.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The serial of a write that the node did not request, and that is therefore not confirmed.
+const INTERNAL_SERIAL: u64 = 0;
+/// The maximum time that a stop waits for one write.
 pub(crate) const STALL_MAX: Duration = Duration::from_secs(10);
 
-/// A content that waits for the disk.
+/// A queued write of one slot.
 #[derive(Debug)]
-struct Content {
+struct PendingWrite {
     serial: u64,
     bytes: Vec<u8>,
-    /// The place in the queue: the smallest is written first.
-    place: u64,
+    /// The position in the queue. The lowest position is written first.
+    position: u64,
 }
 
-/// A slot that the disk has refused, and has not taken since.
+/// The retry state of a slot whose last write failed.
 #[derive(Clone, Copy, Debug)]
-struct Refusal {
+struct Backoff {
     at: Instant,
-    pause: Duration,
-    /// The length of the refused content.
+    delay: Duration,
+    /// The size of the failed write.
     len: usize,
 }
 
-impl Refusal {
-    /// The end of the pause for the next content, which has this length.
-    fn ends(&self, len: usize) -> Instant {
-        // A shorter one may have room.
-        self.at + if len < self.len { RETRY } else { self.pause }
+impl Backoff {
+    /// Returns the earliest time at which a write of `len` bytes may be attempted.
+    fn expiry(&self, len: usize) -> Instant {
+        // A smaller write may fit on the disk, so it waits only for the initial delay.
+        self.at + if len < self.len { RETRY_DELAY } else { self.delay }
     }
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
-    slots: BTreeMap<Slot, Content>,
-    refused: BTreeMap<Slot, Refusal>,
-    /// The number of contents that were taken to be written.
-    taken: u64,
-    last_taken: Option<Slot>,
-    /// The lives whose roster and map are copied before anything else is written.
-    left: Vec<Life>,
+struct PendingWrites {
+    slots: BTreeMap<Slot, PendingWrite>,
+    failed: BTreeMap<Slot, Backoff>,
+    /// The number of writes dequeued so far.
+    dequeued: u64,
+    last_dequeued: Option<Slot>,
+    /// The generations whose files must be archived before the next write.
+    to_archive: Vec<Life>,
     closed: bool,
     /// Whether the thread has released the directory.
     has_ended: bool,
 }
 
-impl Waiting {
-    /// Adds a content. One that replaces an older content takes over its place, so that a slot that changes
-    /// all the time is not put off.
+impl PendingWrites {
+    /// Queues a write. A replacement inherits the older write's position, so that a slot that changes
+    /// constantly is not starved.
     fn add(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>) {
-        let patience = if PROMISES.contains(&slot) { 0 } else { PATIENCE };
-        let place = self.slots.get(&slot).map_or(self.taken + patience, |older| older.place);
-        self.slots.insert(slot, Content { serial, bytes, place });
+        let overtakes = if URGENT_SLOTS.contains(&slot) { 0 } else { OVERTAKES_MAX };
+        let position = self.slots.get(&slot).map_or(self.dequeued + overtakes, |older| older.position);
+        self.slots.insert(slot, PendingWrite { serial, bytes, position });
     }
 
-    /// The end of the pause of a content, if the disk has refused its slot.
-    fn pause_ends(&self, slot: Slot, content: &Content) -> Option<Instant> {
-        self.refused.get(&slot).map(|refusal| refusal.ends(content.bytes.len()))
+    /// Returns the time at which a write may be attempted, if its slot is backing off.
+    fn retry_at(&self, slot: Slot, write: &PendingWrite) -> Option<Instant> {
+        self.failed.get(&slot).map(|backoff| backoff.expiry(write.bytes.len()))
     }
 
-    /// Takes the content that is to be written next, if one may be written at this time.
+    /// Dequeues the next write that is not backing off.
     fn take(&mut self, now: Instant) -> Option<(Slot, u64, Vec<u8>)> {
-        let may_be_written = |slot, content| {
-            // Nobody waits for the end of a pause once the queue is closed.
-            self.closed || self.pause_ends(slot, content).is_none_or(|end| end <= now)
+        let may_be_written = |slot, write| {
+            // Closing the queue cancels the backoff.
+            self.closed || self.retry_at(slot, write).is_none_or(|end| end <= now)
         };
-        let ready = self.slots.iter().filter(|(slot, content)| may_be_written(**slot, content));
-        let urgency = |slot| PROMISES.iter().position(|promise| *promise == slot).unwrap_or(PROMISES.len());
-        let (slot, _) = ready.min_by_key(|(slot, content)| (content.place, urgency(**slot)))?;
+        let ready = self.slots.iter().filter(|(slot, write)| may_be_written(**slot, write));
+        let urgency =
+            |slot| URGENT_SLOTS.iter().position(|urgent| *urgent == slot).unwrap_or(URGENT_SLOTS.len());
+        let (slot, _) = ready.min_by_key(|(slot, write)| (write.position, urgency(**slot)))?;
         let slot = *slot;
-        self.taken += 1;
-        self.last_taken = Some(slot);
-        self.slots.remove(&slot).map(|content| (slot, content.serial, content.bytes))
+
+        self.dequeued += 1;
+        self.last_dequeued = Some(slot);
+        self.slots.remove(&slot).map(|write| (slot, write.serial, write.bytes))
     }
 
-    /// Puts a refused content behind the others, unless a newer one has come: then that one goes there. Once
-    /// the queue is closed, each content has one last try, so that a full disk cannot keep the process from
-    /// ending.
-    fn put_back(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>, now: Instant) {
+    /// Requeues a failed write, or the newer write that has replaced it, at the back. After the queue is
+    /// closed, each write gets one last attempt, so that a full disk cannot prevent the process from exiting.
+    fn requeue(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>, now: Instant) {
         if self.closed {
             return;
         }
-        let pause = match self.refused.get(&slot) {
-            Some(before) if matches!(slot, Slot::Map | Slot::Kv) => RETRY_MAX.min(before.pause * 2),
-            _ => RETRY,
+
+        let delay = match self.failed.get(&slot) {
+            Some(before) if matches!(slot, Slot::Map | Slot::Kv) => RETRY_DELAY_MAX.min(before.delay * 2),
+            _ => RETRY_DELAY,
         };
-        self.refused.insert(slot, Refusal { at: now, pause, len: bytes.len() });
-        let place = self.taken + PATIENCE;
-        let refused = Content { serial, bytes, place };
-        self.slots.entry(slot).or_insert(refused).place = place;
+        self.failed.insert(slot, Backoff { at: now, delay, len: bytes.len() });
+
+        let position = self.dequeued + OVERTAKES_MAX;
+        let failed = PendingWrite { serial, bytes, position };
+        self.slots.entry(slot).or_insert(failed).position = position;
     }
 
-    /// The end of the first pause.
+    /// Returns the time of the earliest retry.
     fn next_retry(&self) -> Option<Instant> {
-        self.slots.iter().filter_map(|(slot, content)| self.pause_ends(*slot, content)).min()
+        self.slots.iter().filter_map(|(slot, write)| self.retry_at(*slot, write)).min()
     }
 }
 
@@ -134,7 +138,8 @@ pub(crate) struct Unwritten(Arc<Mutex<Failures>>);
 #[derive(Debug, Default)]
 struct Failures {
     slots: BTreeSet<Slot>,
-    /// Whether the directory is taken, or removed files cannot be restored. This counts as [`Slot::Life`].
+    /// Whether another process has the directory, or deleted files cannot be rewritten. This is reported as
+    /// [`Slot::Life`].
     directory: bool,
 }
 
@@ -149,75 +154,76 @@ impl Unwritten {
     }
 }
 
-/// What the thread does next.
-enum Next {
+/// The next job of the writer thread.
+enum Job {
     Write(Slot, u64, Vec<u8>),
-    /// Looks whether the files are still there.
-    Look,
-    End,
+    /// Checks for deleted files.
+    CheckFiles,
+    Exit,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: Mutex<Waiting>,
+    pending: Mutex<PendingWrites>,
     changed: Condvar,
 }
 
 impl Queue {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, PendingWrites> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for the next content to write, or for the time of the next look. The end comes once the queue is
-    /// closed and empty.
-    fn next(&self, look: Instant) -> Next {
-        let mut waiting = self.lock();
+    /// Waits for the next write, or until `check_at`. Returns [`Job::Exit`] once the queue is closed and empty.
+    fn next(&self, check_at: Instant) -> Job {
+        let mut pending = self.lock();
         loop {
             let now = Instant::now();
-            if let Some((slot, serial, bytes)) = waiting.take(now) {
-                // A stop waits for as long as there is progress.
+            if let Some((slot, serial, bytes)) = pending.take(now) {
+                // Signal progress to `Store::close`, which gives up only if the writes stall.
                 self.changed.notify_all();
-                return Next::Write(slot, serial, bytes);
+                return Job::Write(slot, serial, bytes);
             }
-            if waiting.closed {
-                return Next::End;
+            if pending.closed {
+                return Job::Exit;
             }
-            if look <= now {
-                return Next::Look;
+            if check_at <= now {
+                return Job::CheckFiles;
             }
-            let end = waiting.next_retry().map_or(look, |retry| retry.min(look));
-            let waited = self.changed.wait_timeout(waiting, end.saturating_duration_since(now));
-            waiting = waited.unwrap_or_else(PoisonError::into_inner).0;
+
+            let end = pending.next_retry().map_or(check_at, |retry| retry.min(check_at));
+            let waited = self.changed.wait_timeout(pending, end.saturating_duration_since(now));
+            pending = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
 }
 
-/// The directory, and what was written there last.
+/// The state directory, and open handles to its latest files.
 struct Files {
     dir: StateDir,
-    kept: WrittenFiles,
-    /// Whether it was told why a removed file cannot be written again.
-    is_told: bool,
+    written: WrittenFiles,
+    /// Whether a failure to rewrite deleted files has been reported, and still persists.
+    is_reported: bool,
 }
 
 impl Files {
-    /// Writes a slot. A directory that another process has taken since is left alone.
+    /// Writes a slot, unless another process has taken over the directory.
     fn write(&mut self, slot: Slot, bytes: &[u8]) -> Result<(), StateError> {
-        self.dir.hold()?;
+        self.dir.ensure_locked()?;
         self.dir.write(slot, bytes)?;
-        self.kept.renew(&self.dir, slot);
+        self.written.reopen(&self.dir, slot);
         Ok(())
     }
 
-    /// Writes again what somebody has removed. Returns what there is to tell of it.
-    fn look(&mut self) -> Result<(), StateError> {
-        match self.dir.hold().and_then(|()| self.dir.mend(&mut self.kept)) {
+    /// Rewrites deleted files. Returns an error only if it should be reported: a persistent failure is
+    /// returned once.
+    fn repair(&mut self) -> Result<(), StateError> {
+        match self.dir.ensure_locked().and_then(|()| self.dir.rewrite_missing(&mut self.written)) {
             Err(error) if !matches!(error, StateError::Removed { .. }) => {
-                if std::mem::replace(&mut self.is_told, true) { Ok(()) } else { Err(error) }
+                if std::mem::replace(&mut self.is_reported, true) { Ok(()) } else { Err(error) }
             }
-            looked => {
-                self.is_told = false;
-                looked
+            result => {
+                self.is_reported = false;
+                result
             }
         }
     }
@@ -233,69 +239,77 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Starts the thread. It calls `done` after each successful write of a slot, and after the first of
+    /// Starts the thread. It calls `on_result` after each successful write of a slot, and after the first of
     /// several failed writes in a row.
     pub(crate) fn start(
         mut dir: StateDir,
-        mut done: impl FnMut(Slot, u64, Result<(), StateError>) + Send + 'static,
+        mut on_result: impl FnMut(Slot, u64, Result<(), StateError>) + Send + 'static,
     ) -> io::Result<Self> {
         let queue = Arc::new(Queue::default());
-        let waiting = Arc::clone(&queue);
-        let mut refused = BTreeSet::new();
+        let pending = Arc::clone(&queue);
+
+        let mut failed = BTreeSet::new();
         for (slot, bytes) in dir.take_unwritten() {
-            refused.insert(slot);
-            queue.lock().put_back(slot, UNASKED, bytes, Instant::now());
+            failed.insert(slot);
+            queue.lock().requeue(slot, INTERNAL_SERIAL, bytes, Instant::now());
         }
         let unwritten = Unwritten::default();
-        unwritten.lock().slots.clone_from(&refused);
+        unwritten.lock().slots.clone_from(&failed);
         let failures = unwritten.clone();
+
         let work = move || {
-            let mut files = Files { kept: WrittenFiles::all(&dir), dir, is_told: false };
-            let mut look = Instant::now() + LOOK_EVERY;
+            let mut files = Files { written: WrittenFiles::all(&dir), dir, is_reported: false };
+            let mut check_at = Instant::now() + FILE_CHECK_INTERVAL;
             loop {
-                let next = waiting.next(look);
-                let looked = files.look();
-                failures.lock().directory = files.is_told;
-                if let Err(error) = looked {
-                    done(Slot::Life, UNASKED, Err(error));
+                let next = pending.next(check_at);
+
+                let result = files.repair();
+                failures.lock().directory = files.is_reported;
+                if let Err(error) = result {
+                    on_result(Slot::Life, INTERNAL_SERIAL, Err(error));
                 }
-                look = Instant::now() + LOOK_EVERY;
+                check_at = Instant::now() + FILE_CHECK_INTERVAL;
+
                 let (slot, serial, bytes) = match next {
-                    Next::Write(slot, serial, bytes) => (slot, serial, bytes),
-                    Next::Look => continue,
-                    Next::End => return,
+                    Job::Write(slot, serial, bytes) => (slot, serial, bytes),
+                    Job::CheckFiles => continue,
+                    Job::Exit => return,
                 };
-                let left = std::mem::take(&mut waiting.lock().left);
-                let copied = left.into_iter().try_for_each(|life| files.dir.leave_aside(life));
+
+                let to_archive = std::mem::take(&mut pending.lock().to_archive);
+                let copied = to_archive
+                    .into_iter()
+                    .try_for_each(|generation| files.dir.archive_generation(generation));
                 if let Err(error) = copied {
-                    done(slot, UNASKED, Err(error));
+                    on_result(slot, INTERNAL_SERIAL, Err(error));
                 }
+
                 match files.write(slot, &bytes) {
                     Ok(()) => {
-                        refused.remove(&slot);
+                        failed.remove(&slot);
                         failures.lock().slots.remove(&slot);
-                        waiting.lock().refused.remove(&slot);
-                        if serial != UNASKED {
-                            done(slot, serial, Ok(()));
+                        pending.lock().failed.remove(&slot);
+                        if serial != INTERNAL_SERIAL {
+                            on_result(slot, serial, Ok(()));
                         }
                     }
                     Err(error) => {
                         failures.lock().slots.insert(slot);
-                        let may_pass = matches!(error, StateError::Io { .. } | StateError::Locked(_));
-                        // The look has told it.
-                        let is_told = matches!(error, StateError::Locked(_));
-                        if !is_told && refused.insert(slot) {
-                            done(slot, serial, Err(error));
+                        let is_transient = matches!(error, StateError::Io { .. } | StateError::Locked(_));
+                        // `Files::repair` has already reported a locked directory.
+                        let is_reported = matches!(error, StateError::Locked(_));
+                        if !is_reported && failed.insert(slot) {
+                            on_result(slot, serial, Err(error));
                         }
-                        if may_pass {
-                            waiting.lock().put_back(slot, serial, bytes, Instant::now());
+                        if is_transient {
+                            pending.lock().requeue(slot, serial, bytes, Instant::now());
                         }
                     }
                 }
             }
         };
 
-        let end = EndOfWriter(Arc::clone(&queue));
+        let end = WriterExitGuard(Arc::clone(&queue));
         let thread = thread::Builder::new().name("bruit-store".to_owned()).spawn(move || {
             work();
             drop(end);
@@ -303,9 +317,9 @@ impl Store {
         Ok(Self { queue, thread: Some(thread), unwritten })
     }
 
-    /// Keeps copies of the roster and the map on the disk, which belong to this life, before they are overwritten.
-    pub(crate) fn leave_aside(&self, life: Life) {
-        self.queue.lock().left.push(life);
+    /// Archives the files of this generation before the next write can overwrite them.
+    pub(crate) fn archive_generation(&self, generation: Life) {
+        self.queue.lock().to_archive.push(generation);
     }
 
     pub(crate) fn write(&self, slot: Slot, serial: u64, bytes: &[u8]) {
@@ -316,8 +330,8 @@ impl Store {
     /// Waits until the queued slots are written. Returns `false` if no write has completed for `stall_max`.
     /// The thread then keeps the directory locked, so that its late write cannot overwrite a successor's.
     pub(crate) fn close(&mut self, stall_max: Duration) -> bool {
-        let mut waiting = self.queue.lock();
-        waiting.closed = true;
+        let mut pending = self.queue.lock();
+        pending.closed = true;
         self.queue.changed.notify_one();
 
         // The thread itself may drop the last handle, in its callback. It must not wait for itself.
@@ -325,13 +339,13 @@ impl Store {
             return true;
         }
 
-        while !waiting.has_ended {
-            let taken = waiting.taken;
-            let is_stalled = |waiting: &mut Waiting| !waiting.has_ended && waiting.taken == taken;
-            let waited = self.queue.changed.wait_timeout_while(waiting, stall_max, is_stalled);
-            waiting = waited.unwrap_or_else(PoisonError::into_inner).0;
-            if is_stalled(&mut waiting) {
-                self.unwritten.lock().slots.extend(waiting.slots.keys().chain(&waiting.last_taken));
+        while !pending.has_ended {
+            let dequeued = pending.dequeued;
+            let is_stalled = |pending: &mut PendingWrites| !pending.has_ended && pending.dequeued == dequeued;
+            let waited = self.queue.changed.wait_timeout_while(pending, stall_max, is_stalled);
+            pending = waited.unwrap_or_else(PoisonError::into_inner).0;
+            if is_stalled(&mut pending) {
+                self.unwritten.lock().slots.extend(pending.slots.keys().chain(&pending.last_dequeued));
                 return false;
             }
         }
@@ -347,10 +361,10 @@ impl Drop for Store {
     }
 }
 
-/// Reports the end of the writing thread, also after a panic.
-struct EndOfWriter(Arc<Queue>);
+/// Signals the exit of the writer thread when dropped, even after a panic.
+struct WriterExitGuard(Arc<Queue>);
 
-impl Drop for EndOfWriter {
+impl Drop for WriterExitGuard {
     fn drop(&mut self) {
         self.0.lock().has_ended = true;
         self.0.changed.notify_all();
@@ -363,120 +377,126 @@ mod tests {
     use bruit_core::NodeId;
     use std::sync::mpsc::channel;
 
-    /// Takes the next slot, and says which it is.
-    fn next(waiting: &mut Waiting, now: Instant) -> Option<Slot> {
-        waiting.take(now).map(|(slot, ..)| slot)
+    /// Dequeues the next write, and returns its slot.
+    fn next(pending: &mut PendingWrites, now: Instant) -> Option<Slot> {
+        pending.take(now).map(|(slot, ..)| slot)
     }
 
     #[test]
-    fn promises_are_written_first() {
+    fn urgent_slots_are_written_first() {
         let now = Instant::now();
-        let mut waiting = Waiting::default();
+        let mut pending = PendingWrites::default();
         for slot in [Slot::Map, Slot::SeenSet, Slot::Epoch, Slot::Roster, Slot::Ballot] {
-            waiting.add(slot, 1, vec![]);
+            pending.add(slot, 1, vec![]);
         }
-        let order: Vec<Slot> = std::iter::from_fn(|| next(&mut waiting, now)).collect();
+        let order: Vec<Slot> = std::iter::from_fn(|| next(&mut pending, now)).collect();
         assert_eq!(order, [Slot::Ballot, Slot::Roster, Slot::Epoch, Slot::SeenSet, Slot::Map]);
     }
 
     #[test]
-    fn a_slot_that_always_waits_again_does_not_starve_another() {
+    fn busy_slot_does_not_starve_other_slots() {
         let now = Instant::now();
         for busy in [Slot::SeenSet, Slot::Map, Slot::Ballot] {
             let others = [Slot::Epoch, Slot::SeenSet, Slot::Map, Slot::Roster, Slot::Ballot];
             for other in others.into_iter().filter(|other| *other != busy) {
-                let mut waiting = Waiting::default();
-                waiting.add(busy, 0, vec![]);
-                waiting.add(other, 0, vec![]);
-                let turns = (1..=PATIENCE + 2).take_while(|serial| {
-                    let taken = next(&mut waiting, now);
-                    waiting.add(busy, *serial, vec![]);
-                    taken != Some(other)
+                let mut pending = PendingWrites::default();
+                pending.add(busy, 0, vec![]);
+                pending.add(other, 0, vec![]);
+
+                let turns = (1..=OVERTAKES_MAX + 2).take_while(|serial| {
+                    let dequeued = next(&mut pending, now);
+                    pending.add(busy, *serial, vec![]);
+                    dequeued != Some(other)
                 });
                 let passed = turns.count() as u64;
-                assert!(passed <= PATIENCE + 1, "{other:?} still waits beside {busy:?}");
+                assert!(passed <= OVERTAKES_MAX + 1, "{other:?} still waits beside {busy:?}");
             }
         }
     }
 
     #[test]
-    fn a_ballot_waits_for_no_busy_slot() {
+    fn ballot_overtakes_busy_slots() {
         let now = Instant::now();
-        let mut waiting = Waiting::default();
+        let mut pending = PendingWrites::default();
         for serial in 0..100 {
-            waiting.add(Slot::SeenSet, serial, vec![]);
-            waiting.add(Slot::Map, serial, vec![]);
-            assert!(matches!(next(&mut waiting, now), Some(Slot::SeenSet | Slot::Map)));
-            waiting.add(Slot::Ballot, serial, vec![]);
-            assert_eq!(next(&mut waiting, now), Some(Slot::Ballot), "ballot {serial}");
+            pending.add(Slot::SeenSet, serial, vec![]);
+            pending.add(Slot::Map, serial, vec![]);
+            assert!(matches!(next(&mut pending, now), Some(Slot::SeenSet | Slot::Map)));
+            pending.add(Slot::Ballot, serial, vec![]);
+            assert_eq!(next(&mut pending, now), Some(Slot::Ballot), "ballot {serial}");
         }
     }
 
     #[test]
-    fn a_refused_slot_pauses_while_the_others_are_written() {
+    fn failed_slot_waits_for_its_retry_delay() {
         let now = Instant::now();
-        let mut waiting = Waiting::default();
-        waiting.add(Slot::Ballot, 1, vec![]);
-        assert_eq!(next(&mut waiting, now), Some(Slot::Ballot));
-        waiting.put_back(Slot::Ballot, 1, vec![], now);
-        assert_eq!(next(&mut waiting, now), None, "it pauses");
-        waiting.add(Slot::Ballot, 2, vec![]);
-        assert_eq!(
-            next(&mut waiting, now),
-            None,
-            "the disk refuses the slot, so a newer content pauses as well"
-        );
-        waiting.add(Slot::Map, 1, vec![]);
-        let later = now + RETRY;
-        assert_eq!(next(&mut waiting, later), Some(Slot::Ballot), "the pause is over");
-        assert_eq!(next(&mut waiting, later), Some(Slot::Map));
+        let mut pending = PendingWrites::default();
+        pending.add(Slot::Ballot, 1, vec![]);
+        assert_eq!(next(&mut pending, now), Some(Slot::Ballot));
+
+        pending.requeue(Slot::Ballot, 1, vec![], now);
+        assert_eq!(next(&mut pending, now), None, "the slot is backing off");
+
+        pending.add(Slot::Ballot, 2, vec![]);
+        assert_eq!(next(&mut pending, now), None, "the backoff also applies to a newer write");
+
+        pending.add(Slot::Map, 1, vec![]);
+        let later = now + RETRY_DELAY;
+        assert_eq!(next(&mut pending, later), Some(Slot::Ballot), "the backoff has expired");
+        assert_eq!(next(&mut pending, later), Some(Slot::Map));
     }
 
     #[test]
-    fn the_pause_of_a_map_that_does_not_fit_grows_until_a_shorter_one_comes() {
+    fn map_backoff_grows_but_smaller_write_is_retried_early() {
         let start = Instant::now();
-        let mut waiting = Waiting::default();
-        waiting.add(Slot::Map, 1, vec![0; 100]);
-        let (mut now, mut tries) = (start, 0);
-        while now < start + 10 * RETRY_MAX {
-            let (slot, serial, bytes) = waiting.take(now).expect("the pause is over");
-            waiting.put_back(slot, serial, bytes, now);
-            now = waiting.next_retry().expect("it is tried again");
+        let mut pending = PendingWrites::default();
+        pending.add(Slot::Map, 1, vec![0; 100]);
+
+        let mut now = start;
+        let mut tries = 0;
+        while now < start + 10 * RETRY_DELAY_MAX {
+            let (slot, serial, bytes) = pending.take(now).expect("the backoff has expired");
+            pending.requeue(slot, serial, bytes, now);
+            now = pending.next_retry().expect("a retry is scheduled");
             tries += 1;
         }
         assert!((10..20).contains(&tries), "{tries} tries in ten minutes");
-        waiting.add(Slot::Map, 2, vec![0; 100]);
-        let refused = now - RETRY_MAX;
+
+        pending.add(Slot::Map, 2, vec![0; 100]);
+        let failed_at = now - RETRY_DELAY_MAX;
         assert_eq!(
-            next(&mut waiting, refused + RETRY),
+            next(&mut pending, failed_at + RETRY_DELAY),
             None,
-            "a newer one of the same length does not fit either"
+            "a newer write of the same size keeps the backoff"
         );
-        waiting.add(Slot::Map, 3, vec![0; 99]);
-        assert_eq!(next(&mut waiting, refused + RETRY), Some(Slot::Map));
+
+        pending.add(Slot::Map, 3, vec![0; 99]);
+        assert_eq!(next(&mut pending, failed_at + RETRY_DELAY), Some(Slot::Map));
     }
 
     #[test]
-    fn the_end_of_the_process_does_not_wait_for_the_end_of_a_pause() {
+    fn closed_queue_retries_once_without_delay() {
         let now = Instant::now();
-        let mut waiting = Waiting::default();
-        waiting.put_back(Slot::Map, 1, vec![], now);
-        assert_eq!(next(&mut waiting, now), None);
-        waiting.closed = true;
-        assert_eq!(next(&mut waiting, now), Some(Slot::Map), "there may be room again");
-        waiting.put_back(Slot::Map, 1, vec![], now);
-        assert_eq!(next(&mut waiting, now), None, "that was the last try");
+        let mut pending = PendingWrites::default();
+        pending.requeue(Slot::Map, 1, vec![], now);
+        assert_eq!(next(&mut pending, now), None);
+
+        pending.closed = true;
+        assert_eq!(next(&mut pending, now), Some(Slot::Map), "closing cancels the backoff");
+        pending.requeue(Slot::Map, 1, vec![], now);
+        assert_eq!(next(&mut pending, now), None, "that was the last try");
     }
 
     #[test]
-    fn what_was_not_written_at_the_start_is_written_without_being_asked_for() {
+    fn failed_startup_write_is_retried_without_confirmation() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
         state.write_later(Slot::Epoch, b"epoch");
         let store = Store::start(state, |slot, _, _| assert_eq!(slot, Slot::Ballot)).expect("a thread");
         store.write(Slot::Ballot, 1, b"ballot");
+
         let path = dir.path().join("epoch.slot");
-        let end = Instant::now() + 30 * RETRY;
+        let end = Instant::now() + 30 * RETRY_DELAY;
         while !path.exists() && Instant::now() < end {
             thread::sleep(Duration::from_millis(10));
         }
@@ -484,24 +504,25 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_map_does_not_hold_up_a_ballot() {
+    fn failing_map_write_does_not_block_ballot() {
         let dir = tempfile::tempdir().expect("a directory");
         let state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
-        std::fs::create_dir(dir.path().join("map.new")).expect("made");
-        let (told, tells) = channel();
-        let done = move |slot, _, written: Result<(), _>| {
-            told.send((slot, written.is_ok())).expect("the test listens");
+        std::fs::create_dir(dir.path().join("map.new")).expect("created");
+        let (sender, results) = channel();
+        let on_result = move |slot, _, written: Result<(), _>| {
+            sender.send((slot, written.is_ok())).expect("the test listens");
         };
-        let store = Store::start(state, done).expect("a thread");
+        let store = Store::start(state, on_result).expect("a thread");
+
         store.write(Slot::Map, 1, b"map");
-        assert_eq!(tells.recv(), Ok((Slot::Map, false)), "a refused write is told");
+        assert_eq!(results.recv(), Ok((Slot::Map, false)), "the failed write is reported");
         store.write(Slot::Map, 2, b"map");
         store.write(Slot::Ballot, 1, b"ballot");
-        assert_eq!(tells.recv_timeout(30 * RETRY), Ok((Slot::Ballot, true)));
+        assert_eq!(results.recv_timeout(30 * RETRY_DELAY), Ok((Slot::Ballot, true)));
     }
 
     #[test]
-    fn the_latest_content_is_durable_once_the_store_is_dropped() {
+    fn drop_flushes_the_latest_write() {
         let dir = tempfile::tempdir().expect("a directory");
         let state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
         let store = Store::start(state, |_, _, written| written.expect("written")).expect("a thread");
@@ -509,70 +530,76 @@ mod tests {
             store.write(Slot::Ballot, serial, &serial.to_le_bytes());
         }
         drop(store);
+
         let state = StateDir::open(dir.path(), NodeId(1)).expect("the lock is released");
         assert_eq!(state.restore().expect("readable"), vec![(Slot::Ballot, 100_u64.to_le_bytes().to_vec())]);
     }
 
     #[test]
-    fn a_write_that_the_disk_refuses_is_retried() {
+    fn failed_write_is_retried() {
         let dir = tempfile::tempdir().expect("a directory");
         let state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
-        // A directory stands where the new content would be written.
-        let in_the_way = dir.path().join("seen-set.new");
-        std::fs::create_dir(&in_the_way).expect("made");
-        let (told, tells) = channel();
-        let done = move |_, serial, written: Result<(), _>| {
-            told.send((serial, written.is_ok())).expect("the test listens");
+        // A directory at the path of the temporary file makes the write fail.
+        let obstacle = dir.path().join("seen-set.new");
+        std::fs::create_dir(&obstacle).expect("created");
+        let (sender, results) = channel();
+        let on_result = move |_, serial, written: Result<(), _>| {
+            sender.send((serial, written.is_ok())).expect("the test listens");
         };
-        let store = Store::start(state, done).expect("a thread");
+        let store = Store::start(state, on_result).expect("a thread");
+
         store.write(Slot::SeenSet, 1, b"one");
-        assert_eq!(tells.recv(), Ok((1, false)));
+        assert_eq!(results.recv(), Ok((1, false)));
+
         store.write(Slot::SeenSet, 2, b"two");
-        std::fs::remove_dir(&in_the_way).expect("removed");
-        assert_eq!(tells.recv(), Ok((2, true)), "the newer content is written, the older one dropped");
-        std::fs::create_dir(&in_the_way).expect("made");
+        std::fs::remove_dir(&obstacle).expect("removed");
+        assert_eq!(results.recv(), Ok((2, true)), "the newer content is written, the older one dropped");
+
+        std::fs::create_dir(&obstacle).expect("created");
         store.write(Slot::SeenSet, 3, b"three");
-        assert_eq!(tells.recv(), Ok((3, false)));
+        assert_eq!(results.recv(), Ok((3, false)));
         drop(store);
-        assert!(tells.recv().is_err(), "the drop does not wait for the disk");
+        assert!(results.recv().is_err(), "the drop does not wait for the disk");
     }
 
-    /// A slot, and whether it was written.
+    /// A slot and the result of writing it.
     #[cfg(unix)]
-    type Told = (Slot, Result<(), String>);
+    type WriteResult = (Slot, Result<(), String>);
 
-    /// A store of a member whose directory has its owner and its epoch, and what it tells.
+    /// Starts a store on a directory with an owner and an epoch. Also returns a receiver of the write
+    /// results.
     #[cfg(unix)]
-    fn store_in(dir: &std::path::Path) -> (Store, std::sync::mpsc::Receiver<Told>) {
+    fn store_in(dir: &std::path::Path) -> (Store, std::sync::mpsc::Receiver<WriteResult>) {
         let state = StateDir::open(dir, NodeId(1)).expect("opens");
         for slot in [Slot::Life, Slot::Epoch] {
             state.write(slot, b"old").expect("written");
         }
-        let (told, tells) = channel();
-        let done = move |slot, _, written: Result<(), StateError>| {
-            let _ = told.send((slot, written.map_err(|error| error.to_string())));
+        let (sender, results) = channel();
+        let on_result = move |slot, _, written: Result<(), StateError>| {
+            let _ = sender.send((slot, written.map_err(|error| error.to_string())));
         };
-        (Store::start(state, done).expect("a thread"), tells)
+        (Store::start(state, on_result).expect("a thread"), results)
     }
 
     #[cfg(unix)]
     #[test]
-    fn files_that_are_removed_while_the_member_runs_are_written_again_and_told_once() {
+    fn deleted_files_are_rewritten_and_reported_once() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("state");
-        let (store, tells) = store_in(&path);
+        let (store, results) = store_in(&path);
         store.write(Slot::Ballot, 1, b"ballot");
-        assert_eq!(tells.recv(), Ok((Slot::Ballot, Ok(()))));
+        assert_eq!(results.recv(), Ok((Slot::Ballot, Ok(()))));
 
         std::fs::remove_dir_all(&path).expect("removed");
         store.write(Slot::Roster, 1, b"roster");
-        let (_, told) = tells.recv().expect("it is told");
-        let told = told.expect_err("files were lost");
-        assert!(told.contains("lost life.slot, epoch.slot, ballot.slot while"), "{told}");
-        assert_eq!(tells.recv(), Ok((Slot::Roster, Ok(()))));
-        assert!(StateDir::open(&path, NodeId(1)).is_err(), "it is locked again");
+        let (_, result) = results.recv().expect("a report");
+        let error = result.expect_err("files were lost");
+        assert!(error.contains("lost life.slot, epoch.slot, ballot.slot while"), "{error}");
+        assert_eq!(results.recv(), Ok((Slot::Roster, Ok(()))));
+        assert!(StateDir::open(&path, NodeId(1)).is_err(), "the directory is locked again");
+
         drop(store);
-        assert!(tells.recv().is_err(), "it is told once");
+        assert!(results.recv().is_err(), "reported only once");
         let slots = StateDir::open(&path, NodeId(1)).and_then(|state| state.restore()).expect("readable");
         let slots: Vec<_> = slots.iter().map(|(slot, bytes)| (*slot, bytes.as_slice())).collect();
         let expected: [(_, &[u8]); 4] = [
@@ -586,56 +613,60 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn a_directory_that_another_process_has_taken_since_is_left_alone() {
+    fn directory_taken_over_by_another_process_is_not_written() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("state");
-        let (store, tells) = store_in(&path);
+        let (store, results) = store_in(&path);
+
         std::fs::remove_dir_all(&path).expect("removed");
-        let other = StateDir::open(&path, NodeId(1)).expect("it is free");
+        let other = StateDir::open(&path, NodeId(1)).expect("the lock is free");
         store.write(Slot::Ballot, 1, b"ballot");
-        let (_, told) = tells.recv().expect("it is told");
-        assert!(told.expect_err("refused").contains("in use by another process"));
+        let (_, result) = results.recv().expect("a report");
+        assert!(result.expect_err("refused").contains("in use by another process"));
         assert_eq!(other.restore().expect("readable"), vec![]);
 
         drop(other);
-        let other = StateDir::open(&path, NodeId(2)).expect("it is free");
+        let other = StateDir::open(&path, NodeId(2)).expect("the lock is free");
         other.write(Slot::Life, &bruit_core::Lives::default().bytes()).expect("written");
         drop(other);
         drop(store);
-        assert!(tells.recv().is_err(), "it is told once");
+        assert!(results.recv().is_err(), "reported only once");
         let slots = StateDir::open(&path, NodeId(2)).and_then(|state| state.restore()).expect("readable");
-        assert_eq!(slots.len(), 1, "it is the directory of another member");
+        assert_eq!(slots.len(), 1, "the other member's directory is unchanged");
     }
 
     #[test]
-    fn what_a_node_leaves_aside_is_copied_before_it_is_overwritten() {
+    fn generation_is_archived_before_it_is_overwritten() {
         let dir = tempfile::tempdir().expect("a directory");
         let state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
         state.write(Slot::Roster, b"old").expect("written");
-        let (done, written) = channel();
+        let (on_result, written) = channel();
         let store = Store::start(state, move |slot, serial, result| {
-            done.send((slot, serial, result.is_ok())).expect("the test waits");
+            on_result.send((slot, serial, result.is_ok())).expect("the test waits");
         });
         let store = store.expect("a thread");
-        let life = Life(0xABCD << 16);
-        store.leave_aside(life);
+
+        let generation = Life(0xABCD << 16);
+        store.archive_generation(generation);
         store.write(Slot::Roster, 1, b"new");
         assert_eq!(written.recv(), Ok((Slot::Roster, 1, true)));
-        store.leave_aside(life);
+
+        store.archive_generation(generation);
         store.write(Slot::Roster, 2, b"newer");
         assert_eq!(written.recv(), Ok((Slot::Roster, 2, true)));
         drop(store);
-        let kept = std::fs::read(dir.path().join("roster.life-00000000abcd0000.slot")).expect("kept");
-        assert!(kept.windows(3).any(|bytes| bytes == b"old"), "the first copy stays");
+
+        let written = std::fs::read(dir.path().join("roster.life-00000000abcd0000.slot")).expect("kept");
+        assert!(written.windows(3).any(|bytes| bytes == b"old"), "the first copy stays");
     }
 
     #[test]
-    fn a_hung_writer_delays_the_stop_briefly_and_keeps_the_directory_locked() {
+    fn close_times_out_on_hung_writer_and_directory_stays_locked() {
         let dir = tempfile::tempdir().expect("a directory");
         let open = || StateDir::open(dir.path(), NodeId(1));
         let (_release, hung) = channel::<()>();
-        let mut store =
-            Store::start(open().expect("it is free"), move |_, _, _| _ = hung.recv()).expect("a thread");
+        let mut store = Store::start(open().expect("the lock is free"), move |_, _, _| _ = hung.recv())
+            .expect("a thread");
         store.write(Slot::Kv, 1, b"value");
 
         assert!(!store.close(Duration::from_millis(50)));

@@ -1,4 +1,4 @@
-//! Text files as people save them, durations as they write them, and texts of other members for people.
+//! Text helpers: decoding of files, parsing and formatting of durations, and escaping of untrusted strings.
 
 use std::time::Duration;
 
@@ -12,11 +12,15 @@ pub fn harmless(text: &str) -> String {
     bruit_core::text::escaped(text)
 }
 
-/// A time for people, such as `4.2s`, `3m 5s`, `2h 10m` or `4d 3h`.
+/// Formats a duration compactly, such as `4.2s`, `3m 5s`, `2h 10m` or `4d 3h`.
 #[must_use]
 pub fn span(time: Duration) -> String {
-    let (seconds, tenths) = (time.as_secs(), time.subsec_millis() / 100);
-    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
+    let seconds = time.as_secs();
+    let tenths = time.subsec_millis() / 100;
+    let minutes = seconds / 60;
+    let hours = seconds / 3_600;
+    let days = seconds / 86_400;
+
     match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds}.{tenths}s"),
         (0, 0, _) => format!("{minutes}m {}s", seconds % 60),
@@ -30,13 +34,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_short_and_never_in_nanoseconds() {
+    fn durations_are_formatted_compactly() {
         let spans = [0, 4_299, 185_000, 7_800_000, 360_000_000].map(|ms| span(Duration::from_millis(ms)));
         assert_eq!(spans, ["0.0s", "4.2s", "3m 5s", "2h 10m", "4d 4h"]);
     }
 
     #[test]
-    fn a_text_cannot_control_a_terminal_nor_forge_a_line() {
+    fn control_characters_and_newlines_are_escaped() {
         assert_eq!(harmless("web-1 \u{fc}\"'\\"), "web-1 \u{fc}\"'\\");
         assert_eq!(harmless("e\u{1b}[31mvil\nup two"), "e\\u{1b}[31mvil\\nup two");
         assert_eq!(harmless("a\u{202e}b"), "a\\u{202e}b", "no direction is reversed");

@@ -1,4 +1,4 @@
-//! The troubles around a running node.
+//! The non-fatal errors that a driver reports while its node runs.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -147,18 +147,18 @@ pub enum Trouble {
 }
 
 /// The end of the message for a failed write.
-const RETRIED: &str = "; retrying";
+const RETRY_SUFFIX: &str = "; retrying";
 
 impl Trouble {
     pub(crate) fn write_failure(error: &impl fmt::Display) -> Self {
-        Self::Store { error: format!("{error}{RETRIED}") }
+        Self::Store { error: format!("{error}{RETRY_SUFFIX}") }
     }
 
     /// Returns whether this is a failed write to the state directory, which the driver retries. The failure is
     /// over once the handle's `unwritten_slots` is empty.
     #[must_use]
     pub fn is_write_failure(&self) -> bool {
-        matches!(self, Self::Store { error } if error.ends_with(RETRIED))
+        matches!(self, Self::Store { error } if error.ends_with(RETRY_SUFFIX))
     }
 }
 
@@ -243,17 +243,17 @@ impl fmt::Display for Trouble {
             }
             Self::LeftAside { former, cluster, roster, keys } => {
                 let map = if *keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") };
-                let what = match (roster, keys) {
+                let contents = match (roster, keys) {
                     (true, 0) => "the roster".to_owned(),
                     (true, _) => format!("the roster and {map}"),
                     (false, _) => map,
                 };
-                let them = if usize::from(*roster) + keys == 1 { "it" } else { "them" };
+                let pronoun = if usize::from(*roster) + keys == 1 { "it" } else { "them" };
                 write!(
                     f,
-                    "archived {what} of cluster {former}, because this member is in cluster {cluster}; "
+                    "archived {contents} of cluster {former}, because this member is in cluster {cluster}; "
                 )?;
-                write!(f, "--cluster {former} restores {them}")
+                write!(f, "--cluster {former} restores {pronoun}")
             }
         }
     }
@@ -281,14 +281,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_aside_is_told_with_the_command_that_brings_it_back() {
-        let told = |roster, keys| {
-            let (former, cluster) = ("staging".to_owned(), "prod".to_owned());
+    fn archive_message_names_the_restore_option() {
+        let message = |roster, keys| {
+            let former = "staging".to_owned();
+            let cluster = "prod".to_owned();
             Trouble::LeftAside { former, cluster, roster, keys }.to_string()
         };
         let advice = "of cluster staging, because this member is in cluster prod; --cluster staging restores";
-        assert_eq!(told(true, 12), format!("archived the roster and 12 keys {advice} them"));
-        assert_eq!(told(false, 1), format!("archived 1 key {advice} it"));
-        assert_eq!(told(true, 0), format!("archived the roster {advice} it"));
+        assert_eq!(message(true, 12), format!("archived the roster and 12 keys {advice} them"));
+        assert_eq!(message(false, 1), format!("archived 1 key {advice} it"));
+        assert_eq!(message(true, 0), format!("archived the roster {advice} it"));
     }
 }

@@ -6,9 +6,9 @@
 //! the **shared** state (`Shared`), which guards the **driver** ([`Driver`](crate::Driver)) with a mutex:
 //!
 //! ```text
-//!  Builder ─NodeSetup::open─► Opened ── run(wake-up) ──► handle   the methods for the application, by handle_methods!
+//!  Builder ─NodeSetup::open─► Opened ── run(wake-up) ──► handle   the public API, from handle_methods!
 //!             (sockets bound,                              │
-//!              epoch durable)          driver's loop ──► Shared   mutex, sending socket, wake-up, names, tracing
+//!              epoch durable)          driver's loop ──► Shared   mutex, socket, wake-up, DNS, tracing
 //!                                       by Turn            │
 //!                                                        Driver   journal, notices, durable slots
 //!                                                          │

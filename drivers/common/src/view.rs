@@ -1,4 +1,4 @@
-//! The local view as a value: all members at one moment, shared by everybody who looks at them.
+//! An immutable snapshot of the local membership view, which all readers share.
 
 use std::sync::OnceLock;
 
@@ -52,16 +52,16 @@ impl View {
     /// Returns the member with this id, in any state.
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<&Member<'static>> {
-        let place = self.members.binary_search_by_key(&id, |member| member.id);
-        place.ok().map(|place| &self.members[place])
+        let index = self.members.binary_search_by_key(&id, |member| member.id);
+        index.ok().map(|index| &self.members[index])
     }
 
     /// Returns the member with this name, in any state. If several members have the name, a live member is
     /// preferred.
     #[must_use]
     pub fn member_by_name(&self, name: &str) -> Option<&Member<'static>> {
-        let of_name = self.members.iter().filter(|member| member.name == name);
-        of_name.min_by_key(|member| !member.state.is_live())
+        let matching = self.members.iter().filter(|member| member.name == name);
+        matching.min_by_key(|member| !member.state.is_live())
     }
 
     /// Chooses `n` live members for a key, or all of them if there are fewer. The members have equal weights,

@@ -2,7 +2,7 @@
 //! name wait in a local queue.
 //!
 //! A new request ends the member's reservation at the leader. After a loss, the next user therefore waits
-//! until the former holder has stopped its work, or until its time to stop has passed.
+//! until the former holder has stopped its work, or until its grace period has expired.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -21,11 +21,11 @@ struct User {
 
 #[derive(Debug, Default)]
 pub(super) struct LockUsers {
-    /// The users of each name. The member's request belongs to the first one.
+    /// The users of each lock name. The member's request belongs to the first user.
     queues: BTreeMap<String, VecDeque<User>>,
-    /// The names whose first user has lost the lock, and when its time to stop ends.
+    /// The end of the grace period for each lock that its first user has lost.
     stopping: BTreeMap<String, Time>,
-    last: u64,
+    last_user: u64,
 }
 
 impl Driver {
@@ -43,14 +43,16 @@ impl Driver {
     /// # Errors
     /// The TTL is out of range, or the node rejects the request or has stopped.
     pub fn begin_lock_for(&mut self, name: &str, ttl: Duration, out: &mut Outbox) -> Result<u64, Rejected> {
-        // The node sees the TTL of a queued user only when that user's turn has come.
+        // Validate the TTL now, because the node sees it only when the user reaches the front of the queue.
         let config = self.node.config();
-        let (min, max) = (config.membership.probe_timeout * 4, config.election.lock_ttl());
+        let min = config.membership.probe_timeout * 4;
+        let max = config.election.lock_ttl();
         if ttl != max && !(min..max).contains(&ttl) {
             return Err(Rejected::LockTtl { ttl, min: min.min(max), max });
         }
-        self.lock_users.last += 1;
-        let number = self.lock_users.last;
+
+        self.lock_users.last_user += 1;
+        let number = self.lock_users.last_user;
         self.enqueue(name, User { number, ttl }, out).map(|()| number)
     }
 
@@ -58,6 +60,7 @@ impl Driver {
         if self.is_stopped() {
             return Err(Rejected::Stopped);
         }
+
         if !self.lock_users.queues.contains_key(name) {
             self.request_lock(name, user.ttl, out)?;
         }
@@ -70,10 +73,12 @@ impl Driver {
         let Some(queue) = self.lock_users.queues.get_mut(name) else { return };
         let was_first = queue.front().is_some_and(|first| first.number == user);
         queue.retain(|other| other.number != user);
+
         let next = queue.front().copied();
         if next.is_none() {
             self.lock_users.queues.remove(name);
         }
+
         // If the node rejects the next request, its user repeats it in `request_lock_again`.
         if was_first && next.is_none_or(|next| self.request_lock(name, next.ttl, out).is_err()) {
             self.unlock(name, out);
@@ -96,10 +101,15 @@ impl Driver {
             let is_waiting = matches!(self.lock_state(name, user), Some(LockState::Waiting { .. }));
             return !is_waiting && self.lock_token(name, user).is_none();
         }
-        !self.lock_users.queues.get(name).is_some_and(|queue| queue.iter().any(|it| it.number == user))
+        !self
+            .lock_users
+            .queues
+            .get(name)
+            .is_some_and(|queue| queue.iter().any(|queued| queued.number == user))
     }
 
-    /// Queues a user again if it [needs that](Self::needs_lock_request). Its former work must have stopped.
+    /// Queues a user again [if necessary](Self::needs_lock_request). The user's former work must have
+    /// stopped.
     #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers call it"))]
     pub(crate) fn request_lock_again(
         &mut self,
@@ -115,22 +125,22 @@ impl Driver {
         self.enqueue(name, User { number: user, ttl }, out)
     }
 
-    /// Starts the time to stop of the user that has lost a lock: a third of its TTL.
+    /// Starts the grace period in which a user that has lost a lock must stop its work: a third of the TTL.
     pub(super) fn on_lock_lost(&mut self, name: &str) {
         if let Some(user) = self.first_user(name) {
             self.lock_users.stopping.insert(name.to_owned(), self.clock.now() + user.ttl / 3);
         }
     }
 
-    /// The time at which the next time to stop ends.
+    /// Returns the time at which the next grace period expires.
     pub(super) fn locks_due(&self) -> Option<Time> {
         self.lock_users.stopping.values().copied().min()
     }
 
-    /// Removes the users whose time to stop has passed from their queues.
+    /// Dequeues the users whose grace period has expired.
     pub(super) fn end_stopped_locks(&mut self, out: &mut Outbox) {
         let now = self.clock.now();
-        let due = self.lock_users.stopping.iter().filter(|(_, stopped)| **stopped <= now);
+        let due = self.lock_users.stopping.iter().filter(|(_, deadline)| **deadline <= now);
         for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.lock_users.stopping.remove(&name);
             if let Some(user) = self.first_user(&name) {
@@ -140,19 +150,19 @@ impl Driver {
     }
 
     fn request_lock(&mut self, name: &str, ttl: Duration, out: &mut Outbox) -> Result<(), Rejected> {
-        self.give_lock(Command::LockFor { name: name.to_owned(), ttl }, name, out)
+        self.run_lock_command(Command::LockFor { name: name.to_owned(), ttl }, name, out)
     }
 
     fn unlock(&mut self, name: &str, out: &mut Outbox) {
         // Only a node that has stopped rejects an unlock.
-        let _ = self.give_lock(Command::Unlock(name.to_owned()), name, out);
+        let _ = self.run_lock_command(Command::Unlock(name.to_owned()), name, out);
     }
 
-    fn give_lock(&mut self, command: Command, name: &str, out: &mut Outbox) -> Result<(), Rejected> {
+    fn run_lock_command(&mut self, command: Command, name: &str, out: &mut Outbox) -> Result<(), Rejected> {
         let answer = self.step(Event::Command(command), out);
         // The command itself can report a loss, which concerns the former user.
         self.lock_users.stopping.remove(name);
-        answer.expect("a command is answered").map(drop)
+        answer.expect("every command returns a result").map(drop)
     }
 
     /// Returns the fencing token if this user holds the lock now. Expiry is checked against the current time,

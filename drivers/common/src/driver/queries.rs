@@ -41,7 +41,7 @@ impl Driver {
             answer = self.step(Event::Command(command), out);
         }
 
-        let Answer::Querying(id) = answer.expect("a command is answered")? else {
+        let Answer::Querying(id) = answer.expect("every command returns a result")? else {
             unreachable!("a query is answered with its id")
         };
 

@@ -8,11 +8,11 @@ use bruit_core::{Command, Discovery, Event, Keyring, Outbox};
 use super::Driver;
 use crate::trouble::Trouble;
 
-/// The state of the first lookup of names.
+/// The state of the initial DNS lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lookup {
     Idle,
-    /// It has started, and the node is told before its next event.
+    /// The lookup has started. The node is notified before its next event.
     Unreported,
     Reported,
 }

@@ -23,7 +23,7 @@ struct HandledSet {
 #[derive(Debug, Default)]
 pub(super) struct ShardUsers {
     sets: BTreeMap<String, HandledSet>,
-    /// The releases that follow the present event.
+    /// The release commands to run after the current event.
     releases: Vec<Command>,
     last_handle: u64,
 }
@@ -48,10 +48,11 @@ impl Driver {
     pub(crate) fn open_shards(&mut self, options: ShardSet, out: &mut Outbox) -> Result<u64, Rejected> {
         let name = options.name.clone();
         let is_closing = self.shard_users.sets.get(&name).is_some_and(|set| set.handle.is_none());
-        if let Some(open) = self.running_shards(&name).filter(|_| !is_closing) {
+        if !is_closing && let Some(open) = self.running_shards(&name) {
             return Err(Rejected::ShardsOpen { count: open.options().count, name });
         }
-        self.give_shards(Command::OpenShards(options), out)?;
+
+        self.run_shard_command(Command::OpenShards(options), out)?;
         self.shard_users.last_handle += 1;
         self.shard_users.sets.entry(name).or_default().handle = Some(self.shard_users.last_handle);
         Ok(self.shard_users.last_handle)
@@ -61,7 +62,7 @@ impl Driver {
         if let Some(set) = self.shard_users.sets.get_mut(name).filter(|set| set.handle == Some(handle)) {
             set.handle = None;
             // Only a node that has stopped rejects a close.
-            let _ = self.give_shards(Command::CloseShards(name.to_owned()), out);
+            let _ = self.run_shard_command(Command::CloseShards(name.to_owned()), out);
         }
     }
 
@@ -88,7 +89,7 @@ impl Driver {
     pub(super) fn release_untaken_shards(&mut self, out: &mut Outbox) {
         for release in std::mem::take(&mut self.shard_users.releases) {
             // Only a node that has stopped rejects a release.
-            let _ = self.give_shards(release, out);
+            let _ = self.run_shard_command(release, out);
         }
     }
 
@@ -98,7 +99,7 @@ impl Driver {
         let weighted = self.node.open_shards().map(shards::View::options).filter(|set| set.weight > 0);
         let commands: Vec<_> = weighted.map(|set| Command::OpenShards(set.clone().weight(0))).collect();
         self.node.phase() == Phase::Running
-            && commands.into_iter().all(|command| self.give_shards(command, out).is_ok())
+            && commands.into_iter().all(|command| self.run_shard_command(command, out).is_ok())
             && !self.are_shards_drained()
     }
 
@@ -108,7 +109,7 @@ impl Driver {
         self.node.open_shards().all(shards::View::is_drained)
     }
 
-    pub(crate) fn give_shards(&mut self, command: Command, out: &mut Outbox) -> Result<(), Rejected> {
-        self.step(Event::Command(command), out).expect("a command is answered").map(drop)
+    pub(crate) fn run_shard_command(&mut self, command: Command, out: &mut Outbox) -> Result<(), Rejected> {
+        self.step(Event::Command(command), out).expect("every command returns a result").map(drop)
     }
 }

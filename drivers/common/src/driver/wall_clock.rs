@@ -113,11 +113,11 @@ mod tests {
     }
 
     #[test]
-    fn a_write_uses_the_corrected_clock_and_only_large_steps_cause_a_warning() {
+    fn write_uses_corrected_clock_and_only_large_steps_warn() {
         let host = Arc::new(Host(Mutex::new(YEAR * 51)));
         let addr = "127.0.0.1:7000".parse().expect("an address");
         let started = Settings::new("one", addr, Config::local("test")).start_in(Some(host.clone()));
-        let Started { mut driver, mut notices, .. } = started.expect("it starts");
+        let Started { mut driver, mut notices, .. } = started.expect("the node starts");
 
         let second = Duration::from_secs(1);
         for time in [YEAR * 50, YEAR * 50 + second, YEAR * 51 + second] {
@@ -131,7 +131,7 @@ mod tests {
 
         drop(driver.stop());
         let warnings: Vec<_> =
-            std::iter::from_fn(|| notices.recv()).filter(|it| it.node().is_none()).collect();
+            std::iter::from_fn(|| notices.recv()).filter(|notice| notice.node().is_none()).collect();
         let step = |is_forward| DriverNotice::Trouble(Trouble::WallClockStep { by: YEAR, is_forward });
         assert_eq!(warnings, [step(false), step(true)]);
     }

@@ -84,12 +84,13 @@ pub enum JournalError {
 }
 
 impl JournalError {
-    /// Whether the operating system refused, so that it may work later.
-    pub(crate) const fn may_pass(&self) -> bool {
+    /// Returns whether this is an I/O error, so that a retry may succeed.
+    pub(crate) const fn is_transient(&self) -> bool {
         matches!(self, Self::Io { .. })
     }
 
-    /// Whether there was a journal to write, but the disk takes nothing at the moment.
+    /// Returns whether the disk currently accepts no data: it is full or read-only, or a size limit is
+    /// reached.
     pub(crate) fn is_full_disk(&self) -> bool {
         use io::ErrorKind::{FileTooLarge, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
         let Self::Io { source, .. } = self else { return false };

@@ -1,18 +1,18 @@
-//! The frames of a segment: what can be read of it without knowing what the frames contain.
+//! Splits a segment into checksummed frames, without decoding their payloads.
 
 use std::path::{Path, PathBuf};
 
 use super::error::JournalError;
-use super::{FORMAT, FRAME_BYTES, HASH_BYTES, MAGIC, OPENING_BYTES};
+use super::{FORMAT, FRAME_HEADER_BYTES, HASH_BYTES, MAGIC, PREAMBLE_BYTES};
 use crate::state::CRC;
 
-/// The damage of a segment that has no event, because the disk was full or the process died when it began.
-const UNBEGUN: &str = "it ends before its first event";
+/// The damage reason for a segment without events: the disk was full or the process died during its creation.
+const NO_EVENTS: &str = "it ends before its first event";
 
 impl JournalError {
-    /// Whether a segment ends before its first event, so that nothing of it can be missed.
-    pub(super) fn is_unbegun(&self) -> bool {
-        matches!(self, Self::Damaged { reason: UNBEGUN, .. })
+    /// Returns whether the segment ends before its first event, so that skipping it loses nothing.
+    pub(super) fn is_empty_segment(&self) -> bool {
+        matches!(self, Self::Damaged { reason: NO_EVENTS, .. })
     }
 }
 
@@ -22,7 +22,7 @@ pub(super) struct Frames<'a> {
     path: PathBuf,
     bytes: &'a [u8],
     at: usize,
-    /// True once a record was found that ends in its middle.
+    /// Whether the segment ended in the middle of a record.
     pub(super) torn: bool,
 }
 
@@ -31,18 +31,21 @@ impl<'a> Frames<'a> {
     pub(super) fn open(path: PathBuf, bytes: &'a [u8]) -> Result<Self, JournalError> {
         let mut frames = Self { path, bytes, at: 0, torn: false };
         if MAGIC.starts_with(bytes) {
-            return Err(frames.damaged(UNBEGUN));
+            return Err(frames.damaged(NO_EVENTS));
         }
-        let opening = bytes.get(..OPENING_BYTES).ok_or_else(|| frames.damaged("it is too short"))?;
-        let (magic, format) = opening.split_at(MAGIC.len());
+
+        let preamble = bytes.get(..PREAMBLE_BYTES).ok_or_else(|| frames.damaged("it is too short"))?;
+        let (magic, format) = preamble.split_at(MAGIC.len());
         if magic != MAGIC {
             return Err(frames.damaged("it is not a journal segment"));
         }
+
         frames.at = MAGIC.len();
         if format != FORMAT.to_le_bytes() {
             return Err(frames.damaged("it has another format version"));
         }
-        frames.at = OPENING_BYTES;
+
+        frames.at = PREAMBLE_BYTES;
         Ok(frames)
     }
 
@@ -50,12 +53,12 @@ impl<'a> Frames<'a> {
         &self.path
     }
 
-    /// Reads a frame that must be there: the head, or the node.
-    pub(super) fn needed(&mut self) -> Result<&'a [u8], JournalError> {
+    /// Reads a mandatory frame: the header or the serialised node.
+    pub(super) fn required_frame(&mut self) -> Result<&'a [u8], JournalError> {
         match next_frame(self.bytes, &mut self.at) {
             Frame::Payload(payload) => Ok(payload),
             Frame::Bad(reason) => Err(self.damaged(reason)),
-            Frame::Torn | Frame::End => Err(self.damaged(UNBEGUN)),
+            Frame::Torn | Frame::End => Err(self.damaged(NO_EVENTS)),
         }
     }
 
@@ -71,6 +74,7 @@ impl<'a> Frames<'a> {
                 return Ok(None);
             }
         };
+
         let split = payload.split_last_chunk::<HASH_BYTES>();
         let (body, hash) = split.ok_or_else(|| self.damaged("a record has no hash"))?;
         Ok(Some((body, u64::from_le_bytes(*hash))))
@@ -93,13 +97,16 @@ fn next_frame<'a>(bytes: &'a [u8], at: &mut usize) -> Frame<'a> {
     if rest.is_empty() {
         return Frame::End;
     }
-    let Some((&[l0, l1, l2, l3, c0, c1, c2, c3], rest)) = rest.split_first_chunk::<FRAME_BYTES>() else {
+
+    let Some((&[l0, l1, l2, l3, c0, c1, c2, c3], rest)) = rest.split_first_chunk::<FRAME_HEADER_BYTES>()
+    else {
         return Frame::Torn;
     };
     let Some(payload) = rest.get(..u32::from_le_bytes([l0, l1, l2, l3]) as usize) else { return Frame::Torn };
     if payload.is_empty() || CRC.checksum(payload) != u32::from_le_bytes([c0, c1, c2, c3]) {
         return Frame::Bad("the checksum does not match");
     }
-    *at += FRAME_BYTES + payload.len();
+
+    *at += FRAME_HEADER_BYTES + payload.len();
     Frame::Payload(payload)
 }

@@ -1,5 +1,5 @@
-//! Listing: reads the events of a segment that another version wrote. That version may have decided
-//! differently, so no node runs.
+//! Lists the events of a segment that another version wrote. The events are not replayed, because that
+//! version may behave differently.
 
 use std::path::PathBuf;
 
@@ -10,8 +10,8 @@ use super::error::JournalError;
 use super::frames::Frames;
 use super::record::EventRecord;
 
-/// The first command that has another number in 0.1.0.
-const MOVED: u8 = 12;
+/// The first command index that differs in version 0.1.0.
+const FIRST_RENUMBERED_COMMAND: u8 = 12;
 
 /// An event from a segment that another version wrote. It was read, but not replayed.
 #[derive(Debug)]
@@ -52,15 +52,15 @@ pub struct Listing {
 /// The reason why a segment was not replayed to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// Another version wrote it.
+    /// Another version wrote the segment.
     Version,
-    /// It is damaged at this position, for this reason. What comes before it was replayed.
+    /// The offset and the description of damage. The events before the offset were replayed.
     Damaged(usize, &'static str),
-    /// It needs the first segment of its boot, which is missing.
+    /// The IPv6 scope ids are unknown, because the first segment of the boot is missing.
     Scopes,
-    /// It ends in the middle of a record.
+    /// The segment ends in the middle of a record.
     Torn,
-    /// Events are missing before it.
+    /// Events are missing before the segment.
     Gap,
 }
 
@@ -85,35 +85,38 @@ impl Listing {
         Self { path, segment, version: String::new(), events: 0, unreadable: 0, hash: 0, torn, fault }
     }
 
-    /// A segment that cannot be replayed without the first one of its boot.
+    /// Describes a segment that cannot be replayed without the first segment of its boot.
     pub(super) const fn without_scopes(segment: u32, path: PathBuf) -> Self {
         Self::of(segment, path, Fault::Scopes)
     }
 
-    /// A segment that was replayed, and ends in the middle of a record.
+    /// Describes a replayed segment that ends in the middle of a record.
     pub(super) const fn torn(segment: u32, path: PathBuf) -> Self {
         Self::of(segment, path, Fault::Torn)
     }
 
-    /// A segment before which events are missing.
+    /// Describes a segment that follows missing events.
     pub(super) const fn gap(segment: u32, path: PathBuf) -> Self {
         Self::of(segment, path, Fault::Gap)
     }
 
-    /// A segment that is damaged at this position.
+    /// Describes a segment that is damaged at byte `at`.
     pub(super) const fn damaged(segment: u32, path: PathBuf, at: usize, reason: &'static str) -> Self {
         Self::of(segment, path, Fault::Damaged(at, reason))
     }
 
-    /// Reads the records that follow the head, and calls `each` after every one.
+    /// Reads the records that follow the header, and calls `each` for every record.
     pub(super) fn read(
         mut frames: Frames<'_>,
         version: &str,
         segment: u32,
         mut each: impl FnMut(&Entry<'_>),
     ) -> Result<Self, JournalError> {
-        let _node = frames.needed()?;
-        let (mut events, mut unreadable, mut last_hash) = (0, 0, 0);
+        let _node = frames.required_frame()?;
+
+        let mut events = 0;
+        let mut unreadable = 0;
+        let mut last_hash = 0;
         while let Some((body, hash)) = frames.record()? {
             events += 1;
             last_hash = hash;
@@ -121,7 +124,10 @@ impl Listing {
             unreadable += u64::from(entry.event.is_none());
             each(&entry);
         }
-        let (path, version, torn) = (frames.path().to_owned(), version.to_owned(), frames.torn);
+
+        let path = frames.path().to_owned();
+        let version = version.to_owned();
+        let torn = frames.torn;
         Ok(Self { path, segment, version, events, unreadable, hash: last_hash, torn, fault: Fault::Version })
     }
 }
@@ -133,14 +139,14 @@ fn entry<'a>(segment: u32, number: u64, body: &'a [u8], version: &str) -> Entry<
     Entry { segment, number, now: Some(now), event: event(rest, version) }
 }
 
-/// Reads an event of this version. In 0.1.0 the commands from [`MOVED`] on have the number before.
+/// Decodes an event that `version` wrote. In 0.1.0, the command indices from [`FIRST_RENUMBERED_COMMAND`] on are lower by one.
 fn event<'a>(bytes: &'a [u8], version: &str) -> Option<Event<'a>> {
-    // An event with bytes left over has a field that this version does not know.
     let (event, rest) = match bytes {
-        [2 | 6, command, ..] if version == "0.1.0" && *command >= MOVED => {
-            let mut moved = bytes.to_vec();
-            moved[1] += 1;
-            let (event, rest) = postcard::take_from_bytes::<EventRecord<'_>>(&moved).ok()?;
+        // 2 and 6 are the indices of `EventRecord::Command` and `EventRecord::ScopedCommand`.
+        [2 | 6, command, ..] if version == "0.1.0" && *command >= FIRST_RENUMBERED_COMMAND => {
+            let mut renumbered = bytes.to_vec();
+            renumbered[1] += 1;
+            let (event, rest) = postcard::take_from_bytes::<EventRecord<'_>>(&renumbered).ok()?;
             let Event::Command(command) = event.into_event() else { return None };
             (Event::Command(command), rest.len())
         }
@@ -149,6 +155,8 @@ fn event<'a>(bytes: &'a [u8], version: &str) -> Option<Event<'a>> {
             (event.into_event(), rest.len())
         }
     };
+
+    // Trailing bytes belong to a field that this version does not know.
     (rest == 0).then_some(event)
 }
 
@@ -161,24 +169,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_commands_of_the_first_release_have_other_numbers() {
-        let written = |command| {
+    fn command_indices_of_0_1_0_are_translated() {
+        let encode = |command| {
             let record = (Time::ZERO, EventRecord::Command(Cow::Owned(command)));
             postcard::to_allocvec(&record).expect("serialised")
         };
-        let mut body = written(Command::SetPriority(7));
+
+        let mut body = encode(Command::SetPriority(7));
         let command = Event::Command(Command::SetPriority(7));
         assert_eq!(entry(1, 1, &body, "0.1.1").event.as_ref(), Some(&command));
         body[2] -= 1;
         assert_eq!(entry(1, 1, &body, "0.1.0").event.as_ref(), Some(&command));
-        let early = written(Command::SetMeta(vec![7]));
+
+        let early = encode(Command::SetMeta(vec![7]));
         assert_eq!(entry(1, 1, &early, "0.1.0").event, entry(1, 1, &early, "0.1.1").event);
     }
 
     #[test]
-    fn an_event_of_an_unknown_kind_keeps_its_time() {
+    fn unknown_event_is_listed_with_its_time() {
         let body = postcard::to_allocvec(&(Time::from_secs(3), EventRecord::Tick)).expect("serialised");
         assert_eq!(entry(1, 1, &body, "0.1.1").event, Some(Event::Tick));
+
         let (kind, time) = body.split_last().expect("a kind");
         for unknown in [&[99][..], &[*kind, 0], &[]] {
             let body = [time, unknown].concat();

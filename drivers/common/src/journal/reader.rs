@@ -1,7 +1,7 @@
 //! Replay: runs the node again from each segment's checkpoint, and compares the running hash after every
 //! event (rule F7).
 //!
-//! What reads a node is inline, so that only programs that replay compile it.
+//! The functions that deserialise a node are `#[inline]`, so that only applications that replay compile them.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -65,25 +65,29 @@ pub enum Item<'a> {
 /// Fails if a segment is damaged or from another version, or if the replay diverges. [`replay_or_list`]
 /// continues past such segments.
 pub fn replay(dir: &Path, mut each: impl FnMut(&Step<'_>)) -> Result<Report, JournalError> {
-    let (mut replay, mut unbegun) = (Replay::new(None), None);
+    let mut replay = Replay::new(None);
+    let mut empty_error = None;
     for_each_segment(dir, |number, path, bytes| {
         let (frames, head) = match open(path, bytes) {
-            Err(error) if error.is_unbegun() => {
+            Err(error) if error.is_empty_segment() => {
                 replay.report.torn += 1;
-                unbegun = Some(error);
+                empty_error = Some(error);
                 return Ok(());
             }
             opened => opened?,
         };
+
         match written_by(&frames, head)? {
             CRATE_VERSION => replay.run(number, frames, head, &mut each),
             version => {
-                let (path, found) = (frames.path().to_owned(), version.to_owned());
+                let path = frames.path().to_owned();
+                let found = version.to_owned();
                 Err(JournalError::Version { path, found, ours: CRATE_VERSION })
             }
         }
     })?;
-    match unbegun {
+
+    match empty_error {
         Some(error) if replay.report.segments == 0 => Err(error),
         _ => Ok(replay.report),
     }
@@ -114,26 +118,30 @@ pub fn replay_or_list_with(
     keys: Option<Keyring>,
     mut each: impl FnMut(Item<'_>),
 ) -> Result<(Report, Vec<Listing>), JournalError> {
-    let (mut replay, mut others) = (Replay::new(keys), Vec::new());
+    let mut replay = Replay::new(keys);
+    let mut listings = Vec::new();
     let mut next = None;
     for_each_segment(dir, |number, path, bytes| {
         if next.replace(number.wrapping_add(1)).is_some_and(|next| next != number) {
-            others.push(Listing::gap(number, path.clone()));
+            listings.push(Listing::gap(number, path.clone()));
         }
+
         let torn = replay.report.torn;
         match replay.run_or_list(number, path.clone(), bytes, &mut each) {
             Err(JournalError::Damaged { path, at, reason }) => {
-                others.push(Listing::damaged(number, path, at, reason));
+                listings.push(Listing::damaged(number, path, at, reason));
             }
-            Err(JournalError::Scopes(path)) => others.push(Listing::without_scopes(number, path)),
-            read => others.extend(read?),
+            Err(JournalError::Scopes(path)) => listings.push(Listing::without_scopes(number, path)),
+            read => listings.extend(read?),
         }
+
         if replay.report.torn > torn {
-            others.push(Listing::torn(number, path));
+            listings.push(Listing::torn(number, path));
         }
         Ok(())
     })?;
-    Ok((replay.report, others))
+
+    Ok((replay.report, listings))
 }
 
 /// Reads the segments of a directory in order. `read` gets the number, the path and the bytes of each.
@@ -145,6 +153,7 @@ fn for_each_segment(
     if numbers.is_empty() {
         return Err(JournalError::Empty(dir.to_owned()));
     }
+
     for number in numbers {
         let path = dir.join(file_name(number));
         let bytes = fs::read(&path).map_err(|error| JournalError::io("read", &path, error))?;
@@ -153,14 +162,14 @@ fn for_each_segment(
     Ok(())
 }
 
-/// Reads the beginning of a segment. Returns the frames behind the head, and the head.
+/// Opens a segment. Returns a reader of the remaining frames, and the serialised header.
 fn open(path: PathBuf, bytes: &[u8]) -> Result<(Frames<'_>, &[u8]), JournalError> {
     let mut frames = Frames::open(path, bytes)?;
-    let head = frames.needed()?;
+    let head = frames.required_frame()?;
     Ok((frames, head))
 }
 
-/// The version that wrote a segment. It is the first field of every head, whatever follows.
+/// Returns the version that wrote a segment, which is the first header field in every version.
 fn written_by<'a>(frames: &Frames<'_>, head: &'a [u8]) -> Result<&'a str, JournalError> {
     let version = postcard::take_from_bytes::<&str>(head);
     version.map(|(version, _)| version).map_err(|_| frames.damaged("the head is unreadable"))
@@ -170,26 +179,26 @@ fn written_by<'a>(frames: &Frames<'_>, head: &'a [u8]) -> Result<&'a str, Journa
 #[derive(Debug)]
 struct Replay {
     report: Report,
-    before: Option<Before>,
-    /// The keys of the member.
+    previous: Option<PreviousSegment>,
+    /// The member's encryption keys.
     keys: Keyring,
 }
 
-/// The end of the segment before.
+/// The replay state at the end of the previous segment.
 #[derive(Debug)]
-struct Before {
+struct PreviousSegment {
     boot: Boot,
-    /// The number of the segment that goes on from here. There is none if the end is missing.
+    /// The number of the segment that continues from this state. `None` if the replay was incomplete.
     next: Option<u32>,
     hash: RunningHash,
-    /// The node, if it knows addresses with a scope. The node at the start of a segment has lost the scopes.
+    /// The node, if it knows scoped IPv6 addresses. The next checkpoint lacks their scope ids.
     node: Option<Node>,
 }
 
 impl Replay {
     fn new(keys: Option<Keyring>) -> Self {
         let keys = keys.unwrap_or_else(|| Keyring::from(Vec::new()));
-        Self { report: Report::default(), before: None, keys }
+        Self { report: Report::default(), previous: None, keys }
     }
 
     /// Replays a segment, or lists it if another version wrote it.
@@ -203,6 +212,7 @@ impl Replay {
     ) -> Result<Option<Listing>, JournalError> {
         let is_of_this_build = Segment::is_readable(path.clone(), bytes)?;
         let (frames, head) = open(path, bytes)?;
+
         match written_by(&frames, head)? {
             CRATE_VERSION if is_of_this_build => {
                 self.run(number, frames, head, &mut |step| each(Item::Replayed(step)))?;
@@ -221,25 +231,30 @@ impl Replay {
         each: &mut impl FnMut(&Step<'_>),
     ) -> Result<(), JournalError> {
         let mut segment = Segment::open(frames, head)?;
-        match self.before.take().filter(|before| before.boot == segment.head.boot) {
-            Some(Before { next, hash, node, .. }) if next == Some(number) => {
-                segment.follows(hash)?;
+        match self.previous.take().filter(|previous| previous.boot == segment.head.boot) {
+            Some(PreviousSegment { next, hash, node, .. }) if next == Some(number) => {
+                segment.check_continuity(hash)?;
                 if let Some(node) = node {
-                    (segment.node, segment.has_scopes, segment.lost_scopes) = (node, true, false);
+                    segment.node = node;
+                    segment.has_scopes = true;
+                    segment.lost_scopes = false;
                 }
             }
             Some(_) => {}
             None => self.report.boots += 1,
         }
-        segment.node.unlock(&self.keys).map_err(|key| segment.lacks(key))?;
+
+        segment.node.unlock(&self.keys).map_err(|key| segment.missing_key(key))?;
         let run = segment.run(number, &self.keys, &mut self.report.events, each);
+
         self.report.segments += 1;
         self.report.torn += usize::from(segment.frames.torn);
         self.report.hash = segment.hash.0;
-        let is_whole = run.is_ok() && !segment.frames.torn;
-        self.before = Some(Before {
+
+        let is_complete = run.is_ok() && !segment.frames.torn;
+        self.previous = Some(PreviousSegment {
             boot: segment.head.boot,
-            next: number.checked_add(1).filter(|_| is_whole),
+            next: if is_complete { number.checked_add(1) } else { None },
             hash: segment.hash,
             node: (segment.has_scopes && !segment.lost_scopes).then_some(segment.node),
         });
@@ -253,19 +268,20 @@ struct Segment<'a> {
     head: Head,
     node: Node,
     hash: RunningHash,
-    /// Whether the node knows addresses with a scope.
+    /// Whether the node knows IPv6 addresses with a scope id.
     has_scopes: bool,
-    /// Whether the node comes from the disk, where addresses have no scope.
+    /// Whether the node was restored from a checkpoint, which stores no scope ids.
     lost_scopes: bool,
 }
 
 impl<'a> Segment<'a> {
-    /// Whether this build reads the head and the node of a segment. Another one of the same version may have written it.
+    /// Returns whether this build can decode the header and the node of a segment. A different build of the
+    /// same version may have written them.
     #[inline]
     fn is_readable(path: PathBuf, bytes: &[u8]) -> Result<bool, JournalError> {
         let (mut frames, head) = open(path, bytes)?;
         // A truncated or damaged node is reported later, when it is deserialised.
-        let has_node = frames.needed().map_or(true, |node| Node::from_bytes(node).is_some());
+        let has_node = frames.required_frame().map_or(true, |node| Node::from_bytes(node).is_some());
         Ok(Head::read(head).is_some() && has_node)
     }
 
@@ -273,31 +289,34 @@ impl<'a> Segment<'a> {
     #[inline]
     fn open(mut frames: Frames<'a>, head: &[u8]) -> Result<Self, JournalError> {
         let head = Head::read(head).ok_or_else(|| frames.damaged("the head is unreadable"))?;
-        let node = frames.needed()?;
+        let node = frames.required_frame()?;
         let mut node = Node::from_bytes(node).ok_or_else(|| frames.damaged("the node is unreadable"))?;
         let hash = RunningHash(head.hash);
+
         let has_scopes = scope(head.boot.addr) != 0;
         if has_scopes && head.hash == 0 {
-            // The first segment of a boot begins with a new node. Made again, it has the scope of its
-            // address.
+            // The first segment of a boot starts with a new node. Recreating that node restores the scope id
+            // of its address.
             let extended = node.extended_config().clone();
-            let again = Node::new_extended(head.boot.clone(), head.config.clone(), extended, head.started);
-            node = again.map_err(|_| frames.damaged("the boot parameters are invalid"))?;
+            let recreated =
+                Node::new_extended(head.boot.clone(), head.config.clone(), extended, head.started);
+            node = recreated.map_err(|_| frames.damaged("the boot parameters are invalid"))?;
         }
+
         let lost_scopes = head.hash != 0;
         Ok(Self { frames, head, node, hash, has_scopes, lost_scopes })
     }
 
-    /// Checks that the segment begins where the one before it ended.
-    fn follows(&self, before: RunningHash) -> Result<(), JournalError> {
-        self.compare(0, self.hash.0, before.0)
+    /// Checks that the segment starts with the final hash of the previous segment.
+    fn check_continuity(&self, previous: RunningHash) -> Result<(), JournalError> {
+        self.check_hash(0, self.hash.0, previous.0)
     }
 
-    fn lacks(&self, key: KeyId) -> JournalError {
+    fn missing_key(&self, key: KeyId) -> JournalError {
         JournalError::Key { path: self.frames.path().to_owned(), key }
     }
 
-    fn compare(&self, event: u64, written: u64, replayed: u64) -> Result<(), JournalError> {
+    fn check_hash(&self, event: u64, written: u64, replayed: u64) -> Result<(), JournalError> {
         if written == replayed {
             return Ok(());
         }
@@ -320,17 +339,21 @@ impl<'a> Segment<'a> {
             let (now, event): (Time, EventRecord<'a>) =
                 postcard::from_bytes(body).map_err(|_| self.frames.damaged("a record is unreadable"))?;
             self.has_scopes |= event.has_scopes();
+
             let mut event = event.into_event();
             if let Event::Command(Command::SetKeyring(keyring)) = &mut event {
-                keyring.unlock(keys).map_err(|key| self.lacks(key))?;
+                keyring.unlock(keys).map_err(|key| self.missing_key(key))?;
             }
+
             out.clear();
             self.node.handle_into(event.clone(), now, &mut out);
             self.hash.absorb(out.iter());
+
             if written != self.hash.0 && self.lost_scopes && (self.has_scopes || sends_without_scope(&out)) {
                 return Err(JournalError::Scopes(self.frames.path().to_owned()));
             }
-            self.compare(number, written, self.hash.0)?;
+            self.check_hash(number, written, self.hash.0)?;
+
             *events += 1;
             each(&Step { segment, number, now, event: &event, actions: &out, node: &self.node });
         }
@@ -338,7 +361,7 @@ impl<'a> Segment<'a> {
     }
 }
 
-/// Whether a node sends to a link-local address without a scope, which no socket can.
+/// Returns whether the node sends to a link-local address without a scope id, which no socket accepts.
 fn sends_without_scope(out: &Outbox) -> bool {
     let lacks_scope = |to: SocketAddr| matches!(to, SocketAddr::V6(to) if to.ip().is_unicast_link_local() && to.scope_id() == 0);
     out.iter().any(|action| matches!(action, Action::Send { to, .. } if lacks_scope(to)))

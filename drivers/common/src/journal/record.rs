@@ -10,9 +10,9 @@ use bruit_core::{Action, Boot, Command, Config, Event, Slot, Time};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
-/// The first frame of a segment. The version stays its first field, because other versions read only that
-/// one. The `ExtendedConfig` is part of the node in the next frame, which other versions skip, so a new
-/// setting leaves older journals readable.
+/// The header, which is the first frame of a segment. The version must remain the first field, because other
+/// versions read only that field. The `ExtendedConfig` is part of the node in the next frame, which other
+/// versions skip, so a new setting leaves older journals readable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Head {
     pub(super) crate_version: String,
@@ -25,15 +25,15 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// The serialised header, followed by the scope of this node's address if it has one.
-    pub(super) fn written(&self) -> (&Self, Option<u32>) {
+    /// Returns the value to serialise: the header, followed by the scope id of this node's address, if any.
+    pub(super) fn with_scope(&self) -> (&Self, Option<u32>) {
         (self, Some(scope(self.boot.addr)).filter(|scope| *scope != 0))
     }
 
-    /// Reads a head.
+    /// Decodes a header.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
         let (mut head, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        // A head with nothing behind it has an address without a scope.
+        // Without trailing bytes, the address has no scope id.
         if let Ok(Some(scope)) = postcard::from_bytes::<Option<u32>>(rest) {
             set_scope(&mut head.boot.addr, scope);
         }
@@ -41,9 +41,10 @@ impl Head {
     }
 }
 
-/// An event in the form in which it is written. A datagram borrows its bytes, when written and when read.
+/// The serialised form of an event. Datagram bytes are borrowed for both encoding and decoding.
 ///
-/// An IPv6 address is written without its scope, which link-local addresses need. It stands beside them.
+/// Serde omits the scope id that a link-local IPv6 address needs, so the `Scoped` variants store it
+/// separately.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum EventRecord<'a> {
     Datagram { from: SocketAddr, bytes: &'a [u8] },
@@ -64,7 +65,8 @@ impl<'a> EventRecord<'a> {
             },
             Event::Tick => Self::Tick,
             Event::Command(command) => {
-                let (scopes, command) = (scopes(command), Cow::Borrowed(command));
+                let scopes = scopes(command);
+                let command = Cow::Borrowed(command);
                 if scopes.iter().all(|scope| *scope == 0) {
                     return Self::Command(command);
                 }
@@ -75,7 +77,7 @@ impl<'a> EventRecord<'a> {
         }
     }
 
-    /// Whether an address in it has a scope.
+    /// Returns whether the event contains an address with a scope id.
     pub(super) const fn has_scopes(&self) -> bool {
         matches!(self, Self::ScopedDatagram { .. } | Self::ScopedCommand { .. })
     }
@@ -93,14 +95,16 @@ impl<'a> EventRecord<'a> {
             }
             Self::ScopedCommand { command, scopes } => {
                 let mut command = command.into_owned();
-                addrs(&mut command).into_iter().zip(scopes).for_each(|(addr, scope)| set_scope(addr, scope));
+                for (addr, scope) in addrs(&mut command).into_iter().zip(scopes) {
+                    set_scope(addr, scope);
+                }
                 Event::Command(command)
             }
         }
     }
 }
 
-/// The scope of an address; 0 for none.
+/// Returns the IPv6 scope id of an address, or 0 if it has none.
 pub(super) const fn scope(addr: SocketAddr) -> u32 {
     match addr {
         SocketAddr::V4(_) => 0,
@@ -114,7 +118,7 @@ const fn set_scope(addr: &mut SocketAddr, scope: u32) {
     }
 }
 
-/// The scope of each address in a command.
+/// Returns the scope id of each address in a command.
 fn scopes(command: &Command) -> Vec<u32> {
     if matches!(
         command,
@@ -125,9 +129,10 @@ fn scopes(command: &Command) -> Vec<u32> {
             | Command::KvIfChanged(_)
             | Command::Respond { .. }
     ) {
-        // They are long and have no address, so they are not copied.
+        // Avoid the clone: these commands can be large, and contain no address.
         return Vec::new();
     }
+
     addrs(&mut command.clone()).into_iter().map(|addr| scope(*addr)).collect()
 }
 
@@ -152,7 +157,7 @@ pub(super) struct RunningHash(pub(super) u64);
 impl RunningHash {
     /// Adds the actions of one event. `WakeAt` is left out, because it only repeats the node's state.
     pub(super) fn absorb<'a>(&mut self, actions: impl Iterator<Item = Action<'a>>) {
-        let mut hasher = Text(SipHasher24::new_with_keys(self.0, 0));
+        let mut hasher = ActionHasher(SipHasher24::new_with_keys(self.0, 0));
         for action in actions {
             hasher.action(&action);
         }
@@ -160,11 +165,11 @@ impl RunningHash {
     }
 }
 
-/// A hasher that can be printed into. Datagrams and slots are hashed as bytes, other actions as their `Debug`
-/// text, which is equal on every machine for one version of this crate.
-struct Text(SipHasher24);
+/// A hasher that implements `fmt::Write`. Datagrams and slots are hashed as bytes. Other actions are hashed
+/// as their `Debug` text, which is the same on every host for one version of this crate.
+struct ActionHasher(SipHasher24);
 
-impl Text {
+impl ActionHasher {
     fn action(&mut self, action: &Action<'_>) {
         let printed = match action {
             Action::Send { to, bytes } => {
@@ -181,6 +186,7 @@ impl Text {
             Action::WakeAt(_) => return,
         };
         printed.expect("printing into a hash cannot fail: write_str below always succeeds");
+
         self.0.write_u8(0xff);
     }
 
@@ -190,7 +196,7 @@ impl Text {
     }
 }
 
-impl fmt::Write for Text {
+impl fmt::Write for ActionHasher {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.0.write(text.as_bytes());
         Ok(())

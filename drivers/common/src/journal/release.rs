@@ -15,7 +15,7 @@ mod tests {
     use crate::journal::JournalError;
 
     #[test]
-    fn a_journal_of_0_1_1_names_both_commits_of_that_version() {
+    fn version_error_names_both_commits_of_0_1_1() {
         let error = JournalError::Version { path: "j".into(), found: "0.1.1".into(), ours: "0.1.2" };
         assert_eq!(
             error.to_string(),

@@ -12,15 +12,16 @@ fn boot(epoch: u64) -> Boot {
 
 /// Runs a node with a journal for this many events.
 fn write(dir: &Path, epoch: u64, events: u64) {
-    write_beside(dir, boot(epoch), "127.0.0.1:7001", events);
+    write_with_peer(dir, boot(epoch), "127.0.0.1:7001", events);
 }
 
-/// Runs a node with a journal for this many events. It joins through this address, and hears from it.
-fn write_beside(dir: &Path, boot: Boot, from: &str, events: u64) {
+/// Like [`write`], for a node that joins through `from` and receives datagrams from that address.
+fn write_with_peer(dir: &Path, boot: Boot, from: &str, events: u64) {
     let from = from.parse().expect("an address");
     let settings = JournalSettings { segment_bytes: 64 * 1024, segments_max: 3, ..JournalSettings::new(dir) };
     let mut node = Node::new(boot.clone(), Config::local("test"), Time::ZERO).expect("valid");
     let mut journal = Journal::create(settings, boot, &node, Time::ZERO).expect("created");
+
     let mut out = Outbox::new();
     let seeds = vec![from];
     let noise = [7; 900];
@@ -30,6 +31,7 @@ fn write_beside(dir: &Path, boot: Boot, from: &str, events: u64) {
             _ if i % 2 == 0 => Event::Datagram { from, bytes: &noise },
             _ => Event::Tick,
         };
+
         let now = Time::from_millis(i * 100);
         out.clear();
         journal.begin(&event, now);
@@ -39,13 +41,14 @@ fn write_beside(dir: &Path, boot: Boot, from: &str, events: u64) {
 }
 
 #[test]
-fn a_journal_replays_to_the_same_hash() {
+fn journal_replays_to_the_same_hash() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), 5, 40);
-    let mut told = 0;
-    let report = replay(dir.path(), |_| told += 1).expect("the same");
+
+    let mut reported = 0;
+    let report = replay(dir.path(), |_| reported += 1).expect("the replay matches");
     assert_eq!((report.segments, report.boots, report.events, report.torn), (1, 1, 40, 0));
-    assert_eq!(told, 40);
+    assert_eq!(reported, 40);
     assert_ne!(report.hash, 0);
 }
 
@@ -56,23 +59,26 @@ fn segments_rotate_and_the_oldest_are_removed() {
     let kept = segments(dir.path()).expect("listed");
     assert_eq!(kept.len(), 3);
     assert!(kept[0] > 1, "{kept:?}");
-    let report = replay(dir.path(), |_| {}).expect("each begins with a checkpoint");
+
+    let report = replay(dir.path(), |_| {}).expect("each segment has a checkpoint");
     assert_eq!((report.segments, report.boots), (3, 1));
+
     write(dir.path(), 6, 3);
-    let report = replay(dir.path(), |_| {}).expect("another boot begins a chain of its own");
+    let report = replay(dir.path(), |_| {}).expect("each boot has its own hash chain");
     assert_eq!((report.segments, report.boots), (3, 2));
 }
 
 #[test]
-fn a_journal_stops_before_it_takes_the_room_for_the_promises() {
+fn journal_stops_before_using_the_disk_reserve() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut node = Node::new(boot(5), Config::local("test"), Time::ZERO).expect("valid");
     let mut journal =
         Journal::create(JournalSettings::new(dir.path()), boot(5), &node, Time::ZERO).expect("created");
-    journal.ask = |_, _, takes| {
-        assert_eq!(takes, SpaceBudget::Spare);
+    journal.check_space = |_, _, budget| {
+        assert_eq!(budget, SpaceBudget::KeepReserve);
         Err(std::io::ErrorKind::StorageFull.into())
     };
+
     let mut out = Outbox::new();
     let from = "127.0.0.1:7001".parse().expect("an address");
     let refused = (0..100).find_map(|_| {
@@ -82,19 +88,22 @@ fn a_journal_stops_before_it_takes_the_room_for_the_promises() {
         node.handle_into(event, Time::ZERO, &mut out);
         journal.finish(out.iter(), &node).err()
     });
-    assert!(refused.expect("it asks before 90 kB").is_full_disk());
-    replay(dir.path(), |_| {}).expect("what was written before is whole");
+
+    assert!(refused.expect("space is checked within 90 kB").is_full_disk());
+    replay(dir.path(), |_| {}).expect("the earlier records are intact");
 }
 
 #[test]
-fn a_torn_end_is_reported_and_a_changed_byte_refused() {
+fn replay_tolerates_torn_record_but_rejects_corruption() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), 5, 40);
     let path = dir.path().join(file_name(1));
     let good = std::fs::read(&path).expect("readable");
+
     std::fs::write(&path, &good[..good.len() - 3]).expect("written");
-    let report = replay(dir.path(), |_| {}).expect("readable up to the tear");
+    let report = replay(dir.path(), |_| {}).expect("the complete records replay");
     assert_eq!((report.events, report.torn), (39, 1));
+
     let mut bad = good.clone();
     let last = bad.len() - 9;
     bad[last] ^= 1;
@@ -103,61 +112,69 @@ fn a_torn_end_is_reported_and_a_changed_byte_refused() {
 }
 
 #[test]
-fn what_is_no_segment_costs_no_other_one_and_is_named() {
+fn damaged_segment_is_reported_and_other_segments_replay() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), 5, 40);
     write(dir.path(), 6, 30);
     write(dir.path(), 7, 20);
+
     let damage = |number, bytes: &[u8]| std::fs::write(dir.path().join(file_name(number)), bytes);
     let torn = std::fs::read(dir.path().join(file_name(2))).expect("readable");
-    let (before, damaged) = (last_frame(&torn), torn.len() - 1);
+    let before = last_frame(&torn);
+    let damaged = torn.len() - 1;
     let damaged = [&torn[..damaged], &[!torn[damaged]]].concat();
+
     for (number, bytes, at, events) in [
         (3, &[][..], 0, 40 + 30),
         (3, b"bruit", 0, 40 + 30),
-        (3, &torn[..99], OPENING_BYTES, 40 + 30),
+        (3, &torn[..99], PREAMBLE_BYTES, 40 + 30),
         (3, b"the notes of another program", 0, 40 + 30),
         (2, &damaged, before, 40 + 29 + 20),
     ] {
         let good = std::fs::read(dir.path().join(file_name(number))).expect("readable");
         damage(number, bytes).expect("written");
-        let (report, others) = replay_or_list(dir.path(), |_| {}).expect("the others are readable");
+        let (report, listings) = replay_or_list(dir.path(), |_| {}).expect("the others are readable");
         damage(number, &good).expect("written");
-        assert_eq!((report.events, others.len()), (events, 1));
-        let reason = others[0].reason().to_string();
-        let place = format!("{} is damaged at byte {at}: ", file_name(number));
-        assert!(reason.contains(&place), "{reason}");
+
+        assert_eq!((report.events, listings.len()), (events, 1));
+        let reason = listings[0].reason().to_string();
+        let location = format!("{} is damaged at byte {at}: ", file_name(number));
+        assert!(reason.contains(&location), "{reason}");
     }
+
     damage(3, &[]).expect("written");
-    let report = replay(dir.path(), |_| {}).expect("nothing of the third one is missing");
+    let report = replay(dir.path(), |_| {}).expect("an empty segment is tolerated");
     assert_eq!((report.segments, report.torn), (2, 1));
 }
 
 #[test]
-fn a_segment_that_is_missing_or_torn_in_the_middle_of_a_boot_costs_no_other_one() {
+fn replay_continues_after_torn_or_missing_segment() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), 5, 1_000);
     let kept = segments(dir.path()).expect("listed");
+
     let middle = dir.path().join(file_name(kept[1]));
     let bytes = std::fs::read(&middle).expect("readable");
     std::fs::write(&middle, &bytes[..bytes.len() - 3]).expect("written");
-    let report = replay(dir.path(), |_| {}).expect("the last one begins with a checkpoint");
+    let report = replay(dir.path(), |_| {}).expect("the last segment has a checkpoint");
     assert_eq!((report.segments, report.boots, report.torn), (3, 1, 1));
+
     let reasons = || {
-        let (_, others) = replay_or_list(dir.path(), |_| {}).expect("the others are readable");
-        others.iter().map(|other| other.reason().to_string()).collect::<Vec<_>>()
+        let (_, listings) = replay_or_list(dir.path(), |_| {}).expect("the others are readable");
+        listings.iter().map(|other| other.reason().to_string()).collect::<Vec<_>>()
     };
-    let told = reasons();
-    let cut = format!("{} ends in the middle of a record", file_name(kept[1]));
-    assert!(told.len() == 1 && told[0].contains(&cut), "{told:?}");
+    let reported = reasons();
+    let truncation = format!("{} ends in the middle of a record", file_name(kept[1]));
+    assert!(reported.len() == 1 && reported[0].contains(&truncation), "{reported:?}");
+
     std::fs::remove_file(&middle).expect("removed");
-    let report = replay(dir.path(), |_| {}).expect("the last one begins with a checkpoint");
+    let report = replay(dir.path(), |_| {}).expect("the last segment has a checkpoint");
     assert_eq!((report.segments, report.boots), (2, 1));
-    let told = reasons();
+    let reported = reasons();
     let gap = format!("{}: the journal could not", file_name(kept[2]));
     assert!(
-        told.len() == 1 && told[0].starts_with("events are missing") && told[0].contains(&gap),
-        "{told:?}"
+        reported.len() == 1 && reported[0].starts_with("events are missing") && reported[0].contains(&gap),
+        "{reported:?}"
     );
 }
 
@@ -165,61 +182,68 @@ fn a_segment_that_is_missing_or_torn_in_the_middle_of_a_boot_costs_no_other_one(
 fn link_local_addresses_keep_their_scope() {
     let dir = tempfile::tempdir().expect("a directory");
     let addr = "[fe80::1%3]:7000".parse().expect("an address");
-    // Two segments, so that the node of the second one is not read from the disk.
-    write_beside(dir.path(), Boot { addr, ..boot(5) }, "[fe80::2%3]:7001", 200);
+    // Write two segments, so that the replay must carry the scope ids into the second segment.
+    write_with_peer(dir.path(), Boot { addr, ..boot(5) }, "[fe80::2%3]:7001", 200);
+
     let mut scopes = std::collections::BTreeSet::new();
     let report = replay(dir.path(), |step| {
         if let Event::Datagram { from: std::net::SocketAddr::V6(from), .. } = step.event {
             scopes.insert(from.scope_id());
         }
     });
-    assert_eq!(report.expect("the same").segments, 2);
+    assert_eq!(report.expect("the replay matches").segments, 2);
     assert_eq!(scopes.into_iter().collect::<Vec<_>>(), [3]);
 
     std::fs::remove_file(dir.path().join(file_name(1))).expect("removed");
-    let (_, others) = replay_or_list(dir.path(), |_| {}).expect("it is no difference of the node");
-    let reason = others[0].reason().to_string();
+    let (_, listings) = replay_or_list(dir.path(), |_| {}).expect("missing scopes are not a divergence");
+    let reason = listings[0].reason().to_string();
     assert!(reason.contains("000002") && reason.contains("needs the first segment of its boot"), "{reason}");
 }
 
 #[test]
-fn a_replay_with_other_actions_is_refused() {
+fn replay_detects_diverging_actions() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), 5, 40);
     let path = dir.path().join(file_name(1));
     let mut bytes = std::fs::read(&path).expect("readable");
+
     // Changes the hash of the last record, and corrects the checksum of its frame.
-    let (end, record) = (bytes.len(), last_frame(&bytes));
+    let end = bytes.len();
+    let record = last_frame(&bytes);
     bytes[end - 1] ^= 1;
-    let crc = crate::state::CRC.checksum(&bytes[record + FRAME_BYTES..]);
-    bytes[record + 4..record + FRAME_BYTES].copy_from_slice(&crc.to_le_bytes());
+    let crc = crate::state::CRC.checksum(&bytes[record + FRAME_HEADER_BYTES..]);
+    bytes[record + 4..record + FRAME_HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     std::fs::write(&path, &bytes).expect("written");
+
     let error = replay(dir.path(), |_| {}).expect_err("diverged");
     assert!(matches!(error, JournalError::Diverged { event: 40, .. }), "{error}");
 }
 
-/// Lets a segment say that another version wrote it.
-fn rename_version(path: &Path, version: &str) {
+/// Overwrites the version in a segment's header.
+fn set_version(path: &Path, version: &str) {
     assert_eq!(version.len(), CRATE_VERSION.len(), "the frame keeps its length");
     let mut bytes = std::fs::read(path).expect("readable");
-    let len = bytes[OPENING_BYTES..OPENING_BYTES + 4].try_into().map(u32::from_le_bytes).expect("four bytes");
-    let head = OPENING_BYTES + FRAME_BYTES;
-    // The length of the text stands before it.
+    let len =
+        bytes[PREAMBLE_BYTES..PREAMBLE_BYTES + 4].try_into().map(u32::from_le_bytes).expect("four bytes");
+    let head = PREAMBLE_BYTES + FRAME_HEADER_BYTES;
+
+    // Skip the string's one-byte length prefix.
     bytes[head + 1..=head + version.len()].copy_from_slice(version.as_bytes());
     let crc = crate::state::CRC.checksum(&bytes[head..head + len as usize]);
-    bytes[OPENING_BYTES + 4..head].copy_from_slice(&crc.to_le_bytes());
+    bytes[PREAMBLE_BYTES + 4..head].copy_from_slice(&crc.to_le_bytes());
     std::fs::write(path, &bytes).expect("written");
 }
 
 #[test]
-fn of_a_directory_with_two_versions_the_own_segments_are_replayed_and_the_others_listed() {
+fn segments_of_other_versions_are_listed_instead_of_replayed() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), 5, 40);
     write(dir.path(), 6, 30);
     let other = "9".repeat(CRATE_VERSION.len());
-    rename_version(&dir.path().join(file_name(1)), &other);
+    set_version(&dir.path().join(file_name(1)), &other);
 
-    let (mut listed, mut replayed) = (0, 0);
+    let mut listed = 0;
+    let mut replayed = 0;
     let read = replay_or_list(dir.path(), |item| match item {
         Item::Listed(entry) => {
             assert!(entry.event.is_some() && replayed == 0, "in the order of the segments");
@@ -227,37 +251,41 @@ fn of_a_directory_with_two_versions_the_own_segments_are_replayed_and_the_others
         }
         Item::Replayed(_) => replayed += 1,
     });
-    let (report, others) = read.expect("both are readable");
+    let (report, listings) = read.expect("both are readable");
     assert_eq!((report.segments, report.boots, report.events, replayed), (1, 1, 30, 30));
-    assert_eq!((others.len(), others[0].segment, others[0].events, listed), (1, 1, 40, 40));
+    assert_eq!((listings.len(), listings[0].segment, listings[0].events, listed), (1, 1, 40, 40));
 
-    let error = replay(dir.path(), |_| {}).expect_err("one cannot be replayed").to_string();
-    assert_eq!(error, others[0].reason().to_string());
+    let error = replay(dir.path(), |_| {}).expect_err("the version differs").to_string();
+    assert_eq!(error, listings[0].reason().to_string());
     let advice =
         format!("written by bruit {other}: replay it with that release, as this is bruit {CRATE_VERSION}");
     assert!(error.ends_with(&advice), "{error}");
 }
 
 fn last_frame(bytes: &[u8]) -> usize {
-    let (mut at, mut last) = (OPENING_BYTES, OPENING_BYTES);
+    let mut at = PREAMBLE_BYTES;
+    let mut last = PREAMBLE_BYTES;
     while at < bytes.len() {
         last = at;
         let len = bytes[at..at + 4].try_into().map(u32::from_le_bytes).expect("four bytes");
-        at += FRAME_BYTES + len as usize;
+        at += FRAME_HEADER_BYTES + len as usize;
     }
     last
 }
 
 #[test]
-fn two_writers_and_impossible_sizes_are_refused() {
+fn second_writer_and_invalid_segment_size_are_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::new(boot(5), Config::local("test"), Time::ZERO).expect("valid");
     let create = |settings| Journal::create(settings, boot(5), &node, Time::ZERO);
+
     let first = create(JournalSettings::new(dir.path())).expect("created");
     assert!(matches!(create(JournalSettings::new(dir.path())), Err(JournalError::Locked(_))));
     drop(first);
+
     let small = JournalSettings { segment_bytes: 1, ..JournalSettings::new(dir.path()) };
     let error = create(small).expect_err("refused").to_string();
     assert_eq!(error, "journal.segment_bytes is 1, but must be at least 65536");
+
     assert!(matches!(replay(&dir.path().join("none"), |_| {}), Err(JournalError::Io { .. })));
 }

@@ -1,5 +1,5 @@
-//! Writing. Each event is one write call, so a process that is killed loses no event. A machine that loses
-//! its power may lose the last ones, and the replay then reports a torn segment.
+//! Writes the journal. Each event takes one write call, so killing the process loses no event. A power
+//! failure may lose the last events, and the replay then reports a torn segment.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -9,12 +9,12 @@ use bruit_core::{Action, Boot, Config, Event, Node, Time};
 
 use super::error::JournalError;
 use super::record::{EventRecord, Head, RunningHash};
-use super::{CRATE_VERSION, FORMAT, FRAME_BYTES, MAGIC, file_name, segments};
+use super::{CRATE_VERSION, FORMAT, FRAME_HEADER_BYTES, MAGIC, file_name, segments};
 use crate::lock::{DirLock, create_private_dir, private_file, try_lock};
-use crate::state::{self, CRC, SpaceBudget, must_fit};
+use crate::state::{self, CRC, SpaceBudget, check_space};
 
-/// The number of bytes after which a journal asks its disk again for its room, and for its file.
-const ASK_BYTES: u64 = 16 * 1024;
+/// The number of bytes written between checks that the disk has space and that the file still exists.
+const SPACE_CHECK_INTERVAL_BYTES: u64 = 16 * 1024;
 
 /// The location and retention limits of a journal.
 #[derive(Clone, Debug)]
@@ -62,10 +62,10 @@ pub struct Journal {
     event_bytes: u64,
     hash: RunningHash,
     frame: Vec<u8>,
-    /// The bytes that were written since the disk was asked for its room.
-    unasked: u64,
-    /// Asks the disk for its room.
-    pub(crate) ask: fn(&Path, u64, SpaceBudget) -> io::Result<()>,
+    /// The bytes written since the last free-space check.
+    unchecked_bytes: u64,
+    /// The free-space check. Tests replace it to simulate a full disk.
+    pub(crate) check_space: fn(&Path, u64, SpaceBudget) -> io::Result<()>,
     _lock: DirLock,
 }
 
@@ -82,19 +82,23 @@ impl Journal {
         node: &Node,
         started: Time,
     ) -> Result<Self, JournalError> {
-        Plan::new(settings, boot, node, started).begin(node)
+        PendingJournal::new(settings, boot, node, started).begin(node)
     }
 
-    /// Ends the journal. The plan goes on with it later.
-    pub(crate) fn stop(self) -> Plan {
-        Plan { settings: self.settings, head: Head { hash: self.hash.0, ..self.head }, has_gap: true }
+    /// Closes the journal, and returns the state from which it can resume.
+    pub(crate) fn stop(self) -> PendingJournal {
+        PendingJournal {
+            settings: self.settings,
+            head: Head { hash: self.hash.0, ..self.head },
+            has_gap: true,
+        }
     }
 
     /// Prepares the record of an event that the node is about to handle. Call [`finish`](Self::finish)
     /// afterwards.
     pub fn begin(&mut self, event: &Event<'_>, now: Time) {
         self.frame.clear();
-        self.frame.resize(FRAME_BYTES, 0);
+        self.frame.resize(FRAME_HEADER_BYTES, 0);
         let frame = std::mem::take(&mut self.frame);
         self.frame = postcard::to_extend(&(now, EventRecord::of(event)), frame).unwrap_or_default();
     }
@@ -109,28 +113,30 @@ impl Journal {
         actions: impl Iterator<Item = Action<'a>>,
         node: &Node,
     ) -> Result<(), JournalError> {
-        if self.frame.len() <= FRAME_BYTES {
+        if self.frame.len() <= FRAME_HEADER_BYTES {
             return Err(JournalError::Encode(self.path.clone()));
         }
+
         self.hash.absorb(actions);
         self.frame.extend_from_slice(&self.hash.0.to_le_bytes());
         close_frame(&mut self.frame);
+
         let len = self.frame.len() as u64;
-        self.leave_room(len)
+        self.check_writable(len)
             .and_then(|()| self.file.write_all(&self.frame))
             .map_err(|error| JournalError::io("write", &self.path, error))?;
+
         self.event_bytes += len;
         if self.event_bytes > self.settings.segment_bytes { self.rotate(node) } else { Ok(()) }
     }
 
-    /// Refuses a write that would take the room for the promises to other members, or that nobody could read
-    /// because the file was removed.
-    fn leave_room(&mut self, len: u64) -> io::Result<()> {
-        self.unasked += len;
-        if self.unasked >= ASK_BYTES {
+    /// Fails if the write would use the disk space reserved for essential state, or if the file was deleted.
+    fn check_writable(&mut self, len: u64) -> io::Result<()> {
+        self.unchecked_bytes += len;
+        if self.unchecked_bytes >= SPACE_CHECK_INTERVAL_BYTES {
             fs::metadata(&self.path)?;
-            (self.ask)(&self.path, len, SpaceBudget::Spare)?;
-            self.unasked = 0;
+            (self.check_space)(&self.path, len, SpaceBudget::KeepReserve)?;
+            self.unchecked_bytes = 0;
         }
         Ok(())
     }
@@ -160,51 +166,57 @@ impl Journal {
     }
 }
 
-/// A journal that has not begun, or that has stopped because it could not be written.
+/// A journal that has not started, or that has stopped after a write error.
 #[derive(Debug)]
-pub(crate) struct Plan {
+pub(crate) struct PendingJournal {
     settings: JournalSettings,
     head: Head,
-    /// Whether events are missing before the next segment. It leaves out a number then, which a replay tells.
+    /// Whether events are missing before the next segment. A segment number is then skipped, so that a replay
+    /// can report the gap.
     has_gap: bool,
 }
 
-impl Plan {
+impl PendingJournal {
     pub(crate) fn new(settings: JournalSettings, boot: Boot, node: &Node, started: Time) -> Self {
         let config: Config = node.config().clone();
         let head = Head { crate_version: CRATE_VERSION.to_owned(), boot, config, started, hash: 0 };
         Self { settings, head, has_gap: false }
     }
 
-    /// The same plan for a node that has begun without a journal.
-    pub(crate) fn later(mut self) -> Self {
-        // A segment with the hash 0 is taken for the first one of its boot.
+    /// Records that the node starts to handle events before the journal starts.
+    pub(crate) fn delayed(mut self) -> Self {
+        // A replay treats a segment with hash 0 as the first segment of its boot.
         self.head.hash = self.head.hash.max(1);
         self.has_gap = true;
         self
     }
 
-    /// Whether the disk has room for a while, so that the journal does not stop again at once.
-    pub(crate) fn has_room(&self) -> bool {
-        must_fit(&self.settings.dir.join(file_name(1)), 0, SpaceBudget::SpareTwice).is_ok()
+    /// Returns whether the disk has enough free space that a resumed journal would not stop again
+    /// immediately.
+    pub(crate) fn has_space(&self) -> bool {
+        check_space(&self.settings.dir.join(file_name(1)), 0, SpaceBudget::KeepDoubleReserve).is_ok()
     }
 
-    /// Begins a segment with the present node.
+    /// Starts a segment with a checkpoint of `node`.
     pub(crate) fn begin(&self, node: &Node) -> Result<Journal, JournalError> {
         let Self { settings, head, has_gap } = self;
         settings.validate()?;
+
         let dir = &settings.dir;
         create_private_dir(dir)
             .map_err(|error| JournalError::io("create the journal directory", dir, error))?;
-        if state::is_in(dir) {
+        if state::exists_in(dir) {
             return Err(JournalError::StateDir(dir.clone()));
         }
+
         let locked =
             try_lock(dir).map_err(|error| JournalError::io("lock the journal directory", dir, error))?;
         let Some(lock) = locked else { return Err(JournalError::Locked(dir.clone())) };
+
         let last = segments(dir).map_err(|error| JournalError::io("list", dir, error))?.pop();
         let segment = last.unwrap_or(0) + 1 + u32::from(*has_gap);
         let (path, file) = open_segment(dir, segment, head, node)?;
+
         let journal = Journal {
             settings: settings.clone(),
             head: head.clone(),
@@ -214,8 +226,8 @@ impl Plan {
             event_bytes: 0,
             hash: RunningHash(head.hash),
             frame: Vec::new(),
-            unasked: 0,
-            ask: must_fit,
+            unchecked_bytes: 0,
+            check_space: check_space,
             _lock: lock,
         };
         journal.prune()?;
@@ -227,11 +239,13 @@ fn open_segment(dir: &Path, segment: u32, head: &Head, node: &Node) -> Result<(P
     let path = dir.join(file_name(segment));
     let mut bytes = MAGIC.to_vec();
     bytes.extend_from_slice(&FORMAT.to_le_bytes());
-    let head = postcard::to_allocvec(&head.written()).map_err(|_| JournalError::Encode(path.clone()))?;
+    let head = postcard::to_allocvec(&head.with_scope()).map_err(|_| JournalError::Encode(path.clone()))?;
     push_frame(&mut bytes, &head);
     push_frame(&mut bytes, &node.to_bytes());
-    must_fit(&path, bytes.len() as u64, SpaceBudget::Spare)
+
+    check_space(&path, bytes.len() as u64, SpaceBudget::KeepReserve)
         .map_err(|error| JournalError::io("create", &path, error))?;
+
     let create = || -> io::Result<File> {
         let mut file = private_file().create_new(true).open(&path)?;
         file.write_all(&bytes)?;
@@ -240,8 +254,8 @@ fn open_segment(dir: &Path, segment: u32, head: &Head, node: &Node) -> Result<(P
     match create() {
         Ok(file) => Ok((path, file)),
         Err(error) => {
-            // Nobody can replay a part of it, and it would take room on a full disk. A file that was there
-            // before is kept.
+            // A partial segment cannot be replayed, and wastes space on a full disk. Never remove a file that
+            // existed before.
             if error.kind() != io::ErrorKind::AlreadyExists {
                 let _ = fs::remove_file(&path);
             }
@@ -252,15 +266,15 @@ fn open_segment(dir: &Path, segment: u32, head: &Head, node: &Node) -> Result<(P
 
 fn push_frame(bytes: &mut Vec<u8>, payload: &[u8]) {
     let start = bytes.len();
-    bytes.extend([0; FRAME_BYTES]);
+    bytes.extend([0; FRAME_HEADER_BYTES]);
     bytes.extend(payload);
     close_frame(&mut bytes[start..]);
 }
 
 /// Fills in the length and the checksum in front of the payload.
 fn close_frame(frame: &mut [u8]) {
-    let (front, payload) = frame.split_at_mut(FRAME_BYTES);
+    let (header, payload) = frame.split_at_mut(FRAME_HEADER_BYTES);
     let len = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-    front[..4].copy_from_slice(&len.to_le_bytes());
-    front[4..].copy_from_slice(&CRC.checksum(payload).to_le_bytes());
+    header[..4].copy_from_slice(&len.to_le_bytes());
+    header[4..].copy_from_slice(&CRC.checksum(payload).to_le_bytes());
 }

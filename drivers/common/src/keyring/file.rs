@@ -1,4 +1,4 @@
-//! The key file. Only its owner, and perhaps its group, may read it. No error shows a part of it.
+//! Reads and edits the key file. The file must not be world-accessible, and errors never quote its content.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -16,15 +16,15 @@ use zeroize::Zeroizing;
 use crate::state::file::flush_dir;
 use crate::text::decode;
 
-/// The longest key file, with its comments.
+/// The maximum size of a key file, including comments.
 const BYTES_MAX: usize = 64 * 1_024;
 
 /// The longest wait for another process that edits a key file.
 #[cfg(unix)]
-const LOCKED_WITHIN: Duration = Duration::from_secs(1);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Held while a key file is edited, so that no other thread of this process overwrites the change.
-static EDITING: Mutex<()> = Mutex::new(());
+static EDIT_LOCK: Mutex<()> = Mutex::new(());
 
 /// The wall-clock time in seconds since 1970.
 fn unix_time() -> u64 {
@@ -129,14 +129,15 @@ impl KeyFile {
     fn text(&self) -> Result<Zeroizing<String>, KeyFileError> {
         let failed = |source| self.io("read", source);
         let file = File::open(&self.path).map_err(failed)?;
-        let about = file.metadata().map_err(failed)?;
-        if is_public(&about) {
+        let metadata = file.metadata().map_err(failed)?;
+        if is_world_accessible(&metadata) {
             return Err(KeyFileError::Public(self.path.clone()));
         }
-        if is_detached(&about) {
+        if is_detached(&metadata) {
             return Err(KeyFileError::Detached(self.path.clone()));
         }
-        // With room for all of it no copy is left behind when the buffer grows.
+
+        // Allocate the maximum size up front: a reallocation would leave a copy of the keys in freed memory.
         let mut bytes = Zeroizing::new(Vec::with_capacity(BYTES_MAX + 1));
         let len = file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
         let text = if len <= BYTES_MAX { decode(&bytes).ok() } else { None };
@@ -156,36 +157,38 @@ impl KeyFile {
     ///
     /// Fails if the file is unusable, cannot be written, or is full (four entries).
     pub fn add(&self, key: &Key) -> Result<(), KeyFileError> {
-        let _alone = self.alone();
-        let former = match self.text() {
+        let _guard = self.lock_for_edit();
+        let old = match self.text() {
             Err(KeyFileError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 Zeroizing::new(String::new())
             }
-            former => former?,
+            old => old?,
         };
-        match self.parse(&former) {
-            Ok(held) if held.ids().any(|id| id == key.id()) => return Ok(()),
-            Ok(held) => self.must_have_room(&held)?,
-            // It may have comments.
+
+        match self.parse(&old) {
+            Ok(keyring) if keyring.ids().any(|id| id == key.id()) => return Ok(()),
+            Ok(keyring) => self.check_capacity(&keyring)?,
+            // A file without keys may contain comments, which are preserved.
             Err(KeyFileError::Keys { error: KeyringError::Empty, .. }) => {}
             Err(error) => return Err(error),
         }
+
         let line = Zeroizing::new(key.reveal() + "\n");
-        let mut text = Zeroizing::new(String::with_capacity(line.len() + former.len()));
+        let mut text = Zeroizing::new(String::with_capacity(line.len() + old.len()));
         text.push_str(&line);
-        text.push_str(&former);
+        text.push_str(&old);
         self.replace(&text)
     }
 
-    /// Keeps other threads and processes from editing the file, which several agents of one machine may share.
-    fn alone(&self) -> (MutexGuard<'static, ()>, Option<File>) {
-        let editing = EDITING.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Prevents other threads and processes from editing the file. Several agents on one host may share it.
+    fn lock_for_edit(&self) -> (MutexGuard<'static, ()>, Option<File>) {
+        let editing = EDIT_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
         (editing, lock_directory(&self.path))
     }
 
-    /// The commands leave one line free for a key that another operator makes at the same time.
-    fn must_have_room(&self, held: &Keyring) -> Result<(), KeyFileError> {
-        let is_full = held.ids().count() + 1 >= Keyring::LINES_MAX;
+    /// Fails if the file is full. One line stays free for a key that another operator creates concurrently.
+    fn check_capacity(&self, keyring: &Keyring) -> Result<(), KeyFileError> {
+        let is_full = keyring.ids().count() + 1 >= Keyring::LINES_MAX;
         if is_full { Err(KeyFileError::Full(self.path.clone())) } else { Ok(()) }
     }
 
@@ -196,11 +199,11 @@ impl KeyFile {
     ///
     /// Fails if the file is missing, unusable or not writable, or if it would have no keys or too many.
     pub fn change(&self, changes: &[KeyChange]) -> Result<(), KeyFileError> {
-        self.change_with(|held| {
-            // Another agent of this machine may have added the key.
-            let is_held = |id| held.ids().any(|own| own == id);
+        self.change_with(|keyring| {
+            // Another agent on this host may have added the key.
+            let is_present = |id| keyring.ids().any(|current| current == id);
             let is_new =
-                |change: &&KeyChange| !matches!(change, KeyChange::Add { key, .. } if is_held(key.id()));
+                |change: &&KeyChange| !matches!(change, KeyChange::Add { key, .. } if is_present(key.id()));
             Ok(changes.iter().filter(is_new).cloned().collect())
         })
     }
@@ -216,29 +219,31 @@ impl KeyFile {
     /// Fails if the file is missing, unusable or not writable, has no keys, or is full (four entries).
     pub fn rotate(&self, key: &Key, age: Duration) -> Result<KeyIds, KeyFileError> {
         let mut replaces = KeyIds::new([]);
-        self.change_with(|held| {
-            if !held.has_keys() {
+        self.change_with(|keyring| {
+            if !keyring.has_keys() {
                 return Err(KeyFileError::Keys { path: self.path.clone(), error: KeyringError::Empty });
             }
-            self.must_have_room(held)?;
-            replaces = KeyIds::new(held.ids().filter(|id| *id != KeyId::UNSEALED));
+            self.check_capacity(keyring)?;
+            replaces = KeyIds::new(keyring.ids().filter(|id| *id != KeyId::UNSEALED));
             Ok(vec![KeyChange::Add { key: key.clone(), replaces, age }])
         })?;
         Ok(replaces)
     }
 
-    /// Changes a file that can be used. `wanted` gets what it has.
+    /// Edits a valid key file. `make_changes` computes the changes from the current keys.
     fn change_with(
         &self,
-        wanted: impl FnOnce(&Keyring) -> Result<Vec<KeyChange>, KeyFileError>,
+        make_changes: impl FnOnce(&Keyring) -> Result<Vec<KeyChange>, KeyFileError>,
     ) -> Result<(), KeyFileError> {
-        let _alone = self.alone();
-        let (former, now) = (self.text()?, unix_time());
-        let changes = wanted(&self.parse(&former)?)?;
+        let _guard = self.lock_for_edit();
+        let old = self.text()?;
+        let now = unix_time();
+        let changes = make_changes(&self.parse(&old)?)?;
         if changes.is_empty() {
             return Ok(());
         }
-        let text = changes.iter().fold(former, |text, change| Zeroizing::new(change.apply_to(&text, now)));
+
+        let text = changes.iter().fold(old, |text, change| Zeroizing::new(change.apply_to(&text, now)));
         self.parse(&text)?;
         self.replace(&text)
     }
@@ -248,25 +253,29 @@ impl KeyFile {
     }
 
     fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        // A link stays, and what it leads to is replaced.
+        // Replace the target of a symbolic link, not the link.
         let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
         let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
         name.push(".new");
-        let new = path.with_file_name(name);
-        let written = write_beside(&path, &new, bytes).and_then(|()| fs::rename(&new, &path));
+        let temp = path.with_file_name(name);
+
+        let written = write_temp_file(&path, &temp, bytes).and_then(|()| fs::rename(&temp, &path));
         let Err(error) = written else {
-            // Without it the new name may be gone after a loss of power, and with it the only key that the others still have.
+            // Without this fsync, a power failure could undo the rename and lose the only key that the other
+            // members still have.
             let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
             return flush_dir(dir);
         };
-        let _ = fs::remove_file(&new);
-        // The directory belongs to somebody else, or the file is mounted by itself.
-        let is_fixed = matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy);
-        if is_fixed { overwrite(&path, bytes) } else { Err(error) }
+
+        let _ = fs::remove_file(&temp);
+        // A rename is impossible if the directory belongs to another user, or if the file is a mount point.
+        let cannot_rename =
+            matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy);
+        if cannot_rename { overwrite(&path, bytes) } else { Err(error) }
     }
 }
 
-/// Writes over the content of a file. It is short, so that one write does it.
+/// Overwrites a file in place. A key file is small enough for a single write call.
 fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).open(path)?;
     file.write_all(bytes)?;
@@ -274,39 +283,41 @@ fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Writes a file that only its owner can read, until it has the owner and the mode of the one that it will replace.
-fn write_beside(path: &Path, new: &Path, bytes: &[u8]) -> io::Result<()> {
-    // One that was left by a crash may have another mode.
-    match fs::remove_file(new) {
+/// Writes the temporary file `temp`. It stays private until it gets the owner and the mode of `path`.
+fn write_temp_file(path: &Path, temp: &Path, bytes: &[u8]) -> io::Result<()> {
+    // A temporary file left by a crash may have a different mode.
+    match fs::remove_file(temp) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
+
     let mut options = File::options();
     options.write(true).create_new(true);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let mut file = options.open(new)?;
+    let mut file = options.open(temp)?;
     file.write_all(bytes)?;
-    if let Ok(former) = fs::metadata(path) {
+
+    if let Ok(old) = fs::metadata(path) {
         #[cfg(unix)]
         {
             use std::os::unix::fs::MetadataExt;
-            let own = file.metadata()?;
-            if (own.uid(), own.gid()) != (former.uid(), former.gid()) {
-                std::os::unix::fs::fchown(&file, Some(former.uid()), Some(former.gid()))?;
+            let current = file.metadata()?;
+            if (current.uid(), current.gid()) != (old.uid(), old.gid()) {
+                std::os::unix::fs::fchown(&file, Some(old.uid()), Some(old.gid()))?;
             }
         }
-        file.set_permissions(former.permissions())?;
+        file.set_permissions(old.permissions())?;
     }
     file.sync_all()
 }
 
 #[cfg(unix)]
-fn is_public(metadata: &fs::Metadata) -> bool {
+fn is_world_accessible(metadata: &fs::Metadata) -> bool {
     std::os::unix::fs::PermissionsExt::mode(&metadata.permissions()) & 0o006 != 0
 }
 
-/// Whether no name leads to an open file any more, although a path has: it is mounted by itself.
+/// Returns whether a file that was opened by path has no links: it is bind-mounted, and was replaced outside.
 #[cfg(unix)]
 fn is_detached(metadata: &fs::Metadata) -> bool {
     std::os::unix::fs::MetadataExt::nlink(metadata) == 0
@@ -317,17 +328,18 @@ const fn is_detached(_: &fs::Metadata) -> bool {
     false
 }
 
-/// Locks the directory of a file, so that no other file is left behind. None if that cannot be locked, or if somebody keeps the lock: without one,
-/// two agents may write the same key twice at worst.
+/// Locks the parent directory of a file, which avoids leaving a lock file behind. Returns `None` on error or
+/// timeout. Without the lock, the worst case is that two agents write the same key twice.
 #[cfg(unix)]
 fn lock_directory(path: &Path) -> Option<File> {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let dir = File::open(path.parent()?).ok()?;
-    let until = Instant::now() + LOCKED_WITHIN;
+
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match rustix::fs::flock(&dir, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Some(dir),
-            Err(rustix::io::Errno::WOULDBLOCK) if Instant::now() < until => {
+            Err(rustix::io::Errno::WOULDBLOCK) if Instant::now() < deadline => {
                 std::thread::sleep(Duration::from_millis(5));
             }
             Err(_) => return None,
@@ -341,7 +353,7 @@ const fn lock_directory(_: &Path) -> Option<File> {
 }
 
 #[cfg(not(unix))]
-const fn is_public(_: &fs::Metadata) -> bool {
+const fn is_world_accessible(_: &fs::Metadata) -> bool {
     false
 }
 
@@ -355,49 +367,59 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_added_as_the_first_line_until_there_are_four() {
+    fn keys_are_prepended_until_the_file_has_four_entries() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = KeyFile::new(dir.path().join("keyring"));
-        (1..=2).for_each(|byte| file.add(&key(byte)).expect("written"));
+        for byte in 1..=2 {
+            file.add(&key(byte)).expect("written");
+        }
         let text = fs::read_to_string(file.path()).expect("read") + "# of the old group\nunsealed";
         fs::write(file.path(), text).expect("written");
+
         file.add(&key(3)).expect("written");
         let ids = [key(3).id(), key(2).id(), key(1).id(), KeyId::UNSEALED];
         assert!(file.read().expect("a keyring").ids().eq(ids));
-        let error = file.add(&key(4)).expect_err("it is full").to_string();
+
+        let error = file.add(&key(4)).expect_err("the file is full").to_string();
         assert!(error.contains("keyring already has four lines"), "{error}");
-        assert!(file.read().expect("it is as before").ids().eq(ids));
+        assert!(file.read().expect("the file is still valid").ids().eq(ids));
         assert_eq!(fs::read_dir(dir.path()).expect("listed").count(), 1, "nothing is left behind");
     }
 
     #[cfg(unix)]
     #[test]
-    fn a_file_that_every_user_can_read_is_refused_and_a_new_one_is_its_owners() {
+    fn key_file_is_created_private_and_rejected_if_world_accessible() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().expect("a directory");
         let file = KeyFile::new(dir.path().join("keyring"));
-        let mode = || fs::metadata(file.path()).expect("it is there").permissions().mode() & 0o777;
-        let set = |mode| fs::set_permissions(file.path(), fs::Permissions::from_mode(mode)).expect("set");
+        let mode = || fs::metadata(file.path()).expect("the file exists").permissions().mode() & 0o777;
+        let set_mode =
+            |mode| fs::set_permissions(file.path(), fs::Permissions::from_mode(mode)).expect("set");
+
         file.add(&key(1)).expect("written");
         assert_eq!(mode(), 0o600);
-        set(0o640);
+
+        set_mode(0o640);
         file.add(&key(2)).expect("written");
         assert_eq!(mode(), 0o640, "the group of the agent can read it");
-        set(0o644);
+
+        set_mode(0o644);
         let error = file.read().expect_err("refused").to_string();
         assert!(
             error.contains("can be read or written by every user: chmod 600 (Kubernetes: defaultMode 0440;"),
             "{error}"
         );
-        set(0o622);
-        file.read().expect_err("others may write it");
+
+        set_mode(0o622);
+        file.read().expect_err("a world-writable file is rejected");
     }
 
     #[test]
-    fn what_is_no_key_file_is_named_and_not_shown() {
+    fn key_file_errors_name_the_file_without_leaking_keys() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = KeyFile::new(dir.path().join("keyring"));
         assert!(file.read().expect_err("missing").to_string().starts_with("cannot read "));
+
         file.add(&key(1)).expect("written");
         let text = key(2).reveal();
         for (content, expected) in [

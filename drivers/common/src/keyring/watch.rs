@@ -1,5 +1,5 @@
-//! Keeps the key file while the member runs: reads it again, and changes it as the node wants. As long as it cannot be used, the former
-//! keys stay in use (rule F4).
+//! Reloads the key file while the member runs, and applies the changes that the node requests. While the file
+//! is unusable, the previous keys stay in use (rule F4).
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
@@ -10,12 +10,12 @@ use bruit_core::{KeyChange, Keyring};
 use super::file::KeyFile;
 
 /// The interval at which the file is read.
-const INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The thread that reads the file. It ends soon after this is dropped.
+/// A handle to the thread that watches the key file. Dropping the handle stops the thread.
 #[derive(Debug)]
 pub(crate) struct KeyWatch {
-    /// `None` if the program has given the keys.
+    /// `None` if the application supplied the keys.
     file: Option<KeyFile>,
     _stop: Sender<()>,
 }
@@ -23,52 +23,57 @@ pub(crate) struct KeyWatch {
 /// An event from the thread that watches the key file.
 #[derive(Debug)]
 pub(crate) enum KeyFileEvent {
-    /// The file has other keys.
+    /// The keys in the file have changed.
     Changed(Keyring),
     /// The file cannot be used.
     Unusable(String),
-    /// The file cannot be changed as the node wants.
+    /// The changes that the node requested could not be written.
     Unwritable { error: String, changes: Vec<KeyChange> },
 }
 
 impl KeyWatch {
-    /// Starts the thread. `wanted` returns what the node wants to be changed.
+    /// Starts the thread. `pending_changes` returns the changes that the node requests.
     ///
     /// # Errors
     /// The thread could not be started.
     pub(crate) fn start(
         file: Option<KeyFile>,
         keyring: Keyring,
-        wanted: impl Fn() -> Vec<KeyChange> + Send + 'static,
-        tell: impl Fn(KeyFileEvent) + Send + 'static,
+        pending_changes: impl Fn() -> Vec<KeyChange> + Send + 'static,
+        on_event: impl Fn(KeyFileEvent) + Send + 'static,
     ) -> io::Result<Self> {
         let (stop, stopped) = channel();
-        let (mut seen, kept) = (Ok(keyring), file.clone());
+        let mut last_read = Ok(keyring);
+        let watched_file = file.clone();
+
         let watch = move || {
-            while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                let changes = wanted();
+            while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let changes = pending_changes();
                 let Some(file) = &file else {
                     if !changes.is_empty() {
                         let error = "this member's keys come from the application or from BRUIT_KEYRING_TEXT"
                             .to_owned();
-                        tell(KeyFileEvent::Unwritable { error, changes });
+                        on_event(KeyFileEvent::Unwritable { error, changes });
                     }
                     continue;
                 };
+
                 if !changes.is_empty()
                     && let Err(error) = file.change(&changes)
                 {
-                    tell(KeyFileEvent::Unwritable { error: error.to_string(), changes });
+                    on_event(KeyFileEvent::Unwritable { error: error.to_string(), changes });
                 }
+
                 let read = file.read().map_err(|error| error.to_string());
-                if read != seen {
-                    seen.clone_from(&read);
-                    tell(read.map_or_else(KeyFileEvent::Unusable, KeyFileEvent::Changed));
+                if read != last_read {
+                    last_read.clone_from(&read);
+                    on_event(read.map_or_else(KeyFileEvent::Unusable, KeyFileEvent::Changed));
                 }
             }
         };
+
         thread::Builder::new().name("bruit-keys".to_owned()).spawn(watch)?;
-        Ok(Self { file: kept, _stop: stop })
+        Ok(Self { file: watched_file, _stop: stop })
     }
 
     pub(crate) const fn file(&self) -> Option<&KeyFile> {

@@ -1,6 +1,6 @@
-//! What kind of event a notice is: its name, the part of bruit that it is about, and how urgent it is.
+//! Classifies notices by event name, subsystem and log level.
 
-#![expect(clippy::wildcard_enum_match_arm, reason = "later changes are news")]
+#![expect(clippy::wildcard_enum_match_arm, reason = "future variants are logged at INFO")]
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
@@ -46,7 +46,7 @@ impl Kind {
     #[must_use]
     pub fn of(notice: &DriverNotice) -> Self {
         let (event, area, level) = match notice {
-            DriverNotice::Node(notice) => of_node(notice),
+            DriverNotice::Node(notice) => classify(notice),
             DriverNotice::Trouble(_) => ("trouble", Area::Driver, Level::WARN),
             DriverNotice::Lagged { .. } => ("lagged", Area::Driver, Level::WARN),
         };
@@ -54,14 +54,15 @@ impl Kind {
     }
 }
 
-type Row = (&'static str, Area, Level);
+type Classification = (&'static str, Area, Level);
 
-fn of_node(notice: &Notice<'_>) -> Row {
+fn classify(notice: &Notice<'_>) -> Classification {
     use Area::{Broadcast, Election, Encryption, Membership, Quorum, Store};
     const ERROR: Level = Level::ERROR;
     const WARN: Level = Level::WARN;
     const INFO: Level = Level::INFO;
     const DEBUG: Level = Level::DEBUG;
+
     match notice {
         Notice::Member { change, .. } => (change_name(*change), Membership, change_level(*change)),
         Notice::Joined { .. } => ("joined", Membership, INFO),

@@ -1,6 +1,6 @@
 //! The log text and subject of each notice. The agent appends remedies that refer to its options.
 
-#![expect(clippy::wildcard_enum_match_arm, reason = "each function has the words of its part")]
+#![expect(clippy::wildcard_enum_match_arm, reason = "each function formats only some of the notices")]
 
 use std::net::SocketAddr;
 
@@ -13,22 +13,22 @@ use bruit_core::{Member, MessageId, Node, NodeId, Notice, broadcast::Reached};
 use crate::notices::DriverNotice;
 use crate::text::{harmless, span};
 
-/// What the words need beside the notice.
+/// The context that is needed to format a notice.
 #[derive(Clone, Debug)]
 pub struct Known<F> {
-    /// What must be unique in the cluster, such as `the name web-1`.
+    /// This member's identity, which must be unique in the cluster, such as `the name web-1`.
     pub own: String,
     /// The address in the record of this member.
     pub addr: Option<SocketAddr>,
-    /// Where the keys of this member stand.
+    /// The source of this member's encryption keys, such as `the key file`.
     pub keys: String,
-    /// Returns the name of a member as people may see it, or its id.
+    /// Returns a member's printable name, or its id.
     pub label: F,
 }
 
 impl<F: Fn(NodeId) -> String> Known<F> {
-    /// What this node knows of itself, with labels from a function.
-    pub(super) fn by(node: &Node, label: F) -> Self {
+    /// Builds the context from the node's local record.
+    pub(super) fn from_node(node: &Node, label: F) -> Self {
         let me = node.me();
         let name = me.as_ref().map_or("", |me| &me.name);
         Self {
@@ -40,19 +40,19 @@ impl<F: Fn(NodeId) -> String> Known<F> {
     }
 }
 
-/// The words of a notice, and whom it is about.
+/// The log text and the subject of a notice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Words {
-    /// One sentence or more.
+    /// The log text.
     pub text: String,
-    /// The member that it is about.
+    /// The member that the notice is about.
     pub id: Option<NodeId>,
-    /// The address that it is about.
+    /// The address that the notice is about.
     pub addr: Option<SocketAddr>,
 }
 
 impl Words {
-    /// The words of a notice.
+    /// Formats a notice.
     pub fn of(notice: &DriverNotice, known: &Known<impl Fn(NodeId) -> String>) -> Self {
         match notice {
             DriverNotice::Node(notice) => {
@@ -129,11 +129,11 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
         }
         Notice::ReachedAgain { id, addr } => format!("{} responds at {addr} again", label(*id)),
         Notice::NotReachedBy { id } => {
-            let place = own_addr.map_or_else(String::new, |addr| format!(" at {addr}"));
+            let location = own_addr.map_or_else(String::new, |addr| format!(" at {addr}"));
             // The node cannot tell whether the probes or their acks are lost.
             let peer = label(*id);
             format!(
-                "{peer} gets no response from this member{place}; check that UDP passes in both \
+                "{peer} gets no response from this member{location}; check that UDP passes in both \
                  directions: from {peer} to this member, and back"
             )
         }
@@ -158,9 +158,8 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
         Notice::Removed => REMOVED.to_owned(),
         Notice::Departed { acknowledged, alone } => left(*acknowledged, *alone).to_owned(),
         Notice::ConfigMismatch { id, field } => format!("{} has a different value for {field}", label(*id)),
-        Notice::OtherProtocol { name, addr, protocol: (least, greatest), .. } => {
-            let versions =
-                if least == greatest { least.to_string() } else { format!("{least} to {greatest}") };
+        Notice::OtherProtocol { name, addr, protocol: (min, max), .. } => {
+            let versions = if min == max { min.to_string() } else { format!("{min} to {max}") };
             format!(
                 "{} at {addr} uses protocol version {versions}, which is incompatible with this member; \
                  upgrade the member with the lower version",
@@ -170,11 +169,12 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
         Notice::AdmissionAsked { id } => format!("{} is waiting for admission", label(*id)),
         Notice::Pong { id, round_trip, .. } => format!("{} after {round_trip:?}", label(*id)),
         Notice::PingFailed { id, .. } => format!("{} did not respond to 3 pings", label(*id)),
-        Notice::NoSharedKey { id, keys: theirs } => {
-            let theirs: Vec<_> = theirs.iter().map(|key| key.to_string()).collect();
-            let (id, theirs) = (label(*id), theirs.join(", "));
+        Notice::NoSharedKey { id, keys: peer_keys } => {
+            let peer_keys: Vec<_> = peer_keys.iter().map(|key| key.to_string()).collect();
+            let id = label(*id);
+            let peer_keys = peer_keys.join(", ");
             format!(
-                "{id} has none of the keys in {keys}, only {theirs}; use the same key file on both members"
+                "{id} has none of the keys in {keys}, only {peer_keys}; use the same key file on both members"
             )
         }
         Notice::UnknownKey { from, sender, key } => {
@@ -190,7 +190,7 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
     }
 }
 
-/// The words about the roster and the leader.
+/// Formats the notices about the roster, the leader and locks.
 fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<String> {
     Some(match notice {
         Notice::Standing { standing, reason } => format!("{standing}: {reason}"),
@@ -200,7 +200,7 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
         Notice::Leadership(Leadership::Following { leader, addr, token }) => {
             format!("{} at {addr} is the leader, with token {token}", label(*leader))
         }
-        Notice::Leadership(nobody) => nobody.to_string(),
+        Notice::Leadership(leaderless) => leaderless.to_string(),
         Notice::Lock { name, state } => {
             let name = harmless(name);
             match state {
@@ -217,9 +217,9 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
         Notice::LockList { lines, .. } => format!("{} holders and waiters", lines.len()),
         Notice::NodeStatus { id, status } => format!("{} is {status}", label(*id)),
         Notice::Roster { version, overruled } => {
-            let why = "; it overrides a concurrent change";
-            let why = if *overruled { why } else { "" };
-            format!("adopted roster version {version}{why}")
+            let suffix = "; it overrides a concurrent change";
+            let suffix = if *overruled { suffix } else { "" };
+            format!("adopted roster version {version}{suffix}")
         }
         Notice::RosterSleeps { tally, missing } => {
             let missing: Vec<_> = missing.iter().map(|name| harmless(name)).collect();
@@ -268,7 +268,7 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
     })
 }
 
-/// The words about shards.
+/// Formats the notices about shards.
 fn shard_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<String> {
     Some(match notice {
         Notice::Shard { set, shard, change } => {
@@ -292,7 +292,7 @@ fn shard_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<S
     })
 }
 
-/// The words about messages, queries and keys.
+/// Formats the notices about broadcasts, queries and the store.
 fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<String> {
     Some(match notice {
         Notice::Delivered { id, topic, payload, .. } => {
@@ -310,7 +310,7 @@ fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<St
         Notice::Pushed { id, acked, contacted } => {
             format!("broadcast {}: {acked} of {contacted} members received it first from this member", id.seq)
         }
-        Notice::Report { id, reached } => format!("broadcast {}: {}", id.seq, spread(reached, label)),
+        Notice::Report { id, reached } => format!("broadcast {}: {}", id.seq, report_text(reached, label)),
         Notice::Query { id, name, .. } => format!("{} from {}", quoted(name), label(id.origin)),
         Notice::Response { query, .. } | Notice::QueryEnded { query, .. } => format!("to query {query}"),
         Notice::StoreChanged => "member maps".to_owned(),
@@ -336,7 +336,7 @@ fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<St
 /// The text for a member that an operator has removed.
 pub const REMOVED: &str = "an operator has removed this member (force-leave); it can be started again";
 
-/// The text for a leave: whether the others know of it.
+/// Returns the text for a completed leave.
 #[must_use]
 pub const fn left(acknowledged: bool, alone: bool) -> &'static str {
     match (acknowledged, alone) {
@@ -346,8 +346,8 @@ pub const fn left(acknowledged: bool, alone: bool) -> &'static str {
     }
 }
 
-/// How far a broadcast has spread.
-fn spread(reached: &Reached, label: impl Fn(NodeId) -> String) -> String {
+/// Formats the delivery report of a broadcast.
+fn report_text(reached: &Reached, label: impl Fn(NodeId) -> String) -> String {
     let labels = |ids: &[NodeId]| ids.iter().map(|id| label(*id)).collect::<Vec<_>>();
     match reached {
         Reached::Majority => "more than half of the members have it".to_owned(),
@@ -357,7 +357,8 @@ fn spread(reached: &Reached, label: impl Fn(NodeId) -> String) -> String {
     }
 }
 
-/// The text for a broadcast that all members have; `without` are those that went before they acknowledged it.
+/// Returns the text for a broadcast that reached all members. `without` lists the members that left or failed
+/// before acknowledging it.
 #[must_use]
 pub fn reached_all(without: &[String]) -> String {
     match without {

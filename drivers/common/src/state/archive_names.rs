@@ -1,34 +1,35 @@
-//! The names of archived files, and the file that records who owns the other files.
+//! The names of archived state files, and the file that records their generations.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use bruit_core::{Lives, NodeId, Slot, wire::cluster_tag};
 
-use super::{StateError, failed};
+use super::{StateError, io_error};
 
 /// The slots that belong to one cluster.
-pub(super) const OF_ONE_CLUSTER: [Slot; 5] =
+pub(super) const CLUSTER_SLOTS: [Slot; 5] =
     [Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest];
 
 /// A cluster's tag in the names of archived files.
-pub(super) fn mark_of_cluster(cluster: &str) -> String {
+pub(super) fn cluster_archive_tag(cluster: &str) -> String {
     format!("of-{:016x}", cluster_tag(cluster))
 }
 
 /// The file in which a slot is archived under a tag.
-pub(super) fn aside_file(dir: &Path, slot: Slot, mark: &str) -> PathBuf {
+pub(super) fn archive_path(dir: &Path, slot: Slot, tag: &str) -> PathBuf {
     let stem = slot.file_name().trim_end_matches(".slot");
-    dir.join(format!("{stem}.{mark}.slot"))
+    dir.join(format!("{stem}.{tag}.slot"))
 }
 
-/// Reads a file that says to whom others belong; `None` if it is missing.
-pub(super) fn read_lives(path: &Path) -> Result<Option<(NodeId, Lives)>, StateError> {
+/// Reads the file that records which generations the other files belong to. Returns `None` if it is missing.
+pub(super) fn read_generations(path: &Path) -> Result<Option<(NodeId, Lives)>, StateError> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(failed("read", path, source)),
+        Err(source) => return Err(io_error("read", path, source)),
     };
+
     let corrupt = |reason| StateError::Corrupt { path: path.to_owned(), reason };
     let (owner, content) =
         bruit_core::state_file::decode(Slot::Life, &bytes).map_err(|damage| corrupt(damage.reason()))?;

@@ -1,4 +1,4 @@
-//! What a state directory keeps of other clusters, and of earlier lives of its own.
+//! Reads the state that was archived from other clusters and from earlier generations of this cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,8 +9,8 @@ use bruit_core::quorum::Roster;
 use bruit_core::wire::{KvChanges, KvEntries, KvState, Segment};
 use bruit_core::{Boot, Config, Node, NodeId, Slot, Time};
 
-use super::archive_names::{OF_ONE_CLUSTER, aside_file, mark_of_cluster, read_lives};
-use super::{StateError, failed};
+use super::archive_names::{CLUSTER_SLOTS, archive_path, cluster_archive_tag, read_generations};
+use super::{StateError, io_error};
 
 /// An archived roster, member map and KV store. The member does not use them until it returns to the cluster
 /// and generation that they belong to. A generation is one lifetime of a cluster, and starts when the
@@ -44,29 +44,32 @@ impl Aside {
     /// Fails if the directory cannot be read.
     pub fn list(dir: &Path) -> Result<Vec<Self>, StateError> {
         let listed = fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let files = listed.map_err(|source| failed("list", dir, source))?;
-        let marks: BTreeSet<String> =
-            files.iter().filter_map(|file| mark_of(file.file_name().to_str()?)).collect();
-        Ok(marks.iter().map(|mark| Self::read(dir, mark)).collect())
+        let files = listed.map_err(|source| io_error("list", dir, source))?;
+        let tags: BTreeSet<String> =
+            files.iter().filter_map(|file| archive_tag(file.file_name().to_str()?)).collect();
+        Ok(tags.iter().map(|mark| Self::read(dir, mark)).collect())
     }
 
     /// Reads the archive with this tag.
     pub(super) fn read(dir: &Path, mark: &str) -> Self {
         let mut aside = Self { mark: mark.to_owned(), cluster: cluster(dir, mark), ..Self::default() };
-        let mut keys = Keys::default();
-        for slot in OF_ONE_CLUSTER {
-            let path = aside_file(dir, slot, mark);
+        let mut keys = MergedKv::default();
+
+        for slot in CLUSTER_SLOTS {
+            let path = archive_path(dir, slot, mark);
             let Ok(bytes) = fs::read(&path) else { continue };
             if aside.add(slot, &bytes, &mut keys).is_none() {
                 aside.damaged.push(path);
             }
         }
+
         aside.kv = keys.latest.into_iter().filter_map(|(key, (_, value))| Some((key, value?))).collect();
         aside
     }
 
-    fn add(&mut self, slot: Slot, bytes: &[u8], keys: &mut Keys) -> Option<()> {
+    fn add(&mut self, slot: Slot, bytes: &[u8], keys: &mut MergedKv) -> Option<()> {
         let (_, content) = bruit_core::state_file::decode(slot, bytes).ok()?;
+
         if slot == Slot::Roster {
             self.roster = Some(roster(content)?);
         } else if slot == Slot::Kv {
@@ -79,10 +82,10 @@ impl Aside {
             }
         } else {
             let parts = Segment::read(content).ok()?.parts();
-            // A value with a time to live ends with its process (rule D5).
-            let stays = parts.filter(|part| part.life.is_none());
+            // A value with a TTL does not outlive its process (rule D5).
+            let permanent = parts.filter(|part| part.life.is_none());
             let mut pairs: Vec<_> =
-                stays.filter_map(|part| Some((part.key.to_owned(), part.value?.to_vec()))).collect();
+                permanent.filter_map(|part| Some((part.key.to_owned(), part.value?.to_vec()))).collect();
             pairs.sort_unstable();
             (self.keys, self.values) = pairs.into_iter().unzip();
         }
@@ -90,26 +93,28 @@ impl Aside {
     }
 }
 
-/// The KV entries that several slots contain.
+/// The KV entries, merged from the full table and the slots with later changes.
 #[derive(Default)]
-struct Keys {
+struct MergedKv {
     /// The hash of the table that was read.
     table: Option<u64>,
-    /// The latest write of each key, and its value, unless it has none or may have ended.
+    /// The timestamp and the value of each key's latest write. The value is `None` if the key is deleted or
+    /// may have expired.
     latest: BTreeMap<String, (u64, Option<Vec<u8>>)>,
 }
 
-impl Keys {
+impl MergedKv {
     fn add(&mut self, entries: KvEntries<'_>) {
         for item in entries.iter() {
             let value = match item.state {
                 KvState::Value(value) => Some(value.to_vec()),
-                // A value with a time to live may have ended.
+                // A value with a TTL may have expired.
                 KvState::Deleted { .. }
                 | KvState::Ended { .. }
                 | KvState::Mortal { .. }
                 | KvState::Unsure { .. } => None,
             };
+
             if self.latest.get(item.key).is_none_or(|(stamp, _)| *stamp <= item.stamp) {
                 self.latest.insert(item.key.to_owned(), (item.stamp, value));
             }
@@ -117,24 +122,25 @@ impl Keys {
     }
 }
 
-/// The name of the cluster with this mark, if a file has it.
+/// Returns the name of the cluster with this archive tag, if a file records it.
 fn cluster(dir: &Path, mark: &str) -> Option<String> {
-    // A second map of one cluster has a number behind the mark.
+    // Further archives of the same cluster have a number after the tag.
     let first = mark.split('.').next().unwrap_or(mark);
-    let notes = [aside_file(dir, Slot::Life, first), dir.join(Slot::Life.file_name())];
-    let clusters = notes.iter().filter_map(|note| read_lives(note).ok()?).map(|(_, lives)| lives.cluster);
-    clusters.into_iter().find(|cluster| mark_of_cluster(cluster) == first)
+    let owner_files = [archive_path(dir, Slot::Life, first), dir.join(Slot::Life.file_name())];
+    let clusters =
+        owner_files.iter().filter_map(|file| read_generations(file).ok()?).map(|(_, lives)| lives.cluster);
+    clusters.into_iter().find(|cluster| cluster_archive_tag(cluster) == first)
 }
 
 /// The tag in the name of an archived file.
-fn mark_of(file: &str) -> Option<String> {
+fn archive_tag(file: &str) -> Option<String> {
     let file = file.strip_suffix(".slot")?;
     let (stem, mark) = file.split_once('.')?;
-    OF_ONE_CLUSTER.iter().find(|slot| slot.file_name().strip_suffix(".slot") == Some(stem))?;
+    CLUSTER_SLOTS.iter().find(|slot| slot.file_name().strip_suffix(".slot") == Some(stem))?;
     (mark.starts_with("of-") || mark.starts_with("life-")).then(|| mark.to_owned())
 }
 
-/// Reads the content of a roster's slot, as a node does that starts with it.
+/// Decodes a roster slot by starting a temporary node with it.
 fn roster(content: &[u8]) -> Option<Roster> {
     let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let mut boot = Boot::new(NodeId::from_name("reader"), "reader", addr, 1, [0; 32]);

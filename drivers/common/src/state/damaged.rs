@@ -1,5 +1,5 @@
-//! Damaged files of a state directory, and single ones that were copied there from another member. A member starts
-//! without them, as if they were missing, and they are kept under another name.
+//! Quarantines state files that are damaged or were copied from another member. They are renamed, and the
+//! member starts without them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,48 +7,50 @@ use std::path::{Path, PathBuf};
 use bruit_core::Slot;
 use bruit_core::state_file::Damage;
 
-use super::archive_names::read_lives;
+use super::archive_names::read_generations;
 use super::{StateDir, StateError};
 use crate::trouble::Trouble;
 
 impl StateDir {
-    /// Renames the damaged files, and returns what to tell of them. One that the disk does not let go is ignored.
+    /// Renames the damaged files, and returns a report for each. A file that cannot be renamed is ignored.
     ///
     /// # Errors
-    /// The directory belongs to another member, or a later version has written a file. Nothing is touched then.
+    /// The directory belongs to another member, or a later version wrote a file. No file is changed.
     pub(super) fn move_damaged(&mut self) -> Result<Vec<Trouble>, StateError> {
         let mut damaged = Vec::new();
-        let noted = read_lives(&self.path.join(Slot::Life.file_name())).ok().flatten();
-        let is_own = noted.is_some_and(|(owner, _)| owner == self.owner);
+        let recorded = read_generations(&self.path.join(Slot::Life.file_name())).ok().flatten();
+        let owns_directory = recorded.is_some_and(|(owner, _)| owner == self.owner);
+
         for slot in Slot::ALL.iter().copied() {
             let path = self.path.join(slot.file_name());
-            // A file that is missing or cannot be opened is the matter of `restore`.
+            // `restore` handles files that are missing or unreadable.
             let Ok(bytes) = fs::read(&path) else { continue };
             match self.decode(&path, slot, &bytes) {
                 Err(StateError::Corrupt { path, reason }) if reason != Damage::OtherFormat.reason() => {
                     damaged.push((slot, path, reason));
                 }
-                Err(StateError::ForeignOwner { path, .. }) if is_own => {
+                Err(StateError::ForeignOwner { path, .. }) if owns_directory => {
                     damaged.push((slot, path, "written by another member"));
                 }
                 decoded => drop(decoded?),
             }
         }
-        let told = damaged.into_iter().map(|(slot, path, reason)| {
-            let mut kept = free_name(&path);
+
+        let reports = damaged.into_iter().map(|(slot, path, reason)| {
+            let mut kept = quarantine_path(&path);
             if fs::rename(&path, &kept).is_err() {
                 self.ignored.push(slot);
                 kept.clone_from(&path);
             }
             Trouble::Damaged { path, kept, reason }
         });
-        Ok(told.collect())
+        Ok(reports.collect())
     }
 }
 
-/// The name under which a damaged file is kept: `map.damaged.slot`, and later ones with a number.
-fn free_name(path: &Path) -> PathBuf {
+/// Returns an unused name for a damaged file: `map.damaged.slot`, then `map.damaged.2.slot`, and so on.
+fn quarantine_path(path: &Path) -> PathBuf {
     let numbered = (2..).map(|number: u32| path.with_extension(format!("damaged.{number}.slot")));
     let mut names = std::iter::once(path.with_extension("damaged.slot")).chain(numbered);
-    names.find(|name| !name.exists()).expect("a directory has fewer files")
+    names.find(|name| !name.exists()).expect("a directory cannot contain all numbered names")
 }

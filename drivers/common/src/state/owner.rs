@@ -18,38 +18,38 @@ use std::path::{Path, PathBuf};
 
 use bruit_core::{Life, Lives, Slot};
 
-use super::archive_names::{OF_ONE_CLUSTER, aside_file, mark_of_cluster, read_lives};
+use super::archive_names::{CLUSTER_SLOTS, archive_path, cluster_archive_tag, read_generations};
 use super::aside::Aside;
-use super::{StateDir, StateError, failed, file};
+use super::{StateDir, StateError, file, io_error};
 use crate::trouble::Trouble;
 
-/// What a directory has for a member that starts.
+/// The result of reading a state directory at startup.
 #[derive(Debug, Default)]
 pub(crate) struct Restored {
-    /// The slots.
+    /// The content of each stored slot.
     pub(crate) slots: Vec<(Slot, Vec<u8>)>,
-    /// What is of another cluster, if this start has left it aside.
-    pub(crate) left: Option<Trouble>,
+    /// The report that this start has archived another cluster's state.
+    pub(crate) archive_report: Option<Trouble>,
     /// The files that are damaged. The member starts without them.
     pub(crate) damaged: Vec<Trouble>,
-    /// The reason why the disk has refused to note the owner. That is written later.
-    pub(crate) refused: Option<StateError>,
+    /// The error, if the owner could not be recorded. The write is retried later.
+    pub(crate) write_error: Option<StateError>,
 }
 
-/// One change of a directory that comes to another cluster or member.
+/// One file operation in the migration of a directory to another cluster or member.
 #[derive(Debug, PartialEq, Eq)]
-enum Step {
+enum MigrationStep {
     Rename {
         from: PathBuf,
         to: PathBuf,
     },
-    /// Holds the generations of the archived state.
-    Keep {
+    /// Writes the generations of the archived state to `path`.
+    ArchiveGenerations {
         path: PathBuf,
-        lives: Lives,
+        generations: Lives,
     },
-    /// Notes the owner.
-    Note(Lives),
+    /// Records the owner in `life.slot`.
+    RecordOwner(Lives),
     Remove(PathBuf),
 }
 
@@ -58,68 +58,80 @@ impl StateDir {
     /// or records no name.
     #[must_use]
     pub fn owner_name(path: impl AsRef<Path>) -> Option<String> {
-        let (_, lives) = read_lives(&path.as_ref().join(Slot::Life.file_name())).ok()??;
-        Some(lives.name).filter(|name| !name.is_empty())
+        let (_, generations) = read_generations(&path.as_ref().join(Slot::Life.file_name())).ok()??;
+        Some(generations.name).filter(|name| !name.is_empty())
     }
 
-    /// Makes the directory that of this cluster and member, and reads every slot that they have written.
+    /// Assigns the directory to this cluster and member, and reads their stored slots.
     pub(crate) fn take_over(&mut self, cluster: &str, name: &str) -> Result<Restored, StateError> {
-        let damaged = self.move_damaged().map_err(|error| self.name_owner(error, name))?;
+        let damaged = self.move_damaged().map_err(|error| self.with_owner_name(error, name))?;
         let mut slots = self.restore()?;
-        let former = self.lives()?.map(|lives| lives.cluster).filter(|former| is_another(former, cluster));
-        let (mut changed, mut refused, mut unnoted) = (false, None, None);
+        let former = self
+            .generations()?
+            .map(|generations| generations.cluster)
+            .filter(|former| is_other_cluster(former, cluster));
+
+        let mut changed = false;
+        let mut write_error = None;
+        let mut unrecorded = None;
         while let Some(step) = self.next_step(cluster, name)? {
-            let done = self.carry_out(&step).map_err(|error| match &former {
+            let result = self.apply_step(&step).map_err(|error| match &former {
                 Some(former) => StateError::NotLeftAside { former: former.clone(), source: Box::new(error) },
                 None => error,
             });
-            match (done, step) {
+            match (result, step) {
                 (Ok(()), step) => {
-                    if matches!(step, Step::Note(_)) {
+                    if matches!(step, MigrationStep::RecordOwner(_)) {
                         self.ignored.retain(|slot| *slot != Slot::Life);
                     }
                     changed = true;
                 }
-                // A roster or a map that is written then would be taken for that of the former cluster.
+                // The start must fail: a new roster or map would later be attributed to the former cluster.
                 (Err(error), _) if former.is_some() => return Err(error),
-                (Err(error), Step::Note(lives)) => {
-                    self.write_later(Slot::Life, &lives.bytes());
-                    (refused, unnoted) = (Some(error), Some(lives));
+                (Err(error), MigrationStep::RecordOwner(generations)) => {
+                    self.write_later(Slot::Life, &generations.bytes());
+                    write_error = Some(error);
+                    unrecorded = Some(generations);
                     break;
                 }
                 (Err(error), _) => return Err(error),
             }
         }
+
         if changed {
             slots = self.restore()?;
         }
-        if let Some(lives) = unnoted {
-            // The driver repeats this write, so the node must not wait for one of its own.
+        if let Some(generations) = unrecorded {
+            // The driver retries this write, so the node must not request it and wait for it.
             slots.retain(|(slot, _)| *slot != Slot::Life);
-            slots.push((Slot::Life, lives.bytes()));
+            slots.push((Slot::Life, generations.bytes()));
         }
-        let left = former.and_then(|former| {
-            let aside = Aside::read(&self.path, &mark_of_cluster(&former));
-            let (roster, keys) = (aside.roster.is_some(), aside.keys.len() + aside.kv.len());
+
+        let archive_report = former.and_then(|former| {
+            let archive = Aside::read(&self.path, &cluster_archive_tag(&former));
+            let roster = archive.roster.is_some();
+            let keys = archive.keys.len() + archive.kv.len();
             let cluster = cluster.to_owned();
             (roster || keys > 0).then_some(Trouble::LeftAside { former, cluster, roster, keys })
         });
-        Ok(Restored { slots, left, damaged, refused })
+        Ok(Restored { slots, archive_report, damaged, write_error })
     }
 
-    /// Keeps copies of the roster and the map under the mark of the life to which they belong.
-    pub(crate) fn leave_aside(&self, life: Life) -> Result<(), StateError> {
-        for slot in OF_ONE_CLUSTER {
-            let (from, to) =
-                (self.file(slot), aside_file(&self.path, slot, &format!("life-{:016x}", life.0)));
+    /// Archives a copy of the roster, the member map and the KV store under the tag of their generation.
+    pub(crate) fn archive_generation(&self, generation: Life) -> Result<(), StateError> {
+        for slot in CLUSTER_SLOTS {
+            let from = self.file(slot);
+            let to = archive_path(&self.path, slot, &format!("life-{:016x}", generation.0));
             if to.exists() {
                 continue;
             }
-            // A slot is replaced by another file, so a second name keeps the present one. Some file systems have no such names.
-            let kept = fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop));
-            match kept {
+
+            // A write replaces the slot's file, so a hard link preserves the current content. Some file
+            // systems have no hard links.
+            let copied = fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop));
+            match copied {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(failed("write", &to, error));
+                    return Err(io_error("write", &to, error));
                 }
                 Ok(()) | Err(_) => {}
             }
@@ -127,16 +139,16 @@ impl StateDir {
         Ok(())
     }
 
-    /// Carries out the next change, if there is one.
+    /// Applies the next migration step. Returns whether there was one.
     #[cfg(test)]
     pub(super) fn step(&self, cluster: &str, name: &str) -> Result<bool, StateError> {
         let step = self.next_step(cluster, name)?;
-        step.as_ref().map_or(Ok(()), |step| self.carry_out(step))?;
+        step.as_ref().map_or(Ok(()), |step| self.apply_step(step))?;
         Ok(step.is_some())
     }
 
-    /// Names the members if the directory belongs to another one.
-    fn name_owner(&self, error: StateError, name: &str) -> StateError {
+    /// Adds the member names to an error about a directory that belongs to another member.
+    fn with_owner_name(&self, error: StateError, name: &str) -> StateError {
         let StateError::ForeignOwner { .. } = error else { return error };
         match Self::owner_name(&self.path) {
             // Only the ids differ.
@@ -145,86 +157,103 @@ impl StateDir {
         }
     }
 
-    /// The owner as it is noted, if it is.
-    fn lives(&self) -> Result<Option<Lives>, StateError> {
+    /// Reads the recorded owner and generations, if any.
+    fn generations(&self) -> Result<Option<Lives>, StateError> {
         if self.ignored.contains(&Slot::Life) {
             return Ok(None);
         }
-        Ok(read_lives(&self.file(Slot::Life))?.map(|(_, lives)| lives))
+        Ok(read_generations(&self.file(Slot::Life))?.map(|(_, generations)| generations))
     }
 
     fn file(&self, slot: Slot) -> PathBuf {
         self.path.join(slot.file_name())
     }
 
-    /// The next change that makes the directory that of this cluster and member; `None` if it is.
-    fn next_step(&self, cluster: &str, name: &str) -> Result<Option<Step>, StateError> {
-        let noted = self.lives()?;
-        let owned_by = |lives| Lives { cluster: cluster.to_owned(), name: name.to_owned(), ..lives };
-        if let Some(lives) = noted.as_ref().filter(|lives| is_another(&lives.cluster, cluster)) {
-            if let Some(step) = self.next_to_leave(lives) {
+    /// Returns the next step that migrates the directory to this cluster and member, or `None` when done.
+    fn next_step(&self, cluster: &str, name: &str) -> Result<Option<MigrationStep>, StateError> {
+        let recorded = self.generations()?;
+        let owned_by =
+            |generations| Lives { cluster: cluster.to_owned(), name: name.to_owned(), ..generations };
+
+        // Archive the former cluster's files before the owner changes.
+        if let Some(generations) =
+            recorded.as_ref().filter(|generations| is_other_cluster(&generations.cluster, cluster))
+        {
+            if let Some(step) = self.next_archive_step(generations) {
                 return Ok(Some(step));
             }
-            return Ok(Some(Step::Note(owned_by(self.kept_lives(cluster).unwrap_or_default()))));
+            return Ok(Some(MigrationStep::RecordOwner(owned_by(
+                self.archived_generations(cluster).unwrap_or_default(),
+            ))));
         }
-        let wanted = owned_by(noted.clone().unwrap_or_default());
-        if noted.as_ref() != Some(&wanted) {
-            return Ok(Some(Step::Note(wanted)));
+
+        let wanted = owned_by(recorded.clone().unwrap_or_default());
+        if recorded.as_ref() != Some(&wanted) {
+            return Ok(Some(MigrationStep::RecordOwner(wanted)));
         }
-        let back = OF_ONE_CLUSTER.into_iter().map(|slot| (self.aside(slot, cluster), self.file(slot)));
-        let mut left = back.filter(|(from, _)| from.exists()).peekable();
-        let is_left = left.peek().is_some();
-        if let Some((from, to)) = left.find(|(_, to)| !to.exists()) {
-            return Ok(Some(Step::Rename { from, to }));
+
+        // Restore this cluster's archive. Its generations file is removed only once the archive is empty.
+        let renames = CLUSTER_SLOTS.into_iter().map(|slot| (self.archive(slot, cluster), self.file(slot)));
+        let mut archived = renames.filter(|(from, _)| from.exists()).peekable();
+        let has_archive = archived.peek().is_some();
+        if let Some((from, to)) = archived.find(|(_, to)| !to.exists()) {
+            return Ok(Some(MigrationStep::Rename { from, to }));
         }
-        let lives = self.aside(Slot::Life, cluster);
-        Ok((!is_left && lives.exists()).then_some(Step::Remove(lives)))
+        let generations = self.archive(Slot::Life, cluster);
+        Ok((!has_archive && generations.exists()).then_some(MigrationStep::Remove(generations)))
     }
 
-    /// The next change that leaves aside what is of the cluster of these lives.
-    fn next_to_leave(&self, lives: &Lives) -> Option<Step> {
-        let mut here = OF_ONE_CLUSTER.into_iter().filter(|slot| self.file(*slot).exists());
-        let slot = here.next()?;
-        if self.kept_lives(&lives.cluster).as_ref() != Some(lives) {
-            let path = self.aside(Slot::Life, &lives.cluster);
-            return Some(Step::Keep { path, lives: lives.clone() });
+    /// Returns the next step that archives the state of the cluster named in `generations`.
+    fn next_archive_step(&self, generations: &Lives) -> Option<MigrationStep> {
+        let mut present = CLUSTER_SLOTS.into_iter().filter(|slot| self.file(*slot).exists());
+        let slot = present.next()?;
+        if self.archived_generations(&generations.cluster).as_ref() != Some(generations) {
+            let path = self.archive(Slot::Life, &generations.cluster);
+            return Some(MigrationStep::ArchiveGenerations { path, generations: generations.clone() });
         }
-        let to = self.aside(slot, &lives.cluster);
+
+        let to = self.archive(slot, &generations.cluster);
         if to.exists() {
-            // An earlier one is kept under a number.
+            // Move the earlier archive to a numbered name first.
             let numbered = |number: u32| to.with_extension(format!("{number}.slot"));
-            let free = (2..).map(numbered).find(|path| !path.exists()).expect("a directory has fewer files");
-            return Some(Step::Rename { from: to, to: free });
+            let free = (2..)
+                .map(numbered)
+                .find(|path| !path.exists())
+                .expect("a directory cannot contain all numbered names");
+            return Some(MigrationStep::Rename { from: to, to: free });
         }
-        Some(Step::Rename { from: self.file(slot), to })
+        Some(MigrationStep::Rename { from: self.file(slot), to })
     }
 
     /// Reads the generations of a cluster's archived state. They are unknown if the file is missing or
     /// damaged.
-    fn kept_lives(&self, cluster: &str) -> Option<Lives> {
-        read_lives(&self.aside(Slot::Life, cluster)).ok().flatten().map(|(_, lives)| lives)
+    fn archived_generations(&self, cluster: &str) -> Option<Lives> {
+        read_generations(&self.archive(Slot::Life, cluster))
+            .ok()
+            .flatten()
+            .map(|(_, generations)| generations)
     }
 
     /// The file in which this slot of a cluster is archived.
-    fn aside(&self, slot: Slot, cluster: &str) -> PathBuf {
-        aside_file(&self.path, slot, &mark_of_cluster(cluster))
+    fn archive(&self, slot: Slot, cluster: &str) -> PathBuf {
+        archive_path(&self.path, slot, &cluster_archive_tag(cluster))
     }
 
-    fn carry_out(&self, step: &Step) -> Result<(), StateError> {
-        let (what, path, done) = match step {
-            Step::Note(lives) => return self.write(Slot::Life, &lives.bytes()),
-            Step::Keep { path, lives } => {
-                let bytes = bruit_core::state_file::encode(self.owner, Slot::Life, &lives.bytes());
-                ("write", path, file::replace(path, |beside| file::write_flushed(beside, &bytes)))
+    fn apply_step(&self, step: &MigrationStep) -> Result<(), StateError> {
+        let (what, path, result) = match step {
+            MigrationStep::RecordOwner(generations) => return self.write(Slot::Life, &generations.bytes()),
+            MigrationStep::ArchiveGenerations { path, generations } => {
+                let bytes = bruit_core::state_file::encode(self.owner, Slot::Life, &generations.bytes());
+                ("write", path, file::replace(path, |temp| file::write_flushed(temp, &bytes)))
             }
-            Step::Rename { from, to } => ("rename", from, fs::rename(from, to)),
-            Step::Remove(path) => ("remove", path, fs::remove_file(path)),
+            MigrationStep::Rename { from, to } => ("rename", from, fs::rename(from, to)),
+            MigrationStep::Remove(path) => ("remove", path, fs::remove_file(path)),
         };
-        done.and_then(|()| file::flush_dir(&self.path)).map_err(|source| failed(what, path, source))
+        result.and_then(|()| file::flush_dir(&self.path)).map_err(|source| io_error(what, path, source))
     }
 }
 
-/// Whether a directory with a noted cluster comes to another one.
-fn is_another(noted: &str, cluster: &str) -> bool {
-    !noted.is_empty() && noted != cluster
+/// Returns whether the directory records a cluster other than `cluster`.
+fn is_other_cluster(recorded: &str, cluster: &str) -> bool {
+    !recorded.is_empty() && recorded != cluster
 }

@@ -10,8 +10,8 @@ use std::io::{Read, Seek};
 
 use bruit_core::Slot;
 
-use super::archive_names::read_lives;
-use super::{StateDir, StateError, failed};
+use super::archive_names::read_generations;
+use super::{StateDir, StateError, io_error};
 use crate::lock::{create_private_dir, is_locked_by, try_lock, unlock};
 
 /// Open handles to the most recently written files of a state directory.
@@ -19,16 +19,18 @@ use crate::lock::{create_private_dir, is_locked_by, try_lock, unlock};
 pub(crate) struct WrittenFiles(BTreeMap<Slot, File>);
 
 impl WrittenFiles {
-    /// Keeps the files that are in the directory.
+    /// Opens all slot files that exist in the directory.
     pub(crate) fn all(dir: &StateDir) -> Self {
-        let mut kept = Self::default();
-        Slot::ALL.iter().for_each(|slot| kept.renew(dir, *slot));
-        kept
+        let mut files = Self::default();
+        for slot in Slot::ALL {
+            files.reopen(dir, *slot);
+        }
+        files
     }
 
-    /// Keeps the present file of a slot, which has been written.
-    pub(crate) fn renew(&mut self, dir: &StateDir, slot: Slot) {
-        // Other systems replace no file that is open.
+    /// Reopens the file of a slot after a write has replaced it.
+    pub(crate) fn reopen(&mut self, dir: &StateDir, slot: Slot) {
+        // Other platforms cannot replace a file while it is open.
         if cfg!(unix)
             && let Ok(file) = File::open(dir.path.join(slot.file_name()))
         {
@@ -38,37 +40,43 @@ impl WrittenFiles {
 }
 
 impl StateDir {
-    /// Makes sure that the directory is there and locked, also if somebody has removed or replaced it.
+    /// Recreates and relocks the directory if it was removed or replaced.
     ///
     /// # Errors
-    /// Another process has taken the directory since, or the operating system refuses.
-    pub(crate) fn hold(&mut self) -> Result<(), StateError> {
+    /// Another process has taken over the directory, or I/O fails.
+    pub(crate) fn ensure_locked(&mut self) -> Result<(), StateError> {
         if is_locked_by(&self.path, &self.lock) {
             return Ok(());
         }
+
         unlock(&self.lock);
         create_private_dir(&self.path)
-            .map_err(|source| failed("create the state directory", &self.path, source))?;
-        let locked =
-            try_lock(&self.path).map_err(|source| failed("lock the state directory", &self.path, source))?;
-        // Another member may have run here meanwhile, and ended.
-        let owner = read_lives(&self.path.join(Slot::Life.file_name()))?.map(|(owner, _)| owner);
-        let locked = locked.filter(|_| owner.is_none_or(|owner| owner == self.owner));
+            .map_err(|source| io_error("create the state directory", &self.path, source))?;
+        let locked = try_lock(&self.path)
+            .map_err(|source| io_error("lock the state directory", &self.path, source))?;
+
+        // Another member may have used the directory in the meantime, and exited.
+        let owner = read_generations(&self.path.join(Slot::Life.file_name()))?.map(|(owner, _)| owner);
+        if owner.is_some_and(|owner| owner != self.owner) {
+            return Err(StateError::Locked(self.path.clone()));
+        }
         self.lock = locked.ok_or_else(|| StateError::Locked(self.path.clone()))?;
         Ok(())
     }
 
-    /// Writes the kept files again that are missing. Returns [`StateError::Removed`] if there were some, or why
-    /// one of them cannot be written.
-    pub(crate) fn mend(&self, kept: &mut WrittenFiles) -> Result<(), StateError> {
+    /// Rewrites the files that were deleted. Returns [`StateError::Removed`] if there were any, or the error
+    /// of a failed write.
+    pub(crate) fn rewrite_missing(&self, files: &mut WrittenFiles) -> Result<(), StateError> {
         let is_missing =
-            |slot: &Slot| kept.0.contains_key(slot) && !self.path.join(slot.file_name()).exists();
-        // The owner first: it says to which cluster the roster and the map belong.
+            |slot: &Slot| files.0.contains_key(slot) && !self.path.join(slot.file_name()).exists();
+        // Write the owner first, because it identifies the cluster that the roster and the map belong to.
         let others = Slot::ALL.iter().copied().filter(|slot| *slot != Slot::Life);
         let missing: Vec<Slot> = std::iter::once(Slot::Life).chain(others).filter(is_missing).collect();
-        // One that does not fit keeps no other one away.
-        let written: Vec<_> = missing.iter().map(|slot| self.write_again(*slot, kept)).collect();
+
+        // Attempt all writes, so that a file that does not fit does not block the others.
+        let written: Vec<_> = missing.iter().map(|slot| self.rewrite(*slot, files)).collect();
         written.into_iter().collect::<Result<(), _>>()?;
+
         if missing.is_empty() {
             return Ok(());
         }
@@ -78,14 +86,16 @@ impl StateDir {
         })
     }
 
-    fn write_again(&self, slot: Slot, kept: &mut WrittenFiles) -> Result<(), StateError> {
-        let (path, mut bytes) = (self.path.join(slot.file_name()), Vec::new());
-        if let Some(file) = kept.0.get_mut(&slot) {
+    fn rewrite(&self, slot: Slot, files: &mut WrittenFiles) -> Result<(), StateError> {
+        let path = self.path.join(slot.file_name());
+        let mut bytes = Vec::new();
+        if let Some(file) = files.0.get_mut(&slot) {
             let read = file.rewind().and_then(|()| file.read_to_end(&mut bytes));
-            read.map_err(|source| failed("read the removed file", &path, source))?;
+            read.map_err(|source| io_error("read the removed file", &path, source))?;
         }
+
         self.write(slot, &self.decode(&path, slot, &bytes)?)?;
-        kept.renew(self, slot);
+        files.reopen(self, slot);
         Ok(())
     }
 }

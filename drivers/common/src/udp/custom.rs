@@ -8,7 +8,7 @@ use crate::error::StartError;
 use crate::names::look_up;
 use crate::runtime::{Runtime, Socket};
 use crate::udp::setup::{NodeSetup, Opened, addresses};
-use crate::udp::socket::{NodeSocket, plain};
+use crate::udp::socket::{NodeSocket, canonical};
 
 impl NodeSetup {
     /// Creates the node on a custom socket, which must have the address `addr` (`host:port`). Without a
@@ -31,10 +31,12 @@ impl NodeSetup {
             Some(runtime) => addresses(addr, &**runtime)?,
             None => look_up(addr.trim()).map_err(unusable)?,
         };
+
         let local = socket.local();
-        if requested.iter().any(|addr| covers(plain(*addr), local)) {
+        if requested.iter().any(|addr| matches_request(canonical(*addr), local)) {
             return self.open_on(socket, runtime);
         }
+
         let text = format!("the custom socket has the address {local}; pass that, or call `start_anywhere`");
         let source = io::Error::new(io::ErrorKind::InvalidInput, text);
         Err(match requested.first() {
@@ -44,8 +46,8 @@ impl NodeSetup {
     }
 }
 
-/// Whether `local` satisfies the requested address, in which a wildcard IP address and port 0 match any.
-fn covers(requested: SocketAddr, local: SocketAddr) -> bool {
+/// Returns whether `local` matches the requested address. An unspecified IP address and port 0 are wildcards.
+fn matches_request(requested: SocketAddr, local: SocketAddr) -> bool {
     (requested.ip().is_unspecified() || requested.ip() == local.ip())
         && (requested.port() == 0 || requested.port() == local.port())
 }

@@ -13,10 +13,10 @@ pub use other::{accept, receive};
 #[cfg(not(target_os = "linux"))]
 pub(super) use other::{is_supported, send};
 
-/// What one call has received.
+/// The result of one receive call: a datagram, or a batch of datagrams from one sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Received {
-    /// The bytes in the buffer.
+    /// The number of bytes in the buffer.
     pub len: usize,
     /// The address of the sender.
     pub from: SocketAddr,
@@ -25,17 +25,17 @@ pub struct Received {
 }
 
 impl Received {
-    /// One datagram.
+    /// Describes a single datagram.
     #[must_use]
     pub const fn one(len: usize, from: SocketAddr) -> Self {
         Self { len, from, each: len }
     }
 }
 
-/// The most datagrams of a run.
-const RUN_MAX: usize = 64;
-/// The most bytes of a run: what a datagram of IPv6 has room for.
-const RUN_BYTES_MAX: usize = 65_487;
+/// The maximum number of datagrams in a batch.
+const BATCH_DATAGRAMS_MAX: usize = 64;
+/// The maximum size of a batch, which must fit in one IPv6 datagram.
+const BATCH_BYTES_MAX: usize = 65_487;
 
 /// Datagrams for one address. All have the same length, except that the last may be shorter.
 #[derive(Debug)]
@@ -54,23 +54,24 @@ impl<'a> GsoBatch<'a> {
         core::iter::once(&self.first).chain(&self.others).map(|part| &**part)
     }
 
-    /// The length of each datagram but the last.
-    pub(super) fn each(&self) -> usize {
+    /// Returns the length of each datagram except the last.
+    pub(super) fn segment_size(&self) -> usize {
         self.first.len()
     }
 
-    pub(super) const fn is_one(&self) -> bool {
+    pub(super) const fn is_single(&self) -> bool {
         self.others.is_empty()
     }
 
-    /// Whether a datagram may follow.
-    pub(super) fn takes(&self, to: SocketAddr, bytes: &[u8]) -> bool {
-        let (each, len) = (self.each(), self.others.len() + 1);
+    /// Returns whether this datagram can be appended to the batch.
+    pub(super) fn can_append(&self, to: SocketAddr, bytes: &[u8]) -> bool {
+        let size = self.segment_size();
+        let len = self.others.len() + 1;
         to == self.to
-            && (1..=each).contains(&bytes.len())
-            && self.others.last().is_none_or(|last| last.len() == each)
-            && len < RUN_MAX
-            && each * (len + 1) <= RUN_BYTES_MAX
+            && (1..=size).contains(&bytes.len())
+            && self.others.last().is_none_or(|last| last.len() == size)
+            && len < BATCH_DATAGRAMS_MAX
+            && size * (len + 1) <= BATCH_BYTES_MAX
     }
 
     pub(super) fn push(&mut self, bytes: Cow<'a, [u8]>) {
@@ -91,36 +92,39 @@ mod linux {
 
     use super::{GsoBatch, Received};
 
-    /// Room for what the kernel says beside a datagram, which begins with a `usize`.
+    /// A buffer for control messages, aligned for the `usize` with which `cmsghdr` starts.
     #[repr(align(8))]
-    struct Control([u8; 64]);
+    struct ControlBuffer([u8; 64]);
 
-    /// Lets a socket receive runs. [`receive`] must read it from then on.
+    /// Enables GRO on a socket, which must then be read with [`receive`].
     pub fn accept(socket: &impl AsFd) {
-        // A kernel before 5.0 does not know the option, and receives each datagram alone.
+        // Kernels before 5.0 reject the option, and deliver datagrams individually.
         let _ = setsockopt(&socket.as_fd(), sockopt::UdpGroSegment, &true);
     }
 
-    /// Receives what waits first: a datagram, or a run of them. `_alone` receives one where there are no runs.
+    /// Receives a datagram or a batch. `_receive_one` is the fallback for platforms without GRO.
     ///
     /// # Errors
-    /// Nothing waits ([`WouldBlock`](io::ErrorKind::WouldBlock)), or the operating system reports an error.
+    /// The socket is empty ([`WouldBlock`](io::ErrorKind::WouldBlock)), or I/O fails.
     pub fn receive<S: AsFd>(
         socket: &S,
         buffer: &mut [u8],
-        _alone: impl Fn(&S, &mut [u8]) -> io::Result<(usize, SocketAddr)>,
+        _receive_one: impl Fn(&S, &mut [u8]) -> io::Result<(usize, SocketAddr)>,
     ) -> io::Result<Received> {
-        let (mut control, mut parts) = (Control([0; 64]), [IoSliceMut::new(buffer)]);
+        let mut control = ControlBuffer([0; 64]);
+        let mut parts = [IoSliceMut::new(buffer)];
         let fd = socket.as_fd().as_raw_fd();
         let message = recvmsg::<SockaddrStorage>(fd, &mut parts, Some(&mut control.0), MsgFlags::empty())?;
-        let length = |part| {
+
+        let segment_size = |part| {
             if let ControlMessageOwned::UdpGroSegments(each) = part {
                 usize::try_from(each).ok()
             } else {
                 None
             }
         };
-        let each = message.cmsgs()?.find_map(length);
+        let each = message.cmsgs()?.find_map(segment_size);
+
         let from = message.address.as_ref().and_then(address);
         let from = from
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a datagram has no source address"))?;
@@ -145,11 +149,11 @@ mod linux {
         getsockopt(socket, sockopt::UdpGsoSegment).is_ok()
     }
 
-    /// Sends a run in one call. If that fails, nothing was sent.
-    pub(in crate::udp) fn send(socket: &UdpSocket, to: SocketAddr, run: &GsoBatch<'_>) -> io::Result<()> {
-        let each = u16::try_from(run.each()).map_err(|_| io::ErrorKind::InvalidInput)?;
-        let parts: Vec<IoSlice<'_>> = run.parts().map(IoSlice::new).collect();
-        let control = [ControlMessage::UdpGsoSegments(&each)];
+    /// Sends a batch in one system call. On failure, nothing was sent.
+    pub(in crate::udp) fn send(socket: &UdpSocket, to: SocketAddr, batch: &GsoBatch<'_>) -> io::Result<()> {
+        let size = u16::try_from(batch.segment_size()).map_err(|_| io::ErrorKind::InvalidInput)?;
+        let parts: Vec<IoSlice<'_>> = batch.parts().map(IoSlice::new).collect();
+        let control = [ControlMessage::UdpGsoSegments(&size)];
         sendmsg(socket.as_raw_fd(), &parts, &control, MsgFlags::empty(), Some(&SockaddrStorage::from(to)))?;
         Ok(())
     }
@@ -170,19 +174,19 @@ mod other {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Lets a socket receive runs, where there are any.
+    /// Does nothing, because this platform has no GRO.
     pub const fn accept<S>(_: &S) {}
 
-    /// Receives what waits first, by `alone`.
+    /// Receives one datagram with `receive_one`.
     ///
     /// # Errors
-    /// Those of `alone`.
+    /// Returns the error of `receive_one`.
     pub fn receive<S>(
         socket: &S,
         buffer: &mut [u8],
-        alone: impl Fn(&S, &mut [u8]) -> io::Result<(usize, SocketAddr)>,
+        receive_one: impl Fn(&S, &mut [u8]) -> io::Result<(usize, SocketAddr)>,
     ) -> io::Result<Received> {
-        alone(socket, buffer).map(|(len, from)| Received::one(len, from))
+        receive_one(socket, buffer).map(|(len, from)| Received::one(len, from))
     }
 }
 
@@ -191,37 +195,46 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_ends_with_a_shorter_datagram_another_receiver_or_its_most_bytes() {
+    fn batch_ends_at_short_datagram_other_destination_or_size_limit() {
         let [to, other] =
             ["10.0.0.1:7", "10.0.0.2:7"].map(|addr| addr.parse::<SocketAddr>().expect("an address"));
-        let mut run = GsoBatch::new(to, vec![0; 1_400].into());
-        assert!(run.takes(to, &[0; 1_400]) && run.takes(to, &[0; 9]));
-        assert!(!run.takes(other, &[0; 1_400]) && !run.takes(to, &[0; 1_401]) && !run.takes(to, &[]));
-        while run.takes(to, &[0; 1_400]) {
-            run.push(vec![0; 1_400].into());
+        let mut batch = GsoBatch::new(to, vec![0; 1_400].into());
+        assert!(batch.can_append(to, &[0; 1_400]) && batch.can_append(to, &[0; 9]));
+        assert!(
+            !batch.can_append(other, &[0; 1_400])
+                && !batch.can_append(to, &[0; 1_401])
+                && !batch.can_append(to, &[])
+        );
+
+        while batch.can_append(to, &[0; 1_400]) {
+            batch.push(vec![0; 1_400].into());
         }
-        assert_eq!(run.parts().count(), 46);
-        let mut run = GsoBatch::new(to, vec![0; 9].into());
-        run.push(vec![0; 8].into());
-        assert!(!run.takes(to, &[0; 8]), "only the last one is shorter");
+        assert_eq!(batch.parts().count(), 46);
+
+        let mut batch = GsoBatch::new(to, vec![0; 9].into());
+        batch.push(vec![0; 8].into());
+        assert!(!batch.can_append(to, &[0; 8]), "a short datagram ends the batch");
     }
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn a_run_is_one_call_for_the_sender_and_for_the_receiver() {
+    fn batch_preserves_datagram_boundaries_over_loopback() {
         use std::net::UdpSocket;
 
         let [sender, receiver] = [0; 2].map(|_| UdpSocket::bind("127.0.0.1:0").expect("bound"));
         accept(&receiver);
-        let mut run = GsoBatch::new(receiver.local_addr().expect("it is bound"), vec![1; 1_000].into());
-        run.push(vec![2; 1_000].into());
-        run.push(vec![3; 7].into());
-        send(&sender, run.to, &run).expect("loopback takes runs");
-        let (mut buffer, mut lens) = (vec![0; 1 << 16], Vec::new());
+
+        let mut batch = GsoBatch::new(receiver.local_addr().expect("a local address"), vec![1; 1_000].into());
+        batch.push(vec![2; 1_000].into());
+        batch.push(vec![3; 7].into());
+        send(&sender, batch.to, &batch).expect("loopback supports GSO");
+
+        let mut buffer = vec![0; 1 << 16];
+        let mut lens = Vec::new();
         while lens.iter().sum::<usize>() < 2_007 {
-            let received =
-                receive(&receiver, &mut buffer, |_, _| unreachable!("Linux has runs")).expect("one waits");
-            assert_eq!(received.from, sender.local_addr().expect("it is bound"));
+            let received = receive(&receiver, &mut buffer, |_, _| unreachable!("Linux needs no fallback"))
+                .expect("a datagram");
+            assert_eq!(received.from, sender.local_addr().expect("a local address"));
             lens.extend(buffer[..received.len].chunks(received.each).map(<[u8]>::len));
         }
         assert_eq!(lens, [1_000, 1_000, 7]);

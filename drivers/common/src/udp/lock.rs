@@ -1,4 +1,4 @@
-//! The use of a named lock, whichever way a driver waits.
+//! The runtime-independent part of a lock handle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::error::AcquireError;
 use crate::udp::shared::{Shared, WakeUp};
 use crate::waiters::Topic;
 
-/// The use of a named lock, or the wait for it. Dropping it gives the lock up.
+/// A held or requested lock. Dropping it releases the lock or cancels the request.
 #[derive(Debug)]
 pub struct LockUse<W: WakeUp> {
     shared: Arc<Shared<W>>,
@@ -20,10 +20,10 @@ pub struct LockUse<W: WakeUp> {
 }
 
 impl<W: WakeUp> LockUse<W> {
-    /// Waits in line for the lock.
+    /// Queues for the lock with the default time to live (TTL).
     ///
     /// # Errors
-    /// The node refuses the lock, or has stopped.
+    /// The node rejects the request, or has stopped.
     pub fn begin(shared: Arc<Shared<W>>, name: String) -> Result<Self, Rejected> {
         let ttl = shared.lock().node().config().election.lock_ttl();
         Self::begin_for(shared, name, ttl)
@@ -32,7 +32,7 @@ impl<W: WakeUp> LockUse<W> {
     /// Queues for the lock with this time to live (TTL).
     ///
     /// # Errors
-    /// The TTL is out of range, or the node refuses the lock or has stopped.
+    /// The TTL is out of range, or the node rejects the request or has stopped.
     pub fn begin_for(shared: Arc<Shared<W>>, name: String, ttl: Duration) -> Result<Self, Rejected> {
         let user = shared.change(|driver, out| driver.begin_lock_for(&name, ttl, out))?;
         Ok(Self { shared, name, user, ttl })
@@ -51,13 +51,13 @@ impl<W: WakeUp> LockUse<W> {
         Duration::from_millis(500).min(self.ttl / 12)
     }
 
-    /// The state that the driver shares with the handles.
+    /// Returns the state that the driver shares with the handles.
     #[must_use]
     pub const fn shared(&self) -> &Arc<Shared<W>> {
         &self.shared
     }
 
-    /// The name of the lock.
+    /// Returns the name of the lock.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -75,13 +75,13 @@ impl<W: WakeUp> LockUse<W> {
         if self.shared.lock().is_stopped() { Rejected::Stopped.into() } else { AcquireError::TimedOut }
     }
 
-    /// The token under which the lock is held now.
+    /// Returns the fencing token if the lock is currently held.
     #[must_use]
     pub fn token(&self) -> Option<u64> {
         self.token_in(&self.shared.lock())
     }
 
-    /// The same, from a driver that is locked already.
+    /// Like [`token`](Self::token), for a caller that has already locked the driver.
     #[must_use]
     pub fn token_in(&self, driver: &Driver) -> Option<u64> {
         driver.lock_token(&self.name, self.user)
@@ -105,7 +105,7 @@ impl<W: WakeUp> LockUse<W> {
         driver.needs_lock_request(&self.name, self.user)
     }
 
-    /// What the leader has said of the lock; `None` if another user of this member is before this one, or the lock is lost.
+    /// Returns the state of the request, or `None` if another local user is ahead or the lock is lost.
     #[must_use]
     pub fn state(&self) -> Option<bruit_core::locks::LockState> {
         self.shared.lock().lock_state(&self.name, self.user)

@@ -1,10 +1,10 @@
-//! The multicast group that a node receives from. Datagrams to the group are sent by the node's own socket, because a
-//! receiver compares their source with the sender's address. They go one hop far, and members on the same machine
-//! receive them too.
+//! Joins a multicast group. Datagrams to the group are sent from the node's main socket, because receivers
+//! compare the source with the sender's address. The hop limit is 1, and loopback is enabled for members on
+//! the same host.
 //!
-//! A socket receives from a group only on the port it is bound to, and only if its bound address accepts the group. So
-//! the node's own socket is enough if it is bound to the group's port on every address. Otherwise a second socket is
-//! bound to the group, in such a way that other processes of this machine can do so too.
+//! A socket receives a group's datagrams only if its bound port and address match. The main socket therefore
+//! suffices if it is bound to the wildcard address and the group's port. Otherwise a second socket is bound
+//! to the group, with address reuse so that other processes on the host can do the same.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6, UdpSocket};
@@ -33,30 +33,35 @@ pub struct Multicast {
 impl Multicast {
     /// Joins the group, and makes the node's socket send to it on the interface. Returns a second socket if
     /// the node's socket cannot receive from the group.
-    pub(crate) fn join(&self, own: &mut NodeSocket) -> io::Result<Option<UdpSocket>> {
+    pub(crate) fn join(&self, node_socket: &mut NodeSocket) -> io::Result<Option<UdpSocket>> {
         if !self.group.ip().is_multicast() || self.group.port() == 0 {
             return Err(invalid("a group needs a multicast address and a port"));
         }
-        if !own.is_of_system() {
+        if !node_socket.is_os_socket() {
             let text = "a custom socket does not support multicast; join through seed addresses instead, \
                         and do not name a group in `Builder::multicast` or `broadcast.first`";
             return Err(io::Error::new(io::ErrorKind::Unsupported, text));
         }
-        if !own.reaches(self.group) {
+        if !node_socket.reaches(self.group) {
             return Err(invalid("the node is bound to an address of the other family"));
         }
+
         match self.group {
             SocketAddr::V4(group) => {
-                let joined = join_v4(group, self.interface_v4(own.local())?, own);
+                let joined = join_v4(group, self.interface_v4(node_socket.local())?, node_socket);
                 let is_refused = |error: &io::Error| error.kind() == io::ErrorKind::InvalidInput;
                 joined.map_err(|error| {
-                    if own.local().is_ipv6() && is_refused(&error) { needs_ipv4(&error) } else { error }
+                    if node_socket.local().is_ipv6() && is_refused(&error) {
+                        needs_ipv4(&error)
+                    } else {
+                        error
+                    }
                 })
             }
             SocketAddr::V6(group) => {
                 let interface = self.interface_v6(group)?;
-                own.set_link(interface);
-                join_v6(group, interface, own)
+                node_socket.set_default_scope(interface);
+                join_v6(group, interface, node_socket)
             }
         }
     }
@@ -81,34 +86,42 @@ impl Multicast {
     }
 }
 
-fn join_v4(group: SocketAddrV4, interface: Ipv4Addr, own: &NodeSocket) -> io::Result<Option<UdpSocket>> {
-    let sending = own.options()?;
+fn join_v4(
+    group: SocketAddrV4,
+    interface: Ipv4Addr,
+    node_socket: &NodeSocket,
+) -> io::Result<Option<UdpSocket>> {
+    let sending = node_socket.options()?;
     if !interface.is_unspecified() {
         sending.set_multicast_if_v4(&interface)?;
     }
     sending.set_multicast_ttl_v4(1)?;
     sending.set_multicast_loop_v4(true)?;
-    if receives_from_port(own.local(), group.port()) {
+
+    if receives_from_port(node_socket.local(), group.port()) {
         sending.join_multicast_v4(group.ip(), &interface)?;
         return Ok(None);
     }
+
     let any = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, group.port());
     let socket = shared_socket(if BINDS_TO_GROUP { group } else { any }.into())?;
     socket.join_multicast_v4(group.ip(), &interface)?;
     Ok(Some(socket.into()))
 }
 
-fn join_v6(group: SocketAddrV6, interface: u32, own: &NodeSocket) -> io::Result<Option<UdpSocket>> {
-    let sending = own.options()?;
+fn join_v6(group: SocketAddrV6, interface: u32, node_socket: &NodeSocket) -> io::Result<Option<UdpSocket>> {
+    let sending = node_socket.options()?;
     if interface != 0 {
         sending.set_multicast_if_v6(interface)?;
     }
     sending.set_multicast_hops_v6(1)?;
     sending.set_multicast_loop_v6(true)?;
-    if receives_from_port(own.local(), group.port()) {
+
+    if receives_from_port(node_socket.local(), group.port()) {
         sending.join_multicast_v6(group.ip(), interface)?;
         return Ok(None);
     }
+
     // A link-local group cannot be bound without its interface.
     let binds = BINDS_TO_GROUP && interface != 0;
     let ip = if binds { *group.ip() } else { Ipv6Addr::UNSPECIFIED };
@@ -117,17 +130,16 @@ fn join_v6(group: SocketAddrV6, interface: u32, own: &NodeSocket) -> io::Result<
     Ok(Some(socket.into()))
 }
 
-/// True if a socket bound to `local` receives datagrams to a group's `port`.
+/// Returns whether a socket bound to `local` receives the datagrams to a group's `port`.
 const fn receives_from_port(local: SocketAddr, port: u16) -> bool {
     local.port() == port && local.ip().is_unspecified()
 }
 
-/// True if a socket can be bound to the group itself, and so does not receive other datagrams to its port. Windows does
-/// not allow it.
+/// Whether a socket can bind the group address, which filters out other traffic to the port. Windows does not
+/// allow that.
 const BINDS_TO_GROUP: bool = cfg!(unix);
 
-/// Creates a socket whose address other sockets may be bound to as well. Each of them receives a copy of a datagram to
-/// the group.
+/// Binds a socket with address reuse. Every such socket receives a copy of each datagram to the group.
 fn shared_socket(addr: SocketAddr) -> io::Result<socket2::Socket> {
     let socket = datagram_socket(addr)?;
     socket.set_reuse_address(true)?;
@@ -141,7 +153,7 @@ fn shared_socket(addr: SocketAddr) -> io::Result<socket2::Socket> {
     Ok(socket)
 }
 
-/// The error for a system whose IPv6 sockets join no IPv4 group.
+/// Adds a remedy to the error of a platform whose IPv6 sockets cannot join an IPv4 group.
 fn needs_ipv4(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{error}; for an IPv4 group bind an IPv4 address, such as 0.0.0.0"))
 }
@@ -155,23 +167,23 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn refused(group: &str, interface: Option<Interface>, reason: &str) {
-        let mut own = NodeSocket::bind("127.0.0.1:0".parse().expect("an address")).expect("bound");
+    fn assert_rejected(group: &str, interface: Option<Interface>, reason: &str) {
+        let mut node_socket = NodeSocket::bind("127.0.0.1:0".parse().expect("an address")).expect("bound");
         let multicast = Multicast { group: group.parse().expect("an address"), interface };
-        let error = multicast.join(&mut own).expect_err("refused").to_string();
+        let error = multicast.join(&mut node_socket).expect_err("refused").to_string();
         assert!(error.contains(reason), "{error}");
     }
 
     #[test]
-    fn an_unusable_group_is_refused() {
-        refused("10.0.0.1:7000", None, "multicast address");
-        refused("239.1.2.3:0", None, "port");
-        refused("[ff02::1]:7000", None, "family");
-        refused("239.1.2.3:7000", Some(Interface::Index(1)), "by its address");
+    fn unusable_group_is_rejected() {
+        assert_rejected("10.0.0.1:7000", None, "multicast address");
+        assert_rejected("239.1.2.3:0", None, "port");
+        assert_rejected("[ff02::1]:7000", None, "family");
+        assert_rejected("239.1.2.3:7000", Some(Interface::Index(1)), "by its address");
     }
 
     #[test]
-    fn the_own_socket_is_enough_only_if_bound_to_the_groups_port_on_every_address() {
+    fn main_socket_receives_multicast_only_on_wildcard_address_and_group_port() {
         let addr = |text: &str| text.parse().expect("an address");
         assert!(
             receives_from_port(addr("0.0.0.0:7000"), 7000) && receives_from_port(addr("[::]:7000"), 7000)

@@ -82,7 +82,7 @@ macro_rules! builder_methods {
 
         $crate::builder_methods!(@settings);
     };
-    // For a builder with a field `keys`, which it gives to `Opened::with_keys`, and other fields that may be `None`.
+    // For a builder with a `keys` field, which it passes to `Opened::with_keys`, and further `Option` fields.
     (keys $(, $other:ident)*) => {
         /// Creates a builder for a node with this name and configuration.
         pub fn new(name: impl Into<String>, config: $crate::core::Config) -> Self {

@@ -1,4 +1,4 @@
-//! The handles of shard sets and shards, whichever way a driver waits.
+//! The runtime-independent parts of the handles of shard sets and shards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,7 +71,7 @@ impl<W: WakeUp> ShardsUse<W> {
     pub fn set_weight(&self, weight: u16) -> Result<(), Rejected> {
         self.shared.change(|driver, out| {
             let options = self.view(driver).ok_or(Rejected::Stopped)?.options().clone();
-            driver.give_shards(Command::OpenShards(options.weight(weight)), out)
+            driver.run_shard_command(Command::OpenShards(options.weight(weight)), out)
         })
     }
 
@@ -114,7 +114,7 @@ pub struct ShardUse<W: WakeUp> {
     shared: Arc<Shared<W>>,
     set: String,
     number: u16,
-    /// It distinguishes this ownership from a later one of the same member.
+    /// The fencing token, which distinguishes this ownership from a later one by the same member.
     token: u64,
     ttl: Duration,
 }
@@ -168,6 +168,6 @@ impl<W: WakeUp> Drop for ShardUse<W> {
             token: self.token,
         };
         // Only a node that has stopped rejects a release.
-        let _ = self.shared.change(|driver, out| driver.give_shards(release, out));
+        let _ = self.shared.change(|driver, out| driver.run_shard_command(release, out));
     }
 }

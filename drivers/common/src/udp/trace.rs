@@ -1,5 +1,5 @@
-//! Tracing: a function of the application is shown the datagrams that carry certain kinds of message. It is called
-//! outside the node's mutex.
+//! Datagram tracing: an application callback receives the datagrams that contain selected message kinds. The
+//! callback runs outside the node's mutex.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -41,24 +41,31 @@ impl fmt::Display for Traced<'_> {
     }
 }
 
-type Show = Box<dyn Fn(&Traced<'_>) + Send + Sync>;
+type Callback = Box<dyn Fn(&Traced<'_>) + Send + Sync>;
 
-/// The application's function, and the kinds of message that it is shown.
+/// The application's callback, and the message kinds that it traces.
 pub(crate) struct Tracer {
     kinds: Vec<Kind>,
-    show: Show,
+    callback: Callback,
 }
 
 impl Tracer {
-    pub(crate) fn new(kinds: Vec<Kind>, show: Show) -> Self {
-        Self { kinds, show }
+    pub(crate) fn new(kinds: Vec<Kind>, callback: Callback) -> Self {
+        Self { kinds, callback }
     }
 
-    /// Shows a datagram. `plain` is its unencrypted form.
-    pub(crate) fn see(&self, at: Time, direction: Direction, peer: SocketAddr, bytes: &[u8], plain: &[u8]) {
+    /// Passes a datagram to the callback if it contains a traced kind. `plain` is its unencrypted form.
+    pub(crate) fn on_datagram(
+        &self,
+        at: Time,
+        direction: Direction,
+        peer: SocketAddr,
+        bytes: &[u8],
+        plain: &[u8],
+    ) {
         let Ok(described) = describe(plain) else { return };
         if described.kinds().any(|kind| self.kinds.contains(&kind)) {
-            (self.show)(&Traced { at, direction, peer, bytes, described });
+            (self.callback)(&Traced { at, direction, peer, bytes, described });
         }
     }
 }

@@ -1,7 +1,7 @@
-//! One turn of a driver's loop: read a bounded batch of datagrams, then give the node its tick if one is due.
+//! One iteration of a driver's event loop: read a bounded batch of datagrams, then run a tick if one is due.
 //!
-//! The bound keeps a flood of datagrams from stopping the timers. Reading comes before the tick so that a late loop
-//! does not suspect a member whose answer waits in the socket (rule B7).
+//! The bound keeps a flood of datagrams from starving the timers. Reading comes first, so that a delayed loop
+//! does not suspect a member whose ack is already in the socket buffer (rule B7).
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,20 +15,20 @@ use crate::udp::shared::{Shared, WakeUp};
 use crate::udp::socket::DATAGRAM_BYTES_MAX;
 use crate::udp::trace::Direction;
 
-/// The most datagrams read from one socket before the timers have their turn.
+/// The maximum number of reads from one socket before the timers run.
 const BATCH_MAX: usize = 256;
-/// The longest time spent reading from one socket before the timers have their turn.
+/// The maximum time spent reading from one socket before the timers run.
 const BATCH_TIME: Duration = Duration::from_millis(10);
 
-/// A socket that returns nothing but errors for this long has failed. Reading on would only use up a CPU.
-const FAILING_MAX: Duration = Duration::from_secs(1);
+/// A socket that returns only errors for this long has failed. Further reads would only waste CPU time.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A tick that is this late causes a warning, at most once in the interval.
+/// A tick that is this late causes a warning, at most once per [`WARNING_INTERVAL`].
 const STARVED_AFTER: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Says whether all sockets were read until they were empty. It matters because the operating system reports that a
-/// socket is readable only once for each change.
+/// Whether all sockets were read until they were empty. Readiness is edge-triggered, so the operating system
+/// does not report the remaining datagrams again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sockets {
     /// All sockets are empty: the next datagram will be reported.
@@ -37,21 +37,21 @@ pub enum Sockets {
     HaveMore,
 }
 
-/// The state that a driver's loop keeps between its turns. Dropping it stops the node, so that no caller waits forever
-/// for a loop that has ended, be it by a panic.
+/// The state of a driver's event loop. Dropping it stops the node, so that no caller waits forever for a loop
+/// that has exited or panicked.
 #[derive(Debug)]
 pub struct Turn<W: WakeUp> {
     shared: Arc<Shared<W>>,
     out: Outbox,
     buffer: Vec<u8>,
-    /// Since when every read has failed.
+    /// The start of the current series of failed reads.
     failing_since: Option<Time>,
     last_turn: Time,
     next_warning: Time,
 }
 
 impl<W: WakeUp> Turn<W> {
-    /// Creates the state of the one loop of this node.
+    /// Creates the loop state. A node must have only one event loop.
     #[must_use]
     pub fn new(shared: Arc<Shared<W>>) -> Self {
         Self {
@@ -64,13 +64,13 @@ impl<W: WakeUp> Turn<W> {
         }
     }
 
-    /// The state that the loop shares with the handles.
+    /// Returns the state that the loop shares with the handles.
     #[must_use]
     pub const fn shared(&self) -> &Arc<Shared<W>> {
         &self.shared
     }
 
-    /// The longest time that the loop may sleep unless a datagram arrives or it is woken; `None` for no limit.
+    /// Returns the timeout for the loop's next wait, or `None` for no timeout.
     #[must_use]
     pub fn sleep(&self) -> Option<Duration> {
         self.shared.fall_asleep()
@@ -89,32 +89,33 @@ impl<W: WakeUp> Turn<W> {
         })
     }
 
-    /// Does the same with a function that may receive several datagrams at once, such as [`receive`](super::receive).
+    /// Like [`read`](Self::read), for a function that can return a batch, such as
+    /// [`receive`](super::receive).
     pub fn read_runs<S>(
         &mut self,
         sockets: &[S],
         receive: impl Fn(&S, &mut [u8]) -> io::Result<Received>,
     ) -> Sockets {
-        let mut all = Sockets::Drained;
+        let mut state = Sockets::Drained;
         for socket in sockets {
-            if self.read_one(|buffer| receive(socket, buffer)) == Sockets::HaveMore {
-                all = Sockets::HaveMore;
+            if self.read_socket(|buffer| receive(socket, buffer)) == Sockets::HaveMore {
+                state = Sockets::HaveMore;
             }
         }
-        all
+        state
     }
 
-    fn read_one(&mut self, receive: impl Fn(&mut [u8]) -> io::Result<Received>) -> Sockets {
+    fn read_socket(&mut self, receive: impl Fn(&mut [u8]) -> io::Result<Received>) -> Sockets {
         let started = self.shared.clock().now();
         for _ in 0..BATCH_MAX {
             let failing_since = self.failing_since.take().unwrap_or(started);
             match receive(&mut self.buffer) {
-                Ok(received) => self.take(received),
+                Ok(received) => self.on_received(received),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Sockets::Drained,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 // Windows reports an ICMP "port unreachable" for an earlier send here.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionReset && self.has_system_socket() => {}
-                Err(error) if started.since(failing_since) >= FAILING_MAX => {
+                Err(error) if started.since(failing_since) >= FAILURE_TIMEOUT => {
                     self.shared.on_socket_failure(&error);
                     self.shared.ask_to_stop();
                     break;
@@ -124,6 +125,7 @@ impl<W: WakeUp> Turn<W> {
                     self.shared.count_receive_error();
                 }
             }
+
             if self.shared.clock().now().since(started) > BATCH_TIME {
                 break;
             }
@@ -131,15 +133,18 @@ impl<W: WakeUp> Turn<W> {
         Sockets::HaveMore
     }
 
-    fn take(&mut self, Received { len, from, each }: Received) {
+    fn on_received(&mut self, Received { len, from, each }: Received) {
         let from = self.shared.sender(from);
-        // An empty datagram is one, too.
+        // `chunks` yields nothing for an empty datagram, which the node must still receive.
         let datagrams = || self.buffer[..len].chunks(each.max(1)).chain((len == 0).then_some(&[][..]));
-        datagrams().for_each(|bytes| self.shared.trace(Direction::In, from, bytes));
+
+        for bytes in datagrams() {
+            self.shared.trace(Direction::In, from, bytes);
+        }
         self.shared.step_datagrams(from, datagrams(), &mut self.out);
     }
 
-    /// Gives the node its tick if one is due.
+    /// Runs the node's tick if it is due.
     pub fn tick_if_due(&mut self) {
         let wake = self.shared.lock().next_wake();
         let now = self.shared.clock().now();
@@ -168,7 +173,7 @@ impl<W: WakeUp> Turn<W> {
     }
 
     fn has_system_socket(&self) -> bool {
-        self.shared.open_socket().is_some_and(|socket| socket.is_of_system())
+        self.shared.open_socket().is_some_and(|socket| socket.is_os_socket())
     }
 }
 

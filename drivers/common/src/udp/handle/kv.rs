@@ -31,7 +31,7 @@ macro_rules! kv_methods {
         /// Fails if the key is too long or the node has stopped.
         pub fn delete(&self, key: impl Into<String>) -> Result<bool, $crate::core::Rejected> {
             let (_, replaced) =
-                self.written($crate::core::Command::Kv(vec![$crate::core::Write::delete(key)]))?;
+                self.run_write($crate::core::Command::Kv(vec![$crate::core::Write::delete(key)]))?;
             Ok(replaced > 0)
         }
 
@@ -51,7 +51,8 @@ macro_rules! kv_methods {
             &self,
             writes: impl IntoIterator<Item = $crate::core::Write>,
         ) -> Result<$crate::core::Version, $crate::core::Rejected> {
-            self.written($crate::core::Command::Kv(writes.into_iter().collect())).map(|(version, _)| version)
+            self.run_write($crate::core::Command::Kv(writes.into_iter().collect()))
+                .map(|(version, _)| version)
         }
 
         /// Like [`write`](Self::write), but skips each write that would not change the local replica.
@@ -68,10 +69,10 @@ macro_rules! kv_methods {
             writes: impl IntoIterator<Item = $crate::core::Write>,
         ) -> Result<$crate::core::Version, $crate::core::Rejected> {
             let command = $crate::core::Command::KvIfChanged(writes.into_iter().collect());
-            self.written(command).map(|(version, _)| version)
+            self.run_write(command).map(|(version, _)| version)
         }
 
-        fn written(
+        fn run_write(
             &self,
             command: $crate::core::Command,
         ) -> Result<($crate::core::Version, usize), $crate::core::Rejected> {

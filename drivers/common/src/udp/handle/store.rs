@@ -46,7 +46,7 @@ macro_rules! store_methods {
             &self,
             writes: impl IntoIterator<Item = $crate::core::Write>,
         ) -> Result<$crate::core::Version, $crate::core::Rejected> {
-            self.written($crate::core::Command::Write(writes.into_iter().collect()))
+            self.run_write($crate::core::Command::Write(writes.into_iter().collect()))
         }
 
         /// Like [`write`](Self::write), but skips each write that would change nothing. A skipped key keeps its
@@ -64,10 +64,10 @@ macro_rules! store_methods {
             &self,
             writes: impl IntoIterator<Item = $crate::core::Write>,
         ) -> Result<$crate::core::Version, $crate::core::Rejected> {
-            self.written($crate::core::Command::WriteIfChanged(writes.into_iter().collect()))
+            self.run_write($crate::core::Command::WriteIfChanged(writes.into_iter().collect()))
         }
 
-        fn written(
+        fn run_write(
             &self,
             command: $crate::core::Command,
         ) -> Result<$crate::core::Version, $crate::core::Rejected> {

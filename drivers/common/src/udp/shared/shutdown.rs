@@ -1,5 +1,6 @@
-//! The end of a node. It first *stops*, which ends its tokens and rejects commands. It *ends* after its last
-//! disk write, and only then do iterators end, because the application may exit as soon as they do.
+//! Node shutdown, in two stages. The node first *stops*: its tokens become invalid and it rejects commands.
+//! It *ends* after its last disk write. Iterators finish only then, because the application may exit as soon
+//! as they do.
 
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -15,17 +16,17 @@ impl<W: WakeUp> Shared<W> {
     /// Starts a plain or a permanent leave. The node stops when it has left.
     ///
     /// # Errors
-    /// The node refuses the command, or has stopped.
+    /// The node rejects the command, or has stopped.
     pub fn leave(&self, command: Command) -> Result<(), Rejected> {
         self.command_then(command, |driver, _| driver.stop_after_leave()).map(drop)
     }
 
-    /// Lets a leave continue without the stop, because its caller no longer waits.
+    /// Keeps the node running after the current leave, because the caller no longer waits for it.
     pub fn detach_leave(&self) {
         self.lock().keep_running_after_leave();
     }
 
-    /// Asks the loop to end, and wakes it.
+    /// Signals the event loop to exit.
     pub fn ask_to_stop(&self) {
         // The process may exit before the loop runs again.
         self.change(Driver::flush_unlocks);
@@ -37,7 +38,7 @@ impl<W: WakeUp> Shared<W> {
         self.wake_up.wake_loop();
     }
 
-    /// True once the loop was asked to end.
+    /// Returns whether the event loop has been signalled to exit.
     pub fn is_asked_to_stop(&self) -> bool {
         self.stop.load(Ordering::Acquire)
     }
