@@ -13,45 +13,50 @@ fn main() -> io::Result<()> {
     if env::var_os("CARGO_FEATURE_GUIDES").is_none() {
         return Ok(());
     }
+
     let mut source = String::new();
     for entry in fs::read_dir("guides")? {
         let path = entry?.path();
         println!("cargo::rerun-if-changed={}", path.display());
-        let (text, name) = (relink(&read(&path)?), path.file_name().unwrap_or_default().to_string_lossy());
+
+        let text = rewrite_links(&read_page(&path)?);
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
         if name == INDEX {
             source = format!("#[doc = {text:?}]\npub mod guides {{\n{source}");
         } else {
-            source += &format!("#[doc = {text:?}]\npub mod {} {{}}\n", module(&name));
+            source += &format!("#[doc = {text:?}]\npub mod {} {{}}\n", module_name(&name));
         }
     }
+
     fs::write(PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default()).join("guides.rs"), source + "}\n")
 }
 
 /// Reads a page. Where git cannot create symbolic links, as on Windows, the file contains the link's target.
-fn read(path: &Path) -> io::Result<String> {
+fn read_page(path: &Path) -> io::Result<String> {
     let text = fs::read_to_string(path)?;
     if text.starts_with("../") { fs::read_to_string(Path::new("guides").join(text)) } else { Ok(text) }
 }
 
-fn module(page: &str) -> String {
+fn module_name(page: &str) -> String {
     page.trim_end_matches(".md").to_lowercase().replace('-', "_")
 }
 
 /// Points the links between pages to their modules. A link to any other file of the repository becomes plain text.
-fn relink(mut rest: &str) -> String {
+fn rewrite_links(mut rest: &str) -> String {
     let mut text = String::new();
     while let Some((before, after)) = rest.split_once("](")
         && let Some((target, after)) = after.split_once(')')
     {
         let (before, label) = before.rsplit_once('[').unwrap_or(("", before));
         text += before;
-        text += &resolve(target).map_or_else(|| label.to_owned(), |target| format!("[{label}]({target})"));
+        text +=
+            &resolve_link(target).map_or_else(|| label.to_owned(), |target| format!("[{label}]({target})"));
         rest = after;
     }
     text + rest
 }
 
-fn resolve(target: &str) -> Option<String> {
+fn resolve_link(target: &str) -> Option<String> {
     let (path, anchor) = target.split_at(target.find('#').unwrap_or(target.len()));
     match path.rsplit('/').next()? {
         _ if path.is_empty() || path.contains("://") => Some(target.to_owned()),
@@ -59,6 +64,6 @@ fn resolve(target: &str) -> Option<String> {
         page => Path::new("guides")
             .join(page)
             .is_file()
-            .then(|| format!("crate::guides::{}{anchor}", module(page))),
+            .then(|| format!("crate::guides::{}{anchor}", module_name(page))),
     }
 }

@@ -1,4 +1,4 @@
-//! A member that chats: `cargo run -p bruit-tokio --example first_tokio -- [NAME [ADDR [SEED]...]]`.
+//! A chat on Tokio: `cargo run -p bruit-tokio --example first_tokio -- [NAME [ADDR [SEED]...]]`.
 
 use core::{error::Error, time::Duration};
 use std::{env, io, thread};
@@ -12,6 +12,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let name = args.next().unwrap_or("one".to_owned());
     let addr = args.next().unwrap_or("127.0.0.1:7001".to_owned());
     let (bruit, mut notices) = Bruit::bind(addr, &name, Config::local("chat")).await?;
+
     tokio::spawn(async move {
         while let Some(notice) = notices.recv().await {
             match notice.node() {
@@ -22,13 +23,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     });
     bruit.join(args)?; // with no seed addresses, this starts a new cluster
-    let (typed, mut lines) = mpsc::channel(1);
-    thread::spawn(move || io::stdin().lines().try_for_each(|line| typed.blocking_send(line.ok()?).ok()));
+
+    let (sender, mut lines) = mpsc::channel(1);
+    thread::spawn(move || io::stdin().lines().try_for_each(|line| sender.blocking_send(line.ok()?).ok()));
     while let Some(line) = select! { line = lines.recv() => line, _ = ctrl_c() => None } {
         if let Err(rejected) = bruit.broadcast("chat", format!("{name}: {line}")) {
             eprintln!("not sent: {rejected}");
         }
     }
+
     bruit.leave(Duration::from_secs(5)).await?;
     Ok(())
 }

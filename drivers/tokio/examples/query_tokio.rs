@@ -12,11 +12,13 @@ use tokio::{select, signal::ctrl_c, time::sleep};
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
-    let (name, addr) = (args.next().ok_or("a name is missing")?, args.next().ok_or("an address is missing")?);
+    let name = args.next().ok_or("a name is missing")?;
+    let addr = args.next().ok_or("an address is missing")?;
     let (bruit, mut notices) = Bruit::bind(addr, name, Config::local("query")).await?;
     bruit.join(args)?; // with no seed addresses, this starts a new cluster
 
-    let (started, responder) = (Instant::now(), bruit.clone());
+    let started = Instant::now();
+    let responder = bruit.clone();
     tokio::spawn(async move {
         while let Some(notice) = notices.recv().await {
             if let Some(Notice::Query { id, name, .. }) = notice.node() {
@@ -31,12 +33,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
         if !bruit.joined(Duration::ZERO).await {
             continue;
         }
+
         let mut responses = bruit.query(Query::new("uptime", "").within(Duration::from_secs(2)))?;
         while let Some(response) = responses.next().await {
             let text = response.payload().map(String::from_utf8_lossy);
             println!("{}: {}", response.from, text.as_deref().unwrap_or("no response"));
         }
     }
+
     bruit.leave(Duration::from_secs(5)).await?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The changes of the store, or of the cluster's keys, one after the other.
+//! Async watches on the member maps and the KV store.
 
 use std::future::poll_fn;
 use std::pin::Pin;

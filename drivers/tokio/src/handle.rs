@@ -42,7 +42,7 @@ pub struct Bruit {
     _task: Arc<LoopTask>,
 }
 
-/// The task of the loop. It is asked to stop with the last handle.
+/// Stops the event loop's task when the last handle is dropped.
 #[derive(Debug)]
 struct LoopTask {
     shared: Arc<Shared<TaskWakeUp>>,
@@ -106,11 +106,11 @@ impl Bruit {
     #[doc(alias = "shutdown")]
     pub async fn leave(&self, within: Duration) -> Result<bool, Rejected> {
         self.shared.leave(Command::Leave { within })?;
-        Ok(self.departure(within).await)
+        Ok(self.finish_leave(within).await)
     }
 
-    /// Waits for the end of a leave, and returns whether it was acknowledged.
-    async fn departure(&self, within: Duration) -> bool {
+    /// Waits for a leave to complete, and returns whether it was acknowledged.
+    async fn finish_leave(&self, within: Duration) -> bool {
         let _awaited = AwaitedLeave(&self.shared);
         let has_left = |driver: &Driver| driver.departed().is_some();
         wait(&self.shared, Topic::Status, within.saturating_add(LEAVE_SLACK), has_left).await;
@@ -138,7 +138,7 @@ impl Bruit {
     /// or has stopped. A plain `leave` may still succeed.
     pub async fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
         self.shared.leave(Command::LeavePermanently { within })?;
-        let acknowledged = self.departure(within.saturating_add(GOODBYE_WITHIN)).await;
+        let acknowledged = self.finish_leave(within.saturating_add(GOODBYE_WITHIN)).await;
         Ok(LeftForGood::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
     }
 
@@ -411,7 +411,7 @@ impl Drop for LoopTask {
     }
 }
 
-/// A ping that a task waits for. Its end is forgotten when the wait ends or is cancelled.
+/// A ping that a task waits for. Its result is discarded when the wait completes or is cancelled.
 #[derive(Debug)]
 struct AwaitedPing<'a> {
     shared: &'a Shared<TaskWakeUp>,

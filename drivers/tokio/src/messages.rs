@@ -1,4 +1,4 @@
-//! The delivered broadcasts of one topic, for tasks.
+//! An async subscription to the broadcasts of one topic.
 
 use std::future::poll_fn;
 use std::pin::Pin;

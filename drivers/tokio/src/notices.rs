@@ -1,4 +1,4 @@
-//! The application's end of the notices, for tasks.
+//! An async subscription to a node's notices.
 
 use std::future::poll_fn;
 use std::pin::Pin;

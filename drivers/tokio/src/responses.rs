@@ -1,4 +1,4 @@
-//! The responses to one query, for tasks.
+//! An async reader of the responses to one query.
 
 use std::future::poll_fn;
 use std::pin::Pin;

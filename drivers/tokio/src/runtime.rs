@@ -1,4 +1,4 @@
-//! The runtime of nodes that do not run on this machine but in a simulation.
+//! Starts nodes in a custom runtime, such as a simulator.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -11,7 +11,7 @@ use bruit_driver::udp::{NodeSetup, Opened, addresses};
 use bruit_driver::{Runtime, Socket, StartError};
 
 thread_local! {
-    static OF_THREAD: RefCell<Option<Arc<dyn Runtime>>> = const { RefCell::new(None) };
+    static THREAD_RUNTIME: RefCell<Option<Arc<dyn Runtime>>> = const { RefCell::new(None) };
 }
 
 /// Runs all nodes that this thread starts in a custom [`Runtime`], until the guard is dropped.
@@ -19,14 +19,14 @@ thread_local! {
 /// This lets a single-threaded simulator run an application unchanged.
 #[must_use = "the runtime is used until this is dropped"]
 pub fn use_runtime(runtime: Arc<dyn Runtime>) -> RuntimeGuard {
-    RuntimeGuard { before: OF_THREAD.replace(Some(runtime)), stays: PhantomData }
+    RuntimeGuard { previous: THREAD_RUNTIME.replace(Some(runtime)), not_send: PhantomData }
 }
 
 /// Undoes [`use_runtime`] when dropped.
 pub struct RuntimeGuard {
-    before: Option<Arc<dyn Runtime>>,
-    /// It belongs to its thread.
-    stays: PhantomData<*const ()>,
+    previous: Option<Arc<dyn Runtime>>,
+    /// Makes the guard `!Send`, because it restores a thread-local value.
+    not_send: PhantomData<*const ()>,
 }
 
 impl fmt::Debug for RuntimeGuard {
@@ -37,47 +37,48 @@ impl fmt::Debug for RuntimeGuard {
 
 impl Drop for RuntimeGuard {
     fn drop(&mut self) {
-        OF_THREAD.set(mem::take(&mut self.before));
+        THREAD_RUNTIME.set(mem::take(&mut self.previous));
     }
 }
 
-/// The runtime of this thread, if it has one.
-pub(crate) fn of_thread() -> Option<Arc<dyn Runtime>> {
-    OF_THREAD.with_borrow(Clone::clone)
+/// Returns this thread's custom runtime, if any.
+pub(crate) fn thread_runtime() -> Option<Arc<dyn Runtime>> {
+    THREAD_RUNTIME.with_borrow(Clone::clone)
 }
 
-/// Where a node is to be bound.
+/// The address that a node should bind.
 #[derive(Clone, Debug)]
 pub(crate) enum BindTarget {
     /// `host:port`.
     Addr(String),
-    /// This port of every address.
+    /// This port on the wildcard address.
     Port(u16),
 }
 
-/// Opens a node in a runtime, on the first address that can be bound. Nothing here waits for another thread.
+/// Opens a node in a custom runtime, on the first address that can be bound. Never waits for another thread.
 pub(crate) async fn open(
     setup: NodeSetup,
-    place: BindTarget,
+    target: BindTarget,
     runtime: Arc<dyn Runtime>,
 ) -> Result<(Opened, Arc<dyn Socket>), StartError> {
-    let addrs = match place {
+    let addrs = match target {
         BindTarget::Addr(addr) => addresses(&addr, &*runtime)?,
         BindTarget::Port(port) => {
             vec![(Ipv4Addr::UNSPECIFIED, port).into(), (Ipv6Addr::UNSPECIFIED, port).into()]
         }
     };
-    let mut last = None;
+
+    let mut last_error = None;
     for addr in addrs {
         match runtime.bind(addr).await {
             Ok(socket) => {
                 let opened = setup.open_in(runtime, Arc::clone(&socket))?;
                 return Ok((opened, socket));
             }
-            Err(source) => last = Some(StartError::Bind { addr, source }),
+            Err(source) => last_error = Some(StartError::Bind { addr, source }),
         }
     }
-    Err(last.unwrap_or_else(no_address))
+    Err(last_error.unwrap_or_else(no_address))
 }
 
 fn no_address() -> StartError {

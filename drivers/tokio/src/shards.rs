@@ -1,4 +1,4 @@
-//! Shard sets, for tasks.
+//! Async handles of shard sets and shards.
 
 use std::future::poll_fn;
 use std::pin::Pin;

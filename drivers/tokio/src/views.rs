@@ -1,4 +1,4 @@
-//! The views of a node, one after the other.
+//! Async subscriptions to the membership view.
 
 use std::future::poll_fn;
 use std::pin::Pin;

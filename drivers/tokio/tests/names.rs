@@ -1,7 +1,7 @@
-//! The names that the documents use stand at the root of each driver's crate.
+//! Each driver crate re-exports the types that the manual uses at its root.
 
-/// Imports the names from each of these crates. That it compiles is the test.
-macro_rules! at_the_root_of {
+/// Imports the names from each crate. The test passes if it compiles.
+macro_rules! assert_root_exports {
     ($($driver:ident)*) => {$(
         mod $driver {
             #![expect(unused_imports, reason = "they are only looked up")]
@@ -21,4 +21,4 @@ macro_rules! at_the_root_of {
     )*};
 }
 
-at_the_root_of!(bruit_tokio bruit_udp);
+assert_root_exports!(bruit_tokio bruit_udp);

@@ -25,10 +25,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut report = open(std::env::temp_dir().join("bruit-report"))?;
     let (leader, early) = wait_for_leader(&members)?;
     report.write(early, "by the first leader")?;
-    // The leader works on its next report. Meanwhile another member takes over, and writes one, too.
+
+    // While the leader prepares its next report, another member takes over and writes a report.
     leader.resign()?;
     let (_, late) = wait_for_leader(&members)?;
     report.write(late, "by the second leader")?;
+
     match report.write(early, "by the first leader, too late") {
         Ok(()) => return Err("an earlier leader has replaced the file".into()),
         Err(error) => println!("token {early} is refused: {error}"),
@@ -39,8 +41,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Waits until one of the members leads, and returns it with its token.
 fn wait_for_leader(members: &[Bruit]) -> Result<(&Bruit, u64), &'static str> {
-    let until = Instant::now() + Duration::from_secs(30);
-    while Instant::now() < until {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while Instant::now() < deadline {
         if let Some((leader, token)) = members.iter().find_map(|bruit| Some((bruit, bruit.token()?))) {
             println!("{} leads with token {token}", leader.id());
             return Ok((leader, token));
@@ -50,14 +52,14 @@ fn wait_for_leader(members: &[Bruit]) -> Result<(&Bruit, u64), &'static str> {
     Err("nobody leads")
 }
 
-/// A file for one leader at a time. One process owns it, and writes for all members.
+/// A file that is protected by fencing tokens. One process owns it, and writes on behalf of all members.
 struct Fenced {
     path: PathBuf,
-    /// The greatest token that has come with a write. A second file keeps it for the next start.
+    /// The highest token of any write. A second file persists it across restarts.
     seen: u64,
 }
 
-/// Opens the file with the greatest token of earlier runs.
+/// Opens the file, and restores the highest token of earlier runs.
 fn open(path: PathBuf) -> Result<Fenced, Box<dyn Error>> {
     let token = path.with_extension("token");
     let seen = if token.exists() { fs::read_to_string(token)?.parse()? } else { 0 };

@@ -1,4 +1,4 @@
-//! Shares keys among the live members: `cargo run -p bruit-udp --example hash_ring`.
+//! Distributes keys over the live members: `cargo run -p bruit-udp --example hash_ring`.
 
 use core::error::Error;
 use core::time::Duration;
@@ -13,11 +13,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (one, _notices) = Bruit::bind("127.0.0.1:0", "one", Config::local("ring"))?;
     let (two, _notices) = Bruit::bind("127.0.0.1:0", "two", Config::local("ring"))?;
     let (three, _notices) = Bruit::bind("127.0.0.1:0", "three", Config::local("ring"))?;
+
     one.start()?;
     two.join([one.local_addr()])?;
     three.join([one.local_addr()])?;
     wait_for(&one, 3)?;
     show(&one);
+
     three.leave(Duration::from_secs(2))?;
     wait_for(&one, 2)?;
     show(&one);
@@ -25,9 +27,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 fn wait_for(bruit: &Bruit, members: usize) -> Result<(), &'static str> {
-    let until = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(30);
     while bruit.live_members().len() != members {
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             return Err("the members do not find each other");
         }
         thread::sleep(Duration::from_millis(20));

@@ -10,11 +10,13 @@ use bruit_udp::{Bruit, Config, Notice, Query};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
-    let (name, addr) = (args.next().ok_or("a name is missing")?, args.next().ok_or("an address is missing")?);
+    let name = args.next().ok_or("a name is missing")?;
+    let addr = args.next().ok_or("an address is missing")?;
     let (bruit, notices) = Bruit::bind(addr, name, Config::local("query"))?;
     bruit.join(args)?; // with no seed addresses, this starts a new cluster
 
-    let (started, responder) = (Instant::now(), bruit.clone());
+    let started = Instant::now();
+    let responder = bruit.clone();
     thread::spawn(move || {
         for notice in notices {
             if let Some(Notice::Query { id, name, .. }) = notice.node() {
@@ -34,9 +36,11 @@ fn main() -> Result<(), Box<dyn Error>> {
             let text = response.payload().map(String::from_utf8_lossy);
             println!("{name}: {}", text.as_deref().unwrap_or("no response"));
         }
+
         let silent = responses.end().map_or(0, |end| end.silent.len());
         println!("{silent} members did not respond");
     }
+
     bruit.leave(Duration::from_secs(5))?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The start of a node, with its builder for more settings than a name and an address.
+//! The builder, which configures and starts a node.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -126,6 +126,7 @@ fn run(mut opened: Opened, custom: Option<Arc<dyn Socket>>) -> Result<(Bruit, No
     let poll = Poll::new().map_err(|source| StartError::system("create a poller", source))?;
     let waker =
         Waker::new(poll.registry(), WAKER).map_err(|source| StartError::system("create a waker", source))?;
+
     let mut sockets: Vec<_> =
         opened.take_receivers().into_iter().inspect(accept_runs).map(UdpSocket::from_std).collect();
     for (i, socket) in sockets.iter_mut().enumerate() {
@@ -133,11 +134,13 @@ fn run(mut opened: Opened, custom: Option<Arc<dyn Socket>>) -> Result<(Bruit, No
             .register(socket, Token(i), Interest::READABLE)
             .map_err(|source| StartError::system("watch the socket", source))?;
     }
+
     let waker = Arc::new(PollWaker(waker));
     let sockets = match custom {
         Some(socket) => Receivers::Custom(socket, Arc::clone(&waker).into()),
         None => Receivers::System(sockets),
     };
+
     let (shared, notices) = opened.run(ThreadWakeUp::new(waker))?;
     let event_loop = EventLoop::new(Turn::new(Arc::clone(&shared)), sockets, poll);
     let thread = thread::Builder::new()

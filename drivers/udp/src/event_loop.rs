@@ -1,5 +1,4 @@
-//! The loop: sleep until a datagram, a deadline or a wake-up; read a bounded batch; give the node its tick if
-//! due.
+//! The event loop: wait for a datagram, a deadline or a wake-up; read a bounded batch; run a tick if due.
 
 use std::io;
 use std::slice;
@@ -27,7 +26,7 @@ pub(crate) enum Receivers {
 pub(crate) struct EventLoop {
     sockets: Receivers,
     poll: Poll,
-    /// It is dropped last, so the sockets are closed when it ends the node.
+    /// Declared last, so that the sockets are closed before its drop shuts the node down.
     turn: Turn<ThreadWakeUp>,
 }
 
@@ -36,7 +35,7 @@ impl EventLoop {
         Self { turn, sockets, poll }
     }
 
-    /// Runs until it is asked to stop, or a custom socket fails.
+    /// Runs until a stop is requested or a custom socket fails.
     pub(crate) fn run(mut self) {
         let mut events = Events::with_capacity(8);
         let mut sockets = Sockets::Drained;
@@ -48,6 +47,7 @@ impl EventLoop {
             if let Err(error) = self.wait(&mut events, timeout) {
                 return self.turn.shared().on_socket_failure(&error);
             }
+
             sockets = match &self.sockets {
                 Receivers::System(sockets) => self
                     .turn
@@ -68,10 +68,12 @@ impl EventLoop {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(_) => self.turn.shared().count_receive_error(),
         };
+
         let Receivers::Custom(socket, waker) = &self.sockets else {
             sleep();
             return Ok(());
         };
+
         // The future must outlive the sleep, because dropping it may unregister the waker.
         let mut readable = socket.readable();
         let mut poll = || readable.as_mut().poll(&mut Context::from_waker(waker));

@@ -1,4 +1,4 @@
-//! The changes of the store, or of the cluster's keys, one after the other.
+//! Blocking watches on the member maps and the KV store.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -36,10 +36,11 @@ impl<F: Follows> Follow<F> {
             if driver.has_ended() {
                 return None;
             }
+
             let seen = F::cursor_of(driver.node());
             drop(driver);
-            let left = within.checked_sub(started.elapsed())?;
-            drop(wait(&self.shared, F::TOPIC, left, |driver| F::cursor_of(driver.node()) != seen));
+            let remaining = within.checked_sub(started.elapsed())?;
+            drop(wait(&self.shared, F::TOPIC, remaining, |driver| F::cursor_of(driver.node()) != seen));
         }
     }
 }

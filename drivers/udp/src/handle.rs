@@ -38,7 +38,7 @@ pub struct Bruit {
     thread: Arc<LoopThread>,
 }
 
-/// The thread of the loop. It is stopped with the last handle.
+/// Stops the event loop's thread when the last handle is dropped.
 #[derive(Debug)]
 struct LoopThread {
     shared: Arc<Shared<ThreadWakeUp>>,
@@ -100,11 +100,11 @@ impl Bruit {
     #[doc(alias = "shutdown")]
     pub fn leave(&self, within: Duration) -> Result<bool, Rejected> {
         self.shared.leave(Command::Leave { within })?;
-        Ok(self.departure(within))
+        Ok(self.finish_leave(within))
     }
 
-    /// Waits for the end of a leave, and returns whether it was acknowledged.
-    fn departure(&self, within: Duration) -> bool {
+    /// Waits for a leave to complete, and returns whether it was acknowledged.
+    fn finish_leave(&self, within: Duration) -> bool {
         drop(wait(&self.shared, Topic::Status, within.saturating_add(LEAVE_SLACK), Driver::is_stopped));
         self.stop();
         self.shared.lock().departed().unwrap_or(false)
@@ -128,7 +128,7 @@ impl Bruit {
     /// or has stopped. A plain `leave` may still succeed.
     pub fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
         self.shared.leave(Command::LeavePermanently { within })?;
-        let acknowledged = self.departure(within.saturating_add(GOODBYE_WITHIN));
+        let acknowledged = self.finish_leave(within.saturating_add(GOODBYE_WITHIN));
         Ok(LeftForGood::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
     }
 

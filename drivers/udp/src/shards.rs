@@ -1,4 +1,4 @@
-//! Shard sets, for threads.
+//! Blocking handles of shard sets and shards.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -91,8 +91,8 @@ impl Shard {
         let started = Instant::now();
         let has_ended = |driver: &Driver| self.inner.token(driver).is_none();
         loop {
-            let pause = within.saturating_sub(started.elapsed()).min(self.inner.check_interval());
-            let has_ended = has_ended(&wait(self.inner.shared(), self.inner.topic(), pause, has_ended));
+            let timeout = within.saturating_sub(started.elapsed()).min(self.inner.check_interval());
+            let has_ended = has_ended(&wait(self.inner.shared(), self.inner.topic(), timeout, has_ended));
             if has_ended || started.elapsed() >= within {
                 return has_ended;
             }

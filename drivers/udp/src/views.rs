@@ -1,4 +1,4 @@
-//! The views of a node, one after the other.
+//! Blocking subscriptions to the membership view.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -64,8 +64,9 @@ impl LiveViews {
     pub fn next_within(&mut self, within: Duration) -> Option<Arc<LiveView>> {
         let started = Instant::now();
         loop {
-            let left = within.saturating_sub(started.elapsed());
-            let mut driver = wait(&self.shared, Topic::Maps, left, |driver| self.follower.is_behind(driver));
+            let remaining = within.saturating_sub(started.elapsed());
+            let mut driver =
+                wait(&self.shared, Topic::Maps, remaining, |driver| self.follower.is_behind(driver));
             let view = self.follower.next(&mut driver);
             if view.is_some() || driver.has_ended() || started.elapsed() >= within {
                 return view;

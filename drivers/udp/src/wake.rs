@@ -18,7 +18,7 @@ impl Wake for PollWaker {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        // It fails only when the loop has ended, and then there is nothing to wake.
+        // Waking fails only after the loop has exited.
         let _ = self.0.wake();
     }
 }
@@ -41,17 +41,17 @@ impl WakeUp for ThreadWakeUp {
     }
 }
 
-/// Wakes one thread. The thread waits with the driver's mutex, under which it is also woken.
+/// Wakes one blocked thread. The condition variable is paired with the driver's mutex.
 #[derive(Debug, Default)]
-struct Sleeper(Condvar);
+struct CondvarWaker(Condvar);
 
-impl Wake for Sleeper {
+impl Wake for CondvarWaker {
     fn wake(self: Arc<Self>) {
         self.0.notify_one();
     }
 }
 
-/// Waits until `done` is true, the node has ended, or the time is over. Returns the driver, locked.
+/// Waits until `done` returns true, the node has ended, or the timeout elapses. Returns the locked driver.
 pub(crate) fn wait(
     shared: &Shared<ThreadWakeUp>,
     topic: Topic,
@@ -60,13 +60,13 @@ pub(crate) fn wait(
 ) -> MutexGuard<'_, Driver> {
     let started = Instant::now();
     let waiter = shared.waiter(topic);
-    let sleeper = Arc::new(Sleeper::default());
+    let waker = Arc::new(CondvarWaker::default());
 
     let mut driver = shared.lock();
     while !done(&driver) && !driver.has_ended() {
-        let Some(left) = timeout.checked_sub(started.elapsed()) else { break };
-        waiter.register(&Arc::clone(&sleeper).into());
-        driver = sleeper.0.wait_timeout(driver, left).unwrap_or_else(PoisonError::into_inner).0;
+        let Some(remaining) = timeout.checked_sub(started.elapsed()) else { break };
+        waiter.register(&Arc::clone(&waker).into());
+        driver = waker.0.wait_timeout(driver, remaining).unwrap_or_else(PoisonError::into_inner).0;
     }
     driver
 }

@@ -23,7 +23,7 @@ const ADDRS: [&str; 3] = ["127.0.0.1:7011", "127.0.0.1:7012", "127.0.0.1:7013"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let name = env::args().nth(1).unwrap_or_default();
-    let index = NAMES.iter().position(|it| *it == name).ok_or("usage: shards a|b|c")?;
+    let index = NAMES.iter().position(|known| *known == name).ok_or("usage: shards a|b|c")?;
     let storage = env::temp_dir().join("bruit-shards-example");
     fs::create_dir_all(&storage)?;
     let stop = stop_on_signal_or_end_of_input()?;
@@ -33,6 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     print_changes(&bruit);
     let shards = bruit.shards(ShardSet::new("jobs", 12))?;
     bruit.join(ADDRS)?;
+
     println!("process {}; the first shards are assigned 10 s after two members have started", process::id());
     service::run((bruit, notices), &shards, &storage, &stop, |shard, token, count| {
         println!("+ shard {shard:2} continues at count {count}, with token {token}");
@@ -63,6 +64,7 @@ fn stop_on_signal_or_end_of_input() -> io::Result<Arc<AtomicBool>> {
     for signal in [SIGINT, SIGTERM] {
         signal_hook::flag::register(signal, Arc::clone(&stop))?;
     }
+
     let flag = Arc::clone(&stop);
     thread::spawn(move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());

@@ -1,5 +1,5 @@
 //! A feature-flag service: `cargo run -p bruit-tokio --example flags_tokio -- NAME ADDR [SEED]...`. Start
-//! some, and type `dark-mode on` into one.
+//! several members, and type `dark-mode on` into one of them.
 
 mod service;
 
@@ -13,9 +13,11 @@ use tokio::{select, signal::ctrl_c, sync::mpsc};
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
-    let (name, addr) = (args.next().ok_or("a name is missing")?, args.next().ok_or("an address is missing")?);
+    let name = args.next().ok_or("a name is missing")?;
+    let addr = args.next().ok_or("an address is missing")?;
     let (bruit, _notices) = Bruit::bind(addr, name, Config::local("flags")).await?;
     bruit.join(args)?; // with no seed addresses, this starts a new cluster
+
     let kv = bruit.kv();
     let mut changes = kv.watch("flags/");
     let reader = bruit.clone();
@@ -27,18 +29,21 @@ async fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     });
+
     if kv.complete(Duration::from_secs(20)).await {
         kv.write(bruit.read(|node| service::defaults(node.kv())))?;
     }
-    let (typed, mut lines) = mpsc::channel(1);
-    thread::spawn(move || io::stdin().lines().try_for_each(|line| typed.blocking_send(line.ok()?).ok()));
+
+    let (sender, mut lines) = mpsc::channel(1);
+    thread::spawn(move || io::stdin().lines().try_for_each(|line| sender.blocking_send(line.ok()?).ok()));
     while let Some(line) = select! { line = lines.recv() => line, _ = ctrl_c() => None } {
         match line.split_once(' ').map(|(flag, value)| service::set(flag, value)) {
             Some(Ok(write)) => drop(kv.write([write])?),
-            Some(Err(wrong)) => eprintln!("{wrong}"),
+            Some(Err(error)) => eprintln!("{error}"),
             None => eprintln!("type a flag and a value, such as dark-mode on"),
         }
     }
+
     bruit.leave(Duration::from_secs(5)).await?;
     Ok(())
 }

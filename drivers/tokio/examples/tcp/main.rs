@@ -19,6 +19,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let socket = TcpTransport::start(TcpListener::bind(addr).await?, Limits::default())?;
     let (bruit, mut notices) =
         Bruit::builder(&name, Config::local("chat")).socket(socket).start_anywhere().await?;
+
     tokio::spawn(async move {
         while let Some(notice) = notices.recv().await {
             match notice.node() {
@@ -31,8 +32,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     });
     bruit.join(args)?; // with no seed addresses, this starts a new cluster
-    let (typed, mut lines) = mpsc::channel(1);
-    thread::spawn(move || io::stdin().lines().try_for_each(|line| typed.blocking_send(line.ok()?).ok()));
+
+    let (sender, mut lines) = mpsc::channel(1);
+    thread::spawn(move || io::stdin().lines().try_for_each(|line| sender.blocking_send(line.ok()?).ok()));
     while let Some(line) = select! { line = lines.recv() => line, _ = ctrl_c() => None } {
         if let Err(rejected) = bruit.broadcast("chat", format!("{name}: {line}")) {
             eprintln!("not sent: {rejected}");

@@ -43,7 +43,8 @@ pub(crate) struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        let (stall, idle) = (Duration::from_secs(5), Duration::from_secs(60));
+        let stall = Duration::from_secs(5);
+        let idle = Duration::from_secs(60);
         Self { connections: 256, queue: 256, frame_bytes: 4_096, stall, idle }
     }
 }
@@ -89,6 +90,7 @@ impl TcpTransport {
         let (frames, inbox) = mpsc::channel(limits.queue);
         let arrived = Arc::new(Notify::new());
         let delivery = Delivery { frames, arrived: Arc::clone(&arrived) };
+
         Ok(Arc::new(Self {
             local: listener.local_addr()?,
             limits,
@@ -116,6 +118,7 @@ impl Socket for TcpTransport {
         if bytes.len() > self.limits.frame_bytes {
             return Err(io::Error::other("the datagram exceeds Limits::frame_bytes; lower Config::mtu"));
         }
+
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         if peers.get(&to).is_none_or(mpsc::Sender::is_closed) {
             peers.retain(|_, queue| !queue.is_closed());
@@ -126,6 +129,7 @@ impl Socket for TcpTransport {
             self.runtime.spawn(send(self.local, to, frames, self.limits));
             peers.insert(to, queue);
         }
+
         // A full queue drops the datagram, so a slow peer delays neither the node nor other peers.
         peers[&to].try_send(frame(bytes)?).map_err(|_| ErrorKind::WouldBlock)?;
         Ok(bytes.len())
@@ -164,6 +168,7 @@ async fn send(
         secure_outgoing(stream, to).await
     };
     let mut stream = timeout(limits.stall, connect).await??;
+
     let mut next = frame(format!("{GREETING}{local}").as_bytes())?;
     loop {
         timeout(limits.stall, stream.write_all(&next)).await??;
@@ -194,6 +199,7 @@ async fn listen(listener: TcpListener, delivery: Delivery, limits: Limits) {
             sleep(Duration::from_millis(100)).await; // the process may be out of file descriptors
             continue;
         };
+
         while connections.try_join_next().is_some() {}
         if connections.len() < limits.connections {
             connections.spawn(receive(stream, delivery.clone(), limits));
@@ -206,11 +212,13 @@ async fn receive(stream: TcpStream, delivery: Delivery, limits: Limits) -> io::R
     let source = stream.peer_addr()?;
     let mut stream = BufReader::new(timeout(limits.stall, secure_incoming(stream)).await??);
     let greeting = read_frame(&mut stream, limits.stall, limits).await?;
+
     // The node replies to `from`, so it must be the listening address: nothing listens on `source`'s port.
     let mut from = parse_greeting(&greeting).ok_or(ErrorKind::InvalidData)?;
     if from.ip().is_unspecified() {
         from.set_ip(source.ip());
     }
+
     loop {
         // Waits longer than the sender does, so that the sender closes an idle connection and loses nothing.
         let bytes = read_frame(&mut stream, limits.idle + limits.stall, limits).await?;
@@ -236,6 +244,7 @@ async fn read_frame(
     limits: Limits,
 ) -> io::Result<Vec<u8>> {
     let high = timeout(wait, stream.read_u8()).await??;
+
     let rest = async {
         let len = usize::from(u16::from_be_bytes([high, stream.read_u8().await?]));
         if len > limits.frame_bytes {

@@ -9,48 +9,53 @@ use bruit_driver::journal;
 use bruit_tokio::core::{Command, MemberChange, MemberState, NodeId, Notice, Phase, Rejected};
 use bruit_tokio::{DriverNotice, JournalSettings, RecvError, StartError, View};
 
-use crate::support::{Kind, Node, Options, SOON, three, until, wait, wait_change};
+use crate::support::{DriverKind, Node, Options, TIMEOUT, cluster_of_three, until, wait, wait_change};
 
-const NOBODY: [SocketAddr; 0] = [];
+const NO_SEEDS: [SocketAddr; 0] = [];
 
-pub(crate) fn members_see_each_other_and_their_metadata(kinds: [Kind; 3]) {
-    let [a, mut b, c] = three(kinds);
+pub(crate) fn members_see_each_other_and_their_metadata(kinds: [DriverKind; 3]) {
+    let [a, mut b, c] = cluster_of_three(kinds);
     let names = |node: &Node| -> Vec<String> {
         node.members().iter().map(|member| member.name.to_string()).collect()
     };
     let mut sorted = names(&a);
     sorted.sort_unstable();
     assert_eq!(sorted, ["a", "b", "c"]);
+
     assert_eq!(a.command(Command::SetMeta(b"from a".to_vec())).map(drop), Ok(()));
     wait_change(&mut b, a.id(), MemberChange::Updated);
     let meta = |node: &Node, id| node.read(|node| node.member(id).map(|member| member.meta.to_vec()));
-    until("c sees it", || meta(&c, a.id()) == Some(b"from a".to_vec()));
+    until("c sees the metadata", || meta(&c, a.id()) == Some(b"from a".to_vec()));
+
     let status = a.status();
     assert!(status.joined && !status.stopped && status.phase == Phase::Running, "{status:?}");
     assert_eq!((status.members, status.addr), (3, a.local_addr()));
 }
 
-pub(crate) fn a_call_of_the_handle_within_a_read_panics_and_stops_nothing(kinds: [Kind; 3]) {
-    let [a, b, c] = three(kinds);
+pub(crate) fn reentrant_call_in_read_panics_without_stopping_the_node(kinds: [DriverKind; 3]) {
+    let [a, b, c] = cluster_of_three(kinds);
     let panic =
-        catch_unwind(AssertUnwindSafe(|| a.read(|_| a.members()))).expect_err("it cannot be answered");
+        catch_unwind(AssertUnwindSafe(|| a.read(|_| a.members()))).expect_err("the nested call panics");
     let text = panic.downcast_ref::<String>().cloned().unwrap_or_default();
     let text = panic.downcast_ref::<&str>().map_or(text, |text| (*text).to_owned());
     assert!(text.contains("the closure passed to `read`"), "{text}");
+
     assert_eq!(a.read(|_| b.members().len()), 3, "another handle may be used");
-    assert_eq!((a.members().len(), c.members().len()), (3, 3), "the node goes on");
+    assert_eq!((a.members().len(), c.members().len()), (3, 3), "the node keeps running");
 }
 
-pub(crate) fn views_show_the_present_then_each_change_and_then_the_end(kinds: [Kind; 3]) {
-    let [a, b, c] = three(kinds);
-    let (b_id, c_id) = (b.id(), c.id());
+pub(crate) fn views_yield_current_state_and_changes_until_the_node_stops(kinds: [DriverKind; 3]) {
+    let [a, b, c] = cluster_of_three(kinds);
+    let b_id = b.id();
+    let c_id = c.id();
     let mut views = a.views();
-    let first = views.next().expect("a present view");
+    let first = views.next().expect("the current view");
     let live = |view: &View| view.live_members().count();
     assert_eq!((live(&first), first.me().map(|me| me.id)), (3, Some(a.id())));
     assert!(Arc::ptr_eq(&first, &a.view()), "one view for all readers");
+
     let mut version = first.version();
-    let mut see = |what: &str, holds: &dyn Fn(&View) -> bool| {
+    let mut expect_view = |what: &str, holds: &dyn Fn(&View) -> bool| {
         let view = loop {
             let view = views.next().unwrap_or_else(|| panic!("{what}"));
             assert!(view.version() > version, "{what}: each view is a later one");
@@ -63,15 +68,19 @@ pub(crate) fn views_show_the_present_then_each_change_and_then_the_end(kinds: [K
             a.read(|node| node.members().map(|member| (member.id, member.boot)).collect::<Vec<_>>());
         assert!(view.members().iter().map(|member| (member.id, member.boot)).eq(members), "{what}");
     };
+
     b.set_tags([("role", "db")]).expect("accepted");
-    see("the tags of another", &|view| view.member(b_id).is_some_and(|b| b.tags.get("role") == Some("db")));
+    expect_view("the tags of another", &|view| {
+        view.member(b_id).is_some_and(|b| b.tags.get("role") == Some("db"))
+    });
     a.set_meta(b"mine").expect("accepted");
-    see("this member's metadata", &|view| view.me().is_some_and(|me| *me.meta == *b"mine"));
+    expect_view("this member's metadata", &|view| view.me().is_some_and(|me| *me.meta == *b"mine"));
     drop(c);
-    see("a crash", &|view| view.member(c_id).map(|c| c.state) == Some(MemberState::Down));
+    expect_view("a crash", &|view| view.member(c_id).map(|c| c.state) == Some(MemberState::Down));
     assert_eq!(live(&first), 3, "a view never changes");
     assert_eq!(live(&a.view()), 2);
-    a.leave(SOON).expect("it may leave");
+
+    a.leave(TIMEOUT).expect("the leave is accepted");
     let mut last = None;
     while let Some(view) = views.next() {
         last = Some(view);
@@ -80,12 +89,14 @@ pub(crate) fn views_show_the_present_then_each_change_and_then_the_end(kinds: [K
     assert_eq!(me.map(|me| me.state), Some(MemberState::Left), "the last view is read before the end");
 }
 
-pub(crate) fn a_leave_and_a_crash_are_told_apart(kinds: [Kind; 3]) {
-    let [a, mut b, mut c] = three(kinds);
-    let (a_id, c_id) = (a.id(), c.id());
-    assert_eq!(a.leave(SOON), Ok(true));
+pub(crate) fn leave_is_reported_as_left_and_crash_as_down(kinds: [DriverKind; 3]) {
+    let [a, mut b, mut c] = cluster_of_three(kinds);
+    let a_id = a.id();
+    let c_id = c.id();
+    assert_eq!(a.leave(TIMEOUT), Ok(true));
     wait_change(&mut b, a_id, MemberChange::Left);
     wait_change(&mut c, a_id, MemberChange::Left);
+
     drop(c);
     wait_change(&mut b, c_id, MemberChange::Down);
     assert!(b.read(|node| node.why_down(c_id).is_some()));
@@ -94,91 +105,101 @@ pub(crate) fn a_leave_and_a_crash_are_told_apart(kinds: [Kind; 3]) {
     assert_eq!(b.status().members, 1);
 }
 
-pub(crate) fn a_node_that_does_not_run_refuses_and_no_call_hangs(kinds: [Kind; 3]) {
+pub(crate) fn idle_or_stopped_node_rejects_calls_without_blocking(kinds: [DriverKind; 3]) {
     let mut a = kinds[0].start("a");
     let b = kinds[1].start("b");
-    assert_eq!(a.leave(SOON), Err(Rejected::NotStarted));
+    assert_eq!(a.leave(TIMEOUT), Err(Rejected::NotStarted));
     assert_eq!(a.ping(b.id(), b.local_addr()), Err(Rejected::NotStarted));
     assert!(!a.joined(Duration::ZERO));
-    a.join(NOBODY).expect("the first node of a cluster has nobody to join");
+
+    a.join(NO_SEEDS).expect("the first node of a cluster has nobody to join");
     assert!(!a.joined(Duration::from_millis(1)));
-    assert_eq!(a.leave(Duration::from_millis(100)), Ok(true), "nobody has to acknowledge");
+    assert_eq!(a.leave(Duration::from_millis(100)), Ok(true), "a single member needs no acks");
+
     let started = Instant::now();
     let stopped = |node: &Node| {
         assert!(node.is_stopped() && node.status().stopped);
         assert_eq!(node.command(Command::Join { seeds: vec![] }), Err(Rejected::Stopped));
-        assert_eq!(node.leave(SOON), Err(Rejected::Stopped));
+        assert_eq!(node.leave(TIMEOUT), Err(Rejected::Stopped));
         assert_eq!(node.ping(NodeId(7), node.local_addr()), Err(Rejected::Stopped));
-        assert!(!node.joined(SOON));
+        assert!(!node.joined(TIMEOUT));
         node.join(["localhost:7000"]).expect_err("refused");
         node.stop();
     };
+
     stopped(&a);
     b.stop();
     stopped(&b);
+
     while a.try_recv().is_some() {}
-    assert_eq!(a.recv(SOON), Err(RecvError::Ended));
-    assert!(started.elapsed() < SOON);
+    assert_eq!(a.recv(TIMEOUT), Err(RecvError::Ended));
+    assert!(started.elapsed() < TIMEOUT);
 }
 
-pub(crate) fn a_member_that_is_removed_has_stopped_and_its_readers_end(kinds: [Kind; 3]) {
-    let [a, mut b, _c] = three(kinds);
+pub(crate) fn removed_member_stops_and_closes_its_subscriptions(kinds: [DriverKind; 3]) {
+    let [a, mut b, _c] = cluster_of_three(kinds);
     a.command(Command::RemovePeer(b.id())).expect("a member");
-    wait(&mut b, "it is removed", |notice| matches!(notice, Notice::Removed));
-    until("it has stopped", || b.is_stopped() && b.status().stopped);
+    wait(&mut b, "the removal notice", |notice| matches!(notice, Notice::Removed));
+    until("the node stops", || b.is_stopped() && b.status().stopped);
     while b.try_recv().is_some() {}
-    assert_eq!(b.recv(SOON), Err(RecvError::Ended));
-    assert_eq!(b.leave(SOON), Err(Rejected::Stopped));
+    assert_eq!(b.recv(TIMEOUT), Err(RecvError::Ended));
+    assert_eq!(b.leave(TIMEOUT), Err(Rejected::Stopped));
     b.stop();
 }
 
-pub(crate) fn a_leave_does_not_wait_for_a_host_name(kinds: [Kind; 3]) {
+pub(crate) fn leave_does_not_wait_for_dns(kinds: [DriverKind; 3]) {
     for kind in kinds {
         let node = kind.start("a");
         node.join(["nowhere.invalid:7000"]).expect("joins");
-        assert_eq!(node.leave(SOON), Ok(true));
+        assert_eq!(node.leave(TIMEOUT), Ok(true));
         assert!(node.is_stopped());
     }
 }
 
-pub(crate) fn a_stopped_node_frees_its_address(kinds: [Kind; 3]) {
+pub(crate) fn stopped_node_releases_its_address(kinds: [DriverKind; 3]) {
     for kind in kinds {
         let node = kind.start("a");
         let addr = node.local_addr().to_string();
-        node.join(NOBODY).expect("joins");
+        node.join(NO_SEEDS).expect("joins");
         node.stop();
         drop(node);
         kind.start_at(&addr, "a", Options::default()).expect("the address is free");
     }
 }
 
-pub(crate) fn a_failed_start_names_the_reason(kinds: [Kind; 3]) {
+pub(crate) fn start_errors_name_their_cause(kinds: [DriverKind; 3]) {
     let [kind, other, _] = kinds;
     let a = kind.start("a");
     let addr = a.local_addr().to_string();
-    let failed = |addr: &str, options| other.start_at(addr, "b", options).err().expect("it cannot start");
-    let error = failed(&addr, Options::default());
+    let start_error =
+        |addr: &str, options| other.start_at(addr, "b", options).err().expect("the start fails");
+
+    let error = start_error(&addr, Options::default());
     assert!(matches!(error, StartError::Bind { .. }));
     assert_eq!(error.to_string(), format!("cannot bind {addr}: the address is in use by another process"));
-    let error = failed("127.0.0.1", Options::default()).to_string();
+
+    let error = start_error("127.0.0.1", Options::default()).to_string();
     assert!(error.contains("127.0.0.1"), "{error}");
+
     let dir = tempfile::tempdir().expect("a directory");
     let options = Options { state_dir: Some(dir.path().to_owned()), ..Options::default() };
     let first = other.start_with("b", options.clone());
-    let error = failed("127.0.0.1:0", options.clone()).to_string();
+    let error = start_error("127.0.0.1:0", options.clone()).to_string();
     assert!(error.contains("in use by another process"), "{error}");
+
     first.stop();
     drop(first);
     other.start_with("b", options);
 }
 
-pub(crate) fn a_restarted_member_is_back_under_a_higher_epoch(kinds: [Kind; 3]) {
+pub(crate) fn restarted_member_rejoins_with_higher_epoch(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     let mut a = kinds[0].start("a");
     a.join([a.local_addr()]).expect("joins");
+
     let b_id = NodeId::from_name("b");
     let mut epochs = Vec::new();
-    // Each boot uses another driver on one directory.
+    // Each boot uses the next driver, with the same state directory.
     for kind in kinds {
         let b =
             kind.start_with("b", Options { state_dir: Some(dir.path().to_owned()), ..Options::default() });
@@ -191,10 +212,11 @@ pub(crate) fn a_restarted_member_is_back_under_a_higher_epoch(kinds: [Kind; 3]) 
         epochs.push(epoch);
         b.stop();
     }
+
     assert!(epochs.is_sorted_by(|a, b| a < b), "{epochs:?}");
 }
 
-pub(crate) fn a_journal_of_a_real_run_replays(kinds: [Kind; 3]) {
+pub(crate) fn journal_of_real_run_replays(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     let settings =
         JournalSettings { segment_bytes: 64 * 1024, segments_max: 100, ..JournalSettings::new(dir.path()) };
@@ -202,12 +224,14 @@ pub(crate) fn a_journal_of_a_real_run_replays(kinds: [Kind; 3]) {
     let b = kinds[1].start("b");
     a.join([b.local_addr()]).expect("joins");
     b.join([a.local_addr()]).expect("joins");
-    assert!(a.joined(SOON) && b.joined(SOON));
+    assert!(a.joined(TIMEOUT) && b.joined(TIMEOUT));
+
     for round in 0..600_u32 {
         let meta = round.to_le_bytes().repeat(60);
         a.command(Command::SetMeta(meta)).expect("accepted");
     }
-    let received = a.leave(SOON).map(|_| a.stats().datagrams_received).expect("leaves");
+    let received = a.leave(TIMEOUT).map(|_| a.stats().datagrams_received).expect("leaves");
+
     let mut replayed = 0;
     let report = journal::replay(dir.path(), |step| replayed = step.node.stats().datagrams_received)
         .expect("the hash after each event is the one that was written");
@@ -215,24 +239,28 @@ pub(crate) fn a_journal_of_a_real_run_replays(kinds: [Kind; 3]) {
     assert_eq!((replayed, report.torn, report.boots), (received, 0, 1));
 }
 
-pub(crate) fn a_slow_reader_blocks_nobody_and_is_told_what_it_missed(kinds: [Kind; 3]) {
-    let start =
-        |kind: Kind, name| kind.start_with(name, Options { notices_max: Some(1), ..Options::default() });
-    let (mut a, mut b) = (start(kinds[0], "a"), start(kinds[1], "b"));
+pub(crate) fn slow_reader_gets_lag_notice_without_blocking_the_node(kinds: [DriverKind; 3]) {
+    let start = |kind: DriverKind, name| {
+        kind.start_with(name, Options { notices_max: Some(1), ..Options::default() })
+    };
+    let mut a = start(kinds[0], "a");
+    let mut b = start(kinds[1], "b");
     a.join([b.local_addr()]).expect("joins");
     b.join([a.local_addr()]).expect("joins");
-    assert!(a.joined(SOON) && b.joined(SOON));
+    assert!(a.joined(TIMEOUT) && b.joined(TIMEOUT));
+
     for round in 0..20_u8 {
         a.command(Command::SetMeta(vec![round])).expect("accepted");
     }
-    assert_eq!(a.leave(SOON), Ok(true));
+    assert_eq!(a.leave(TIMEOUT), Ok(true));
+
     until("b has missed something", || b.driver_stats().notices_missed > 0);
-    assert!(matches!(a.recv(SOON), Ok(DriverNotice::Lagged { missed: 1.. })));
-    assert!(matches!(b.recv(SOON), Ok(DriverNotice::Lagged { missed: 1.. })));
+    assert!(matches!(a.recv(TIMEOUT), Ok(DriverNotice::Lagged { missed: 1.. })));
+    assert!(matches!(b.recv(TIMEOUT), Ok(DriverNotice::Lagged { missed: 1.. })));
 }
 
-pub(crate) fn a_reader_that_panics_does_not_stop_the_node(kinds: [Kind; 3]) {
-    let [a, mut b, _c] = three(kinds);
+pub(crate) fn panic_in_read_closure_does_not_stop_the_node(kinds: [DriverKind; 3]) {
+    let [a, mut b, _c] = cluster_of_three(kinds);
     let read = || a.read(|_| panic!("as an application might"));
     assert!(catch_unwind(AssertUnwindSafe(read)).is_err());
     assert_eq!(a.command(Command::SetMeta(b"still here".to_vec())).map(drop), Ok(()));

@@ -10,21 +10,21 @@ use bruit_tokio::core::{Event, Write};
 use bruit_tokio::{Command, Rejected};
 
 use crate::locks::Lock;
-use crate::support::{Kind, Node, Options, SOON, on_either, until};
+use crate::support::{DriverKind, Node, Options, TIMEOUT, on_either, until};
 
-/// So long that no token expires during a test.
+/// Long enough that no token expires during a test.
 const LEASE: Duration = Duration::from_secs(600);
 
-/// Starts a leader with a held lock, a waiter and readers, and checks that `provoke` ends all of them.
-fn everything_ends(kind: Kind, provoke: impl FnOnce(&Node)) {
+/// Starts a leader with a held lock, a waiter and readers, and checks that `trigger_panic` ends all of them.
+fn assert_panic_stops_member(kind: DriverKind, trigger_panic: impl FnOnce(&Node)) {
     let dir = tempfile::tempdir().expect("a directory");
     let restart = Options { state_dir: Some(dir.path().to_owned()), ..Options::default() };
     let options = Options { voters: Some((vec!["a"], LEASE)), new_cluster: true, ..restart.clone() };
     let node = kind.start_with("a", options);
-    node.start().expect("it starts");
+    node.start().expect("the node starts");
 
     let held = Arc::new(Lock::new(&node).expect("accepted"));
-    assert!(held.wait(SOON).is_some());
+    assert!(held.wait(TIMEOUT).is_some());
     let holder = Arc::clone(&held);
     let waiter = Lock::new(&node).expect("accepted");
     let mut notices = node.notices();
@@ -36,11 +36,11 @@ fn everything_ends(kind: Kind, provoke: impl FnOnce(&Node)) {
         thread::spawn(move || while views.next().is_some() {}),
     ];
 
-    provoke(&node);
+    trigger_panic(&node);
 
     for thread in threads {
         until("each reader and waiter ends", || thread.is_finished());
-        thread.join().expect("it ends without a panic");
+        thread.join().expect("the thread does not panic");
     }
     assert!(on_either!(&node, bruit => bruit.has_panicked()));
     assert_eq!(held.wait(Duration::ZERO), None);
@@ -50,21 +50,21 @@ fn everything_ends(kind: Kind, provoke: impl FnOnce(&Node)) {
     until("the state directory is released", || kind.start_at("127.0.0.1:0", "a", restart.clone()).is_ok());
 }
 
-pub(crate) fn a_panic_on_the_thread_of_a_caller_stops_the_member(kinds: [Kind; 3]) {
-    everything_ends(kinds[0], |node| {
+pub(crate) fn panic_on_caller_thread_stops_the_member(kinds: [DriverKind; 3]) {
+    assert_panic_stops_member(kinds[0], |node| {
         on_either!(node, bruit => bruit.inject_panic(|event| matches!(event, Event::Command(Command::Stand))));
         assert!(catch_unwind(AssertUnwindSafe(|| node.command(Command::Stand))).is_err());
     });
 }
 
-pub(crate) fn a_panic_in_the_event_loop_stops_the_member(kinds: [Kind; 3]) {
-    everything_ends(kinds[0], |node| {
+pub(crate) fn panic_in_event_loop_stops_the_member(kinds: [DriverKind; 3]) {
+    assert_panic_stops_member(kinds[0], |node| {
         on_either!(node, bruit => bruit.inject_panic(|event| matches!(event, Event::Tick)));
     });
 }
 
-pub(crate) fn a_panic_on_the_thread_of_the_disk_stops_the_member(kinds: [Kind; 3]) {
-    everything_ends(kinds[0], |node| {
+pub(crate) fn panic_on_disk_thread_stops_the_member(kinds: [DriverKind; 3]) {
+    assert_panic_stops_member(kinds[0], |node| {
         on_either!(node, bruit => bruit.inject_panic(|event| matches!(event, Event::Stored { .. })));
         // An earlier write may already have stopped the node.
         let _ = node.command(Command::Kv(vec![Write::put("key", "value")]));

@@ -5,61 +5,69 @@ use std::time::Duration;
 
 use bruit_tokio::{Command, DriverNotice, LiveView, Notice, Query, Reply, Write};
 
-use crate::support::{Kind, Node, Options, SOON, on_either, three, until, wait};
+use crate::support::{DriverKind, Node, Options, TIMEOUT, cluster_of_three, on_either, until, wait};
 
 /// The payload of a delivery.
 fn payload(notice: &DriverNotice) -> Option<&[u8]> {
     if let Some(Notice::Delivered { payload, .. }) = notice.node() { Some(payload) } else { None }
 }
 
-pub(crate) fn each_reader_of_notices_has_its_own_queue(kinds: [Kind; 3]) {
+pub(crate) fn each_reader_of_notices_has_its_own_queue(kinds: [DriverKind; 3]) {
     for kind in kinds {
         let a = kind.start_with("a", Options { notices_max: Some(2), ..Options::default() });
-        a.start().expect("it is the first member");
-        let (mut quick, mut slow) = (a.notices(), a.notices());
+        a.start().expect("the cluster starts");
+        let mut quick = a.notices();
+        let mut slow = a.notices();
+
         // A member delivers its own broadcast in the call that sends it.
         for number in 0..5_u8 {
-            a.broadcast("t", [number]).expect("taken");
-            let notice = quick.next().expect("it runs");
+            a.broadcast("t", [number]).expect("accepted");
+            let notice = quick.next().expect("the node is running");
             assert_eq!(payload(&notice), Some([number].as_slice()));
         }
+
         assert_eq!(slow.next(), Some(DriverNotice::Lagged { missed: 3 }));
         let rest =
             [slow.next(), slow.next()].map(|notice| notice.as_ref().and_then(payload).map(<[u8]>::to_vec));
         assert_eq!(rest, [Some(vec![3]), Some(vec![4])]);
+
         a.stop();
-        assert_eq!((quick.next(), slow.next(), a.notices().next()), (None, None, None), "all see the end");
+        assert_eq!((quick.next(), slow.next(), a.notices().next()), (None, None, None), "all readers end");
     }
 }
 
-pub(crate) fn messages_of_one_topic_come_alone_and_tell_how_many_were_missed(kinds: [Kind; 3]) {
+pub(crate) fn message_subscription_filters_by_topic_and_counts_missed(kinds: [DriverKind; 3]) {
     let a = kinds[0].start("a");
     let b = kinds[1].start_with("b", Options { notices_max: Some(2), ..Options::default() });
     let mut jobs = b.messages("jobs");
-    a.start().expect("it is the first member");
+    a.start().expect("the cluster starts");
     b.join([a.local_addr()]).expect("joins");
-    assert!(a.joined(SOON) && b.joined(SOON));
+    assert!(a.joined(TIMEOUT) && b.joined(TIMEOUT));
+
     let ids = ["first", "second"].map(|job| {
-        a.broadcast("other", "nothing for this reader").expect("taken");
-        a.broadcast("jobs", job).expect("taken")
+        a.broadcast("other", "nothing for this reader").expect("accepted");
+        a.broadcast("jobs", job).expect("accepted")
     });
-    let read = ids.map(|_| jobs.next().expect("it runs"));
+    let read = ids.map(|_| jobs.next().expect("the node is running"));
     let mut read = read.map(|job| (job.id, job.origin, job.payload, job.missed));
     read.sort();
     assert_eq!(read, [(ids[0], a.id(), b"first".to_vec(), 0), (ids[1], a.id(), b"second".to_vec(), 0)]);
+
     for number in 0..5_u8 {
-        b.broadcast("jobs", [number]).expect("taken");
+        b.broadcast("jobs", [number]).expect("accepted");
     }
     let newest = [(); 2].map(|()| jobs.next().map(|job| (job.payload, job.missed)));
     assert_eq!(newest, [Some((vec![3], 3)), Some((vec![4], 0))]);
-    until("nothing waits to be sent", || on_either!(&b, bruit => bruit.pending()).messages == 0);
+
+    until("the send queue is empty", || on_either!(&b, bruit => bruit.pending()).messages == 0);
     b.stop();
-    assert_eq!(jobs.next(), None, "it ends with its node");
+    assert_eq!(jobs.next(), None, "the reader ends with its node");
 }
 
-pub(crate) fn the_responses_to_a_query_come_from_every_member(kinds: [Kind; 3]) {
-    let mut nodes = three(kinds);
+pub(crate) fn query_collects_responses_from_all_members(kinds: [DriverKind; 3]) {
+    let mut nodes = cluster_of_three(kinds);
     let mut responses = nodes[0].query(Query::new("load", "now").within(Duration::from_secs(4)));
+
     let replies = [Reply::This(vec![1]), Reply::Nothing, Reply::Failed("no disk".to_owned())];
     for (number, node) in nodes.iter_mut().enumerate() {
         let mut query = None;
@@ -72,9 +80,11 @@ pub(crate) fn the_responses_to_a_query_come_from_every_member(kinds: [Kind; 3]) 
             }
             query.is_some()
         });
-        let (query, response) = (query.expect("it came"), replies[number].clone());
-        node.command(Command::Respond { query, response }).expect("it is in time");
+        let query = query.expect("the query arrives");
+        let response = replies[number].clone();
+        node.command(Command::Respond { query, response }).expect("the query is open");
     }
+
     let ids = nodes.each_ref().map(Node::id);
     let mut read = [(); 3].map(|()| responses.next().map(|response| (response.from, response.reply)));
     read.sort_by_key(|read| read.as_ref().map(|(from, _)| *from));
@@ -84,9 +94,10 @@ pub(crate) fn the_responses_to_a_query_come_from_every_member(kinds: [Kind; 3]) 
     assert!(responses.end().is_some_and(|end| end.silent.is_empty() && end.unable.is_empty()));
 }
 
-pub(crate) fn a_query_to_one_member_is_a_request_and_its_response(kinds: [Kind; 3]) {
-    let [a, mut b, _c] = three(kinds);
-    let mut responses = a.query_to(b.id(), Query::new("load", "").within(SOON));
+pub(crate) fn direct_query_awaits_only_its_target(kinds: [DriverKind; 3]) {
+    let [a, mut b, _c] = cluster_of_three(kinds);
+    let mut responses = a.query_to(b.id(), Query::new("load", "").within(TIMEOUT));
+
     let mut query = None;
     wait(&mut b, "a query", |notice| {
         if let Notice::Query { id, .. } = notice {
@@ -94,27 +105,30 @@ pub(crate) fn a_query_to_one_member_is_a_request_and_its_response(kinds: [Kind; 
         }
         query.is_some()
     });
-    b.command(Command::Respond { query: query.expect("it came"), response: vec![7].into() })
+    b.command(Command::Respond { query: query.expect("the query arrives"), response: vec![7].into() })
         .expect("in time");
+
     let response = responses.next().expect("b responds");
     assert_eq!((response.from, response.payload(), responses.next()), (b.id(), Some(&[7][..]), None));
     assert!(responses.end().is_some_and(|end| end.silent.is_empty()), "no other member is awaited");
 }
 
-pub(crate) fn live_views_share_unchanged_maps_and_hide_the_map_of_a_previous_process(kinds: [Kind; 3]) {
-    let [a, b, c] = three(kinds);
+pub(crate) fn live_views_share_unchanged_maps_and_hide_maps_of_previous_boots(kinds: [DriverKind; 3]) {
+    let [a, b, c] = cluster_of_three(kinds);
     let put = |node: &Node, key: &str| {
         on_either!(node, bruit => bruit.write_if_changed([Write::put(key, "yes")])).expect("written")
     };
-    let (id, addr) = (b.id(), b.local_addr());
+    let id = b.id();
+    let addr = b.local_addr();
     let has = |view: &LiveView, id, key: &str| view.get(id).is_some_and(|(_, map)| map.contains_key(key));
     let mut views = a.live_views("app/");
     let mut read_until = |is_wanted: &dyn Fn(&LiveView) -> bool| loop {
-        let view = views.next(SOON).expect("a snapshot arrives");
+        let view = views.next(TIMEOUT).expect("a snapshot arrives");
         if is_wanted(&view) {
             break view;
         }
     };
+
     put(&c, "other");
     assert_eq!(put(&b, "app/ready"), put(&b, "app/ready"), "an equal value keeps its version");
     put(&c, "app/ready");
@@ -125,16 +139,18 @@ pub(crate) fn live_views_share_unchanged_maps_and_hide_the_map_of_a_previous_pro
     drop(b);
     let b = kinds[1].start_at(&addr.to_string(), "b", Options::default()).expect("the address is free again");
     b.join([a.local_addr()]).expect("joins");
-    assert!(b.joined(SOON));
+    assert!(b.joined(TIMEOUT));
     let boot = b.read(bruit_tokio::Node::boot);
     let restarted = read_until(&|view| view.get(id).is_some_and(|(member, _)| member.boot == boot));
     assert!(
         !has(&restarted, id, "app/ready") && on_either!(&a, bruit => bruit.get(id, "app/ready")).is_some()
     );
+
     put(&b, "app/starting");
     let last = read_until(&|view| has(view, id, "app/starting"));
     let map_of_c = |view: &LiveView| Arc::clone(view.get(c.id()).expect("c is live").1);
     assert!(Arc::ptr_eq(&map_of_c(&first), &map_of_c(&last)));
+
     a.stop();
     while views.next(Duration::MAX).is_some() {}
 }

@@ -1,5 +1,5 @@
-//! Restarts: a member keeps the set of delivered broadcasts in its state directory, so that it delivers no broadcast
-//! twice, neither its own nor those of others.
+//! Restarts: a member persists the set of delivered broadcasts (the seen set), so that it never delivers a
+//! broadcast twice, including its own.
 
 use std::fs;
 use std::path::Path;
@@ -11,109 +11,128 @@ use bruit_tokio::core::{
     broadcast::{History, PersistSeen},
 };
 
-use crate::broadcast::{delivered_so_far, deliveries, settle};
-use crate::support::{Kind, Options, SOON, config, until};
+use crate::broadcast::{delivered_so_far, deliveries, wait_for_convergence};
+use crate::support::{DriverKind, Options, TIMEOUT, config, until};
 
 const AT_INTERVALS: PersistSeen = PersistSeen::Every(Duration::from_millis(10));
 
-/// The end of a boot.
+/// How each boot ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum Exit {
     Crash,
     Leave,
 }
 
 /// Settings with which a restarted member soon finds the broadcasts of earlier boots.
-fn quick() -> BroadcastConfig {
-    // The member that keeps running serves what it has from before the restart.
+fn fast_repair() -> BroadcastConfig {
+    // The member that keeps running serves its cached broadcasts from before the restart.
     BroadcastConfig { quiet_after: Duration::from_millis(50), history: History::Cached, ..config().broadcast }
 }
 
 fn settings(persist_seen: PersistSeen, dir: &Path) -> Options {
-    let broadcast = BroadcastConfig { persist_seen, ..quick() };
+    let broadcast = BroadcastConfig { persist_seen, ..fast_repair() };
     Options { broadcast: Some(broadcast), state_dir: Some(dir.to_owned()), ..Options::default() }
 }
 
-/// Returns what b delivers in three boots, one on each kind of driver, while a keeps running. In each boot both send a
-/// broadcast. `kept` waits until the delivery is durable; it is given the stored content of before.
-fn boots(kinds: [Kind; 3], options: &Options, end: End, kept: impl Fn(Option<Vec<u8>>)) -> Vec<Vec<String>> {
-    let a = kinds[0].start_with("a", Options { broadcast: Some(quick()), ..Options::default() });
+/// Returns the payloads that `b` delivers in each of three boots, while `a` keeps running. Both members
+/// broadcast once per boot. `wait_persisted` receives the previous seen set, and waits until a newer set is on disk.
+fn deliveries_per_boot(
+    kinds: [DriverKind; 3],
+    options: &Options,
+    end: Exit,
+    wait_persisted: impl Fn(Option<Vec<u8>>),
+) -> Vec<Vec<String>> {
+    let a = kinds[0].start_with("a", Options { broadcast: Some(fast_repair()), ..Options::default() });
     a.join([a.local_addr()]).expect("joins");
-    let mut boots = Vec::new();
+
+    let mut deliveries_per_boot = Vec::new();
     for (number, kind) in (1..).zip(kinds) {
         let mut b = kind.start_with("b", options.clone());
         b.join([a.local_addr()]).expect("joins");
-        assert!(b.joined(SOON));
+        assert!(b.joined(TIMEOUT));
         until("a sees this boot of b", || {
-            let (id, epoch) = (b.id(), b.status().incarnation.epoch);
+            let id = b.id();
+            let epoch = b.status().incarnation.epoch;
             a.read(|node| node.member(id).is_some_and(|member| member.incarnation.epoch == epoch))
         });
-        settle(&[&a, &b]);
+        wait_for_convergence(&[&a, &b]);
         let earlier = delivered_so_far(&mut b);
-        let before = options.state_dir.as_deref().and_then(content);
-        a.broadcast("t", format!("a{number}")).expect("taken");
+
+        let before = options.state_dir.as_deref().and_then(read_seen_set);
+        a.broadcast("t", format!("a{number}")).expect("accepted");
         let from_a = deliveries(&mut b, 1);
-        kept(before);
-        let before = options.state_dir.as_deref().and_then(content);
-        b.broadcast("t", format!("b{number}")).expect("taken");
-        let own = deliveries(&mut b, 1);
-        if end == End::Crash {
-            kept(before);
+        wait_persisted(before);
+
+        let before = options.state_dir.as_deref().and_then(read_seen_set);
+        b.broadcast("t", format!("b{number}")).expect("accepted");
+        let from_b = deliveries(&mut b, 1);
+        if end == Exit::Crash {
+            wait_persisted(before);
         }
-        settle(&[&a, &b]);
+
+        wait_for_convergence(&[&a, &b]);
         let later = delivered_so_far(&mut b);
-        let all = [earlier, from_a, own, later].concat();
-        boots.push(all.into_iter().map(|(_, _, payload)| String::from_utf8_lossy(&payload).into()).collect());
+        let all = [earlier, from_a, from_b, later].concat();
+        deliveries_per_boot
+            .push(all.into_iter().map(|(_, _, payload)| String::from_utf8_lossy(&payload).into()).collect());
+
         match end {
-            End::Crash => b.stop(),
-            End::Leave => assert_eq!(b.leave(SOON), Ok(true)),
+            Exit::Crash => b.stop(),
+            Exit::Leave => assert_eq!(b.leave(TIMEOUT), Ok(true)),
         }
     }
-    boots
+    deliveries_per_boot
 }
 
-/// The content of the stored set.
-fn content(dir: &Path) -> Option<Vec<u8>> {
+/// Reads the persisted seen set.
+fn read_seen_set(dir: &Path) -> Option<Vec<u8>> {
     fs::read(dir.join("seen-set.slot")).ok()
 }
 
-const ONCE: [[&str; 2]; 3] = [["a1", "b1"], ["a2", "b2"], ["a3", "b3"]];
+const DELIVERED_ONCE: [[&str; 2]; 3] = [["a1", "b1"], ["a2", "b2"], ["a3", "b3"]];
 
-pub(crate) fn a_seen_set_kept_at_intervals_survives_a_crash(kinds: [Kind; 3]) {
+pub(crate) fn periodically_persisted_seen_set_survives_crash(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
-    let kept = |before| until("the set is kept", || content(dir.path()) != before);
-    assert_eq!(boots(kinds, &settings(AT_INTERVALS, dir.path()), End::Crash, kept), ONCE);
+    let wait_persisted = |before| until("the seen set is persisted", || read_seen_set(dir.path()) != before);
+    assert_eq!(
+        deliveries_per_boot(kinds, &settings(AT_INTERVALS, dir.path()), Exit::Crash, wait_persisted),
+        DELIVERED_ONCE
+    );
 }
 
-pub(crate) fn a_seen_set_kept_at_intervals_is_complete_after_a_leave(kinds: [Kind; 3]) {
+pub(crate) fn leave_flushes_the_seen_set(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
-    let seldom = PersistSeen::Every(Duration::from_secs(3_600));
-    assert_eq!(boots(kinds, &settings(seldom, dir.path()), End::Leave, |_| {}), ONCE);
+    let hourly = PersistSeen::Every(Duration::from_secs(3_600));
+    assert_eq!(
+        deliveries_per_boot(kinds, &settings(hourly, dir.path()), Exit::Leave, |_| {}),
+        DELIVERED_ONCE
+    );
 }
 
-pub(crate) fn a_seen_set_kept_before_delivery_survives_a_crash(kinds: [Kind; 3]) {
+pub(crate) fn seen_set_persisted_before_delivery_survives_crash(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     let options = settings(PersistSeen::BeforeDelivery, dir.path());
-    assert_eq!(boots(kinds, &options, End::Crash, |_| {}), ONCE);
+    assert_eq!(deliveries_per_boot(kinds, &options, Exit::Crash, |_| {}), DELIVERED_ONCE);
 }
 
-pub(crate) fn without_a_seen_set_a_restart_delivers_again(kinds: [Kind; 3]) {
+pub(crate) fn restart_without_seen_set_redelivers_broadcasts(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
-    let boots = boots(kinds, &settings(PersistSeen::Never, dir.path()), End::Crash, |_| {});
+    let deliveries_per_boot =
+        deliveries_per_boot(kinds, &settings(PersistSeen::Never, dir.path()), Exit::Crash, |_| {});
     let sorted = |boot: &[String]| {
         let mut sorted = boot.to_vec();
         sorted.sort();
         sorted
     };
-    assert_eq!(sorted(&boots[1]), ["a1", "a2", "b1", "b2"]);
-    assert_eq!(sorted(&boots[2]), ["a1", "a2", "a3", "b1", "b2", "b3"]);
+    assert_eq!(sorted(&deliveries_per_boot[1]), ["a1", "a2", "b1", "b2"]);
+    assert_eq!(sorted(&deliveries_per_boot[2]), ["a1", "a2", "a3", "b1", "b2", "b3"]);
 }
 
-pub(crate) fn a_seen_set_without_a_state_directory_fails_the_start(kinds: [Kind; 3]) {
+pub(crate) fn persisted_seen_set_requires_state_directory(kinds: [DriverKind; 3]) {
     let dir = tempfile::tempdir().expect("a directory");
     for kind in kinds {
         let options = Options { state_dir: None, ..settings(PersistSeen::BeforeDelivery, dir.path()) };
-        let error = kind.start_at("127.0.0.1:0", "b", options).err().expect("it cannot start");
+        let error = kind.start_at("127.0.0.1:0", "b", options).err().expect("the start fails");
         assert!(matches!(error, StartError::NoStateDir), "{error}");
     }
 }

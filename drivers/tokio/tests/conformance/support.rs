@@ -16,18 +16,18 @@ use bruit_tokio::{
 use tokio::runtime;
 use tokio::sync::oneshot;
 
-/// Longer than anything here takes, even on a machine that is busy with something else.
-pub(crate) const SOON: Duration = Duration::from_secs(30);
+/// The timeout of all waits, long enough for a heavily loaded host.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The driver that a node runs on.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum DriverKind {
     Udp,
     /// A runtime with one thread.
     TokioOne,
     /// A runtime with several threads.
     TokioMany,
-    /// On a thread of its own.
+    /// Tokio, with the node on a dedicated thread.
     TokioDedicated,
 }
 
@@ -69,6 +69,7 @@ macro_rules! builder {
             config.election.lease = *lease;
             config.election.patience = *lease / 8;
         }
+
         let mut builder = $driver::Builder::new($name, config);
         if let Some((names, _)) = $options.voters {
             builder = builder.voters(names);
@@ -103,7 +104,7 @@ macro_rules! builder {
     }};
 }
 
-impl Kind {
+impl DriverKind {
     pub(crate) fn start_at(self, addr: &str, name: &str, options: Options) -> Result<Node, StartError> {
         let runtime = match self {
             Self::Udp => {
@@ -113,6 +114,7 @@ impl Kind {
             Self::TokioOne | Self::TokioDedicated => runtime::Builder::new_current_thread(),
             Self::TokioMany => runtime::Builder::new_multi_thread(),
         };
+
         let host = Host::start(runtime);
         let mut builder = builder!(bruit_tokio, name, options);
         if matches!(self, Self::TokioDedicated) {
@@ -124,7 +126,7 @@ impl Kind {
 
     #[track_caller]
     pub(crate) fn start_with(self, name: &str, options: Options) -> Node {
-        self.start_at("127.0.0.1:0", name, options).expect("it starts")
+        self.start_at("127.0.0.1:0", name, options).expect("the node starts")
     }
 
     #[track_caller]
@@ -239,7 +241,7 @@ impl Node {
     }
 }
 
-/// The methods that wait: tokio's are awaited on the runtime of the node.
+/// The blocking methods. Their async forms run on the node's runtime.
 impl Node {
     pub(crate) fn joined(&self, within: Duration) -> bool {
         match self {
@@ -299,9 +301,9 @@ impl Node {
 
     pub(crate) fn query(&self, query: Query) -> Reader<bruit_udp::Responses, bruit_tokio::Responses> {
         match self {
-            Self::Udp { bruit, .. } => Reader::Udp(bruit.query(query).expect("asked")),
+            Self::Udp { bruit, .. } => Reader::Udp(bruit.query(query).expect("the query is accepted")),
             Self::Tokio { bruit, host, .. } => {
-                Reader::Tokio(bruit.query(query).expect("asked"), host.handle.clone())
+                Reader::Tokio(bruit.query(query).expect("the query is accepted"), host.handle.clone())
             }
         }
     }
@@ -312,10 +314,13 @@ impl Node {
         query: Query,
     ) -> Reader<bruit_udp::Responses, bruit_tokio::Responses> {
         match self {
-            Self::Udp { bruit, .. } => Reader::Udp(bruit.query_to([id], query).expect("asked")),
-            Self::Tokio { bruit, host, .. } => {
-                Reader::Tokio(bruit.query_to([id], query).expect("asked"), host.handle.clone())
+            Self::Udp { bruit, .. } => {
+                Reader::Udp(bruit.query_to([id], query).expect("the query is accepted"))
             }
+            Self::Tokio { bruit, host, .. } => Reader::Tokio(
+                bruit.query_to([id], query).expect("the query is accepted"),
+                host.handle.clone(),
+            ),
         }
     }
 
@@ -360,7 +365,7 @@ impl Views {
     }
 }
 
-/// A further reader on either driver.
+/// A subscription on either driver.
 pub(crate) enum Reader<U, T> {
     Udp(U),
     Tokio(T, runtime::Handle),
@@ -432,27 +437,28 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         drop(self.stop.take());
-        let thread = self.thread.take().expect("it is taken here alone");
+        let thread = self.thread.take().expect("only `drop` takes the thread");
         assert!(thread.join().is_ok(), "the runtime's thread panicked");
     }
 }
 
-/// Checks again and again until the condition holds.
+/// Polls until the condition holds. Panics with `what` on timeout.
 #[track_caller]
 pub(crate) fn until(what: &str, holds: impl Fn() -> bool) {
     let started = Instant::now();
     while !holds() {
-        assert!(started.elapsed() < SOON, "{what}");
+        assert!(started.elapsed() < TIMEOUT, "{what}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }
 
+/// Reads notices until `wanted` accepts one. Panics with `what` on timeout.
 #[track_caller]
 pub(crate) fn wait(node: &mut Node, what: &str, mut wanted: impl FnMut(&Notice<'_>) -> bool) {
     let started = Instant::now();
     loop {
-        let left = SOON.checked_sub(started.elapsed()).unwrap_or_default();
-        match node.recv(left) {
+        let remaining = TIMEOUT.checked_sub(started.elapsed()).unwrap_or_default();
+        match node.recv(remaining) {
             Ok(DriverNotice::Node(notice)) if wanted(&notice) => return,
             Ok(_) => {}
             Err(error) => panic!("{what}: {error}"),
@@ -469,29 +475,37 @@ pub(crate) fn wait_change(node: &mut Node, id: NodeId, change: MemberChange) {
     );
 }
 
-/// Three nodes of these kinds that all know each other.
+/// Starts three nodes on these drivers, and waits until they form a cluster.
 #[track_caller]
-pub(crate) fn three(kinds: [Kind; 3]) -> [Node; 3] {
-    three_with(kinds, &Options::default())
+pub(crate) fn cluster_of_three(kinds: [DriverKind; 3]) -> [Node; 3] {
+    cluster_of_three_with(kinds, &Options::default())
 }
 
 #[track_caller]
-pub(crate) fn three_with(kinds: [Kind; 3], options: &Options) -> [Node; 3] {
+pub(crate) fn cluster_of_three_with(kinds: [DriverKind; 3], options: &Options) -> [Node; 3] {
     let mut names = ["a", "b", "c"].into_iter();
     let nodes = kinds.map(|kind| kind.start_with(names.next().expect("three names"), options.clone()));
     let seed = nodes[0].local_addr();
     for node in &nodes {
         node.join([seed]).expect("joins");
     }
+
     for node in &nodes {
-        assert!(node.joined(SOON));
+        assert!(node.joined(TIMEOUT));
         until("all are members", || node.status().members == 3);
     }
     nodes
 }
 
-/// A port that no other UDP socket of this machine uses at the moment, whatever its address.
-pub(crate) fn spare_port() -> u16 {
+/// Reports that this host cannot run a test. Fails the test instead if `BRUIT_NO_SKIP` is set.
+#[track_caller]
+pub(crate) fn skip(reason: &str) {
+    assert!(std::env::var_os("BRUIT_NO_SKIP").is_none(), "cannot skip with BRUIT_NO_SKIP: {reason}");
+    eprintln!("skipped: {reason}");
+}
+
+/// Returns a UDP port that is currently free on all addresses of this host.
+pub(crate) fn free_port() -> u16 {
     let socket = UdpSocket::bind("0.0.0.0:0").expect("bound");
-    socket.local_addr().expect("it has an address").port()
+    socket.local_addr().expect("a local address").port()
 }

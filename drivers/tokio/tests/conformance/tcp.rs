@@ -12,7 +12,7 @@ use bruit_tokio::{MemberChange, Notice, Socket};
 use tokio::runtime;
 
 use self::socket::{Limits, TcpTransport};
-use crate::support::{Host, Kind, Options, SOON, until, wait, wait_change};
+use crate::support::{DriverKind, Host, Options, TIMEOUT, until, wait, wait_change};
 use crate::transport::{has, join_all, put, start_on};
 
 const SHORT: Duration = Duration::from_millis(50);
@@ -36,7 +36,7 @@ fn start(limits: Limits) -> (Arc<dyn Socket>, Host) {
     (transport(&host, 0, limits).expect("bound"), host)
 }
 
-fn patient() -> Limits {
+fn no_timeouts() -> Limits {
     Limits { stall: NEVER, idle: NEVER, ..Limits::default() }
 }
 
@@ -49,7 +49,7 @@ fn connect(socket: &dyn Socket, bytes: &[u8]) -> TcpStream {
 /// Waits until the other end closes the connection.
 #[track_caller]
 fn assert_closed(mut stream: TcpStream) {
-    stream.set_read_timeout(Some(SOON)).expect("set");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("set");
     let end = stream.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
     assert!(matches!(end, Ok(_) | Err(ErrorKind::ConnectionReset)), "{end:?}");
 }
@@ -64,10 +64,10 @@ fn silent_peer() -> (TcpListener, SocketAddr) {
 const GREETING: &[u8] = b"\0\x15bruit-tcp/1 0.0.0.0:7";
 
 #[test]
-fn a_cluster_over_tcp_broadcasts_replicates_and_survives_a_crash() {
+fn tcp_cluster_broadcasts_replicates_and_survives_crash() {
     let host = host();
     let start = |kind, name, socket| start_on(kind, name, socket, Options::default());
-    let nodes = [(Kind::Udp, "a"), (Kind::TokioOne, "b"), (Kind::TokioMany, "c")]
+    let nodes = [(DriverKind::Udp, "a"), (DriverKind::TokioOne, "b"), (DriverKind::TokioMany, "c")]
         .map(|(kind, name)| start(kind, name, transport(&host, 0, Limits::default()).expect("bound")));
     join_all(&nodes);
     let [mut a, mut b, mut c] = nodes;
@@ -81,24 +81,31 @@ fn a_cluster_over_tcp_broadcasts_replicates_and_survives_a_crash() {
             |notice| matches!(notice, Notice::Delivered { payload, .. } if **payload == *large),
         );
     }
+
     put(&b, "colour", "red");
     until("the write replicates", || has(&a, "colour", "red") && has(&c, "colour", "red"));
 
-    let (id, port) = (c.id(), c.local_addr().port());
+    let id = c.id();
+    let port = c.local_addr().port();
     c.stop();
     drop(c);
     wait_change(&mut a, id, MemberChange::Down);
     wait_change(&mut b, id, MemberChange::Down);
+
     put(&a, "colour", "blue");
-    let c = start(Kind::Udp, "c", transport(&host, port, Limits::default()).expect("the port is free again"));
+    let c = start(
+        DriverKind::Udp,
+        "c",
+        transport(&host, port, Limits::default()).expect("the port is free again"),
+    );
     c.join([a.local_addr()]).expect("joins");
     until("the restarted member catches up", || has(&c, "colour", "blue"));
     until("all are members again", || [&a, &b, &c].iter().all(|node| node.status().members == 3));
 }
 
 #[test]
-fn the_sender_is_the_listening_address_and_connections_above_the_limit_are_closed() {
-    let (socket, _host) = start(Limits { connections: 1, ..patient() });
+fn transport_reports_listening_address_and_limits_connections() {
+    let (socket, _host) = start(Limits { connections: 1, ..no_timeouts() });
     let _first = connect(&*socket, &[GREETING, b"\0\x02hi"].concat());
     let from = SocketAddr::from(([127, 0, 0, 1], 7));
     until("the frame arrives", || {
@@ -106,7 +113,8 @@ fn the_sender_is_the_listening_address_and_connections_above_the_limit_are_close
     });
     assert_closed(connect(&*socket, b""));
 
-    let (first, second) = (silent_peer(), silent_peer());
+    let first = silent_peer();
+    let second = silent_peer();
     assert!(socket.try_send_to(b"x", first.1).is_ok());
     assert!(socket.try_send_to(b"x", second.1).is_err());
     drop(first.0.accept().expect("connected"));
@@ -114,8 +122,8 @@ fn the_sender_is_the_listening_address_and_connections_above_the_limit_are_close
 }
 
 #[test]
-fn a_bad_greeting_or_an_oversized_frame_closes_the_connection() {
-    let (socket, _host) = start(patient());
+fn bad_greeting_or_oversized_frame_closes_connection() {
+    let (socket, _host) = start(no_timeouts());
     assert_closed(connect(&*socket, b"\0\x05hello"));
     assert_closed(connect(&*socket, &[GREETING, &4_097_u16.to_be_bytes()].concat()));
     assert!(socket.try_send_to(&[0; 4_097], socket.local_addr().expect("an address")).is_err());
@@ -123,26 +131,30 @@ fn a_bad_greeting_or_an_oversized_frame_closes_the_connection() {
 
 #[test]
 fn stalled_and_idle_connections_are_closed() {
-    let (socket, _host) = start(Limits { stall: SHORT, ..patient() });
+    let (socket, _host) = start(Limits { stall: SHORT, ..no_timeouts() });
     assert_closed(connect(&*socket, b""));
     assert_closed(connect(&*socket, &[GREETING, b"\0\x02h"].concat()));
 
-    let (socket, _host) = start(Limits { stall: SHORT, idle: SHORT, ..patient() });
+    let (socket, _host) = start(Limits { stall: SHORT, idle: SHORT, ..no_timeouts() });
     assert_closed(connect(&*socket, GREETING));
 
-    let ((socket, _host), (peer, addr)) = (start(Limits { idle: SHORT, ..patient() }), silent_peer());
+    let (socket, _host) = start(Limits { idle: SHORT, ..no_timeouts() });
+    let (peer, addr) = silent_peer();
     socket.try_send_to(b"x", addr).expect("queued");
     assert_closed(peer.accept().expect("connected").0);
 }
 
 #[test]
-fn a_peer_that_does_not_read_fills_its_queue_and_is_reconnected() {
-    let (socket, _host) = start(Limits { queue: 4, frame_bytes: 60_000, stall: SHORT, ..patient() });
+fn stalled_peer_causes_drops_and_reconnect() {
+    let (socket, _host) = start(Limits { queue: 4, frame_bytes: 60_000, stall: SHORT, ..no_timeouts() });
     let (peer, addr) = silent_peer();
     peer.set_nonblocking(true).expect("set");
-    let (started, mut connections, mut dropped) = (Instant::now(), Vec::new(), 0);
+
+    let started = Instant::now();
+    let mut connections = Vec::new();
+    let mut dropped = 0;
     while connections.len() < 2 || dropped == 0 {
-        assert!(started.elapsed() < SOON, "{} connections, {dropped} dropped", connections.len());
+        assert!(started.elapsed() < TIMEOUT, "{} connections, {dropped} dropped", connections.len());
         if let Err(error) = socket.try_send_to(&vec![0; 60_000], addr) {
             assert_eq!(error.kind(), ErrorKind::WouldBlock);
             dropped += 1;

@@ -1,5 +1,5 @@
-//! A feature-flag service: `cargo run -p bruit-udp --example flags -- NAME ADDR [SEED]...`. Start some, and
-//! type `dark-mode on` into one.
+//! A feature-flag service: `cargo run -p bruit-udp --example flags -- NAME ADDR [SEED]...`. Start several
+//! members, and type `dark-mode on` into one of them.
 
 mod service;
 
@@ -11,9 +11,11 @@ use bruit_udp::{Bruit, Config, KvUpdate};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
-    let (name, addr) = (args.next().ok_or("a name is missing")?, args.next().ok_or("an address is missing")?);
+    let name = args.next().ok_or("a name is missing")?;
+    let addr = args.next().ok_or("an address is missing")?;
     let (bruit, _notices) = Bruit::bind(addr, name, Config::local("flags"))?;
     bruit.join(args)?; // with no seed addresses, this starts a new cluster
+
     let kv = bruit.kv();
     let changes = kv.watch("flags/");
     let reader = bruit.clone();
@@ -25,17 +27,20 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     });
+
     if kv.complete(Duration::from_secs(20)) {
         kv.write(bruit.read(|node| service::defaults(node.kv())))?;
     }
+
     for line in io::stdin().lines() {
         let line = line?;
         match line.split_once(' ').map(|(flag, value)| service::set(flag, value)) {
             Some(Ok(write)) => drop(kv.write([write])?),
-            Some(Err(wrong)) => eprintln!("{wrong}"),
+            Some(Err(error)) => eprintln!("{error}"),
             None => eprintln!("type a flag and a value, such as dark-mode on"),
         }
     }
+
     bruit.leave(Duration::from_secs(5))?;
     Ok(())
 }
