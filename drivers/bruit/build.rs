@@ -41,7 +41,8 @@ fn module_name(page: &str) -> String {
     page.trim_end_matches(".md").to_lowercase().replace('-', "_")
 }
 
-/// Points the links between pages to their modules. A link to any other file of the repository becomes plain text.
+/// Points the links between pages to their modules. A link to any other file of the repository becomes plain
+/// text.
 fn rewrite_links(mut rest: &str) -> String {
     let mut text = String::new();
     while let Some((before, after)) = rest.split_once("](")

@@ -35,7 +35,7 @@ impl Clock {
         Self { origin: nanos_of(read()), read }
     }
 
-    /// Creates a clock that shows the readings of `read` unchanged.
+    /// Creates a clock that returns the readings of `read` without an offset.
     pub(crate) const fn following(read: fn() -> Duration) -> Self {
         Self { origin: 0, read }
     }
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_starts_near_zero_and_never_goes_back() {
+    fn clock_starts_near_zero_and_is_monotonic() {
         let clock = Clock::start();
         let first = clock.now();
         assert!(first < Time::from_secs(60), "{first}");

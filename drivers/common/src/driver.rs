@@ -1,8 +1,7 @@
-//! The driver's own half of a node: it steps the node and does everything that must follow an event except
-//! sending (journal, notices, durable slots).
+//! Steps the node and performs all resulting actions except sending: the journal, notices and disk writes.
 //!
-//! An implementation keeps a [`Driver`] under a mutex. Each thread that has an event locks the mutex, steps
-//! the node, unlocks, and then sends the datagrams that came out.
+//! An implementation keeps a [`Driver`] under a mutex. To handle an event, a thread locks the mutex, steps
+//! the node, unlocks, and then sends the resulting datagrams.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -45,7 +44,7 @@ use setup::Lookup;
 use shards::ShardUsers;
 use wall_clock::WallClockWatch;
 
-/// The most datagrams for a new port that wait for [`Driver::take_sends_anew`].
+/// The maximum number of datagrams queued for [`Driver::take_sends_anew`].
 const SENDS_ANEW_MAX: usize = 64;
 /// The maximum number of addresses that wait for [`Driver::take_batch_receivers`]. Others get no batches.
 const BATCH_RECEIVERS_MAX: usize = 256;
@@ -62,7 +61,7 @@ pub struct SendAnew {
     pub again: bool,
 }
 
-/// The end of a ping: its round trip, or `None` if no try was answered.
+/// The result of a ping: its round-trip time, or `None` if no attempt got a response.
 type PingEnd = Option<Duration>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,18 +79,18 @@ enum RunState {
 pub struct Driver {
     pub(crate) node: NodeCell,
     clock: Clock,
-    surroundings: Environment,
+    environment: Environment,
     wall_clock: WallClockWatch,
     recorder: Recorder,
     state: RunState,
-    /// Whether the subscriptions outlast a stop, until the owner has waited for the disk and calls `end`.
+    /// Whether subscriptions stay open after a stop, until the owner has waited for the disk and calls `end`.
     pub(crate) defers_end: bool,
     readers: Readers,
     query_readers: QueryReaders,
     pub(crate) waiters: Waiters,
     /// Whether the status has changed since the owner last cleared this flag.
     pub(crate) has_changed: bool,
-    /// The largest number of notices that wait for each reader.
+    /// The capacity of each reader's notice queue.
     notices_max: usize,
     store: Option<Store>,
     unwritten: Unwritten,
@@ -104,11 +103,11 @@ pub struct Driver {
     notices_sent: u64,
     notices_missed: u64,
     log: LogQueue,
-    /// The number of changes of members so far.
+    /// The number of member changes so far.
     view_version: u64,
     /// The number of change notices for the member maps so far.
     store_version: u64,
-    /// The view that was asked for last.
+    /// The cached snapshot of the view, which may be outdated.
     view: Option<Arc<View>>,
     /// The time until which the driver's loop sleeps, unless it is woken.
     asleep_until: Time,
@@ -124,14 +123,14 @@ impl Driver {
     fn new(
         node: Node,
         clock: Clock,
-        surroundings: Environment,
+        environment: Environment,
         recorder: Recorder,
         notices_max: usize,
     ) -> Self {
         Self {
             node: NodeCell(Some(Box::new(node))),
             clock,
-            surroundings,
+            environment,
             wall_clock: WallClockWatch::default(),
             recorder,
             state: RunState::Running,
@@ -201,7 +200,7 @@ impl Driver {
     /// Returns the node's custom runtime, or `None` if it runs on the operating system.
     #[must_use]
     pub fn runtime(&self) -> Option<&Arc<dyn Runtime>> {
-        self.surroundings.0.as_ref()
+        self.environment.0.as_ref()
     }
 
     /// Passes one event to the node and performs the resulting actions. Datagrams are not sent, but appended
@@ -230,28 +229,33 @@ impl Driver {
         if matches!(event, Event::Tick) {
             self.end_stopped_locks(out);
         }
+
         let now = self.clock.now();
-        let before = out.len();
+        let first_action = out.len();
         if let Some(path) = self.recorder.begin(&event, now, &self.node) {
             self.report_trouble(Trouble::JournalAgain { path });
         }
+
         let phase = self.node.phase();
         if matches!(event, Event::Command(Command::Leave { .. } | Command::LeavePermanently { .. }))
             && phase == Phase::Running
         {
             self.departed = None;
         }
+
         assert!(!self.panics_at.is_some_and(|selects| selects(&event)), "a test has injected this panic");
         self.node.handle_into(event, now, out);
-        let room = SENDS_ANEW_MAX.saturating_sub(self.sends_anew.len());
-        let anew = self.node.sends_anew().take(room);
-        self.sends_anew.extend(anew.map(|(to, bytes, again)| SendAnew { to, bytes: bytes.to_vec(), again }));
-        let room = BATCH_RECEIVERS_MAX.saturating_sub(self.batch_receivers.len());
-        self.batch_receivers.extend(self.node.batch_receivers().take(room));
-        if let Some(trouble) = self.recorder.finish(out.iter().skip(before), &self.node, now) {
+
+        let capacity = SENDS_ANEW_MAX.saturating_sub(self.sends_anew.len());
+        let sends = self.node.sends_anew().take(capacity);
+        self.sends_anew.extend(sends.map(|(to, bytes, again)| SendAnew { to, bytes: bytes.to_vec(), again }));
+        let capacity = BATCH_RECEIVERS_MAX.saturating_sub(self.batch_receivers.len());
+        self.batch_receivers.extend(self.node.batch_receivers().take(capacity));
+
+        if let Some(trouble) = self.recorder.finish(out.iter().skip(first_action), &self.node, now) {
             self.report_trouble(trouble);
         }
-        let answer = self.perform(out, before);
+        let answer = self.perform_actions(out, first_action);
         self.release_untaken_shards(out);
 
         if answer.is_some() || self.node.phase() != phase {
@@ -261,17 +265,18 @@ impl Driver {
         answer
     }
 
-    fn perform(&mut self, out: &mut Outbox, before: usize) -> Option<Result<Answer, Rejected>> {
-        let (mut answered, mut reseed) = (None, false);
-        for action in out.iter().skip(before) {
-            if let Some(simulator) = self.surroundings.simulator() {
+    fn perform_actions(&mut self, out: &mut Outbox, first_action: usize) -> Option<Result<Answer, Rejected>> {
+        let mut result = None;
+        let mut reseed = false;
+        for action in out.iter().skip(first_action) {
+            if let Some(simulator) = self.environment.simulator() {
                 simulator.on_action(&action);
             }
 
             match action {
                 Action::Send { .. } | Action::WakeAt(_) => {}
                 Action::Reseed => reseed = true,
-                Action::Answer(answer) => answered = Some(answer),
+                Action::Answer(answer) => result = Some(answer),
                 Action::Notify(notice) => self.notify(notice.into_owned()),
                 Action::Store { slot, serial, bytes } => {
                     if let Some(store) = &self.store {
@@ -280,15 +285,16 @@ impl Driver {
                 }
             }
         }
+
         if reseed {
             self.reseed(out);
         }
-        answered
+        result
     }
 
-    /// Gives the node a new seed, which it has asked for because a copy of it runs.
+    /// Supplies the new random seed that the node requests when it detects a running copy of itself.
     fn reseed(&mut self, out: &mut Outbox) {
-        match self.surroundings.seed() {
+        match self.environment.seed() {
             Ok(seed) => drop(self.step(Event::Seed(seed), out)),
             Err(error) => self.report_trouble(Trouble::Seed { error: error.to_string() }),
         }
@@ -310,16 +316,17 @@ impl Driver {
             Notice::PingFailed { ping, .. } => self.end_ping(*ping, None),
             Notice::LeftAside { life, .. } => {
                 if let Some(store) = &self.store {
-                    store.leave_aside(*life);
+                    store.archive_generation(*life);
                 }
             }
-            // Applications of earlier releases expect these two as troubles.
+            // Applications written for earlier releases expect these two notices as `Trouble`.
             Notice::IdWanted { by } => return self.report_trouble(Trouble::IdWanted { by: *by }),
             &Notice::PeersLeftOut { found, kept } => {
                 return self.report_trouble(Trouble::PeersLeftOut { found, kept });
             }
             _ => {}
         }
+
         self.push(DriverNotice::Node(notice));
     }
 
@@ -371,7 +378,7 @@ impl Driver {
 
     /// Subscribes to future broadcasts on a topic, with a separate queue.
     pub fn messages(&mut self, topic: String) -> Messages {
-        let is_of_topic = move |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Delivered { topic: of, .. }) if *of == topic);
+        let is_of_topic = move |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Delivered { topic: actual, .. }) if *actual == topic);
         Messages::new(self.readers.add(self.notices_max, is_of_topic))
     }
 
@@ -395,8 +402,8 @@ impl Driver {
 
     /// Returns the current view. It is built on demand, once per version.
     pub fn view(&mut self) -> Arc<View> {
-        let present = self.view.as_ref().filter(|view| view.version() == self.view_version);
-        let view = present.map_or_else(|| Arc::new(View::of(&self.node, self.view_version)), Arc::clone);
+        let cached = self.view.as_ref().filter(|view| view.version() == self.view_version);
+        let view = cached.map_or_else(|| Arc::new(View::of(&self.node, self.view_version)), Arc::clone);
         self.view = Some(Arc::clone(&view));
         view
     }
@@ -422,7 +429,8 @@ impl Driver {
     /// Returns the time of the next tick, or `None` if no tick is scheduled or the node has stopped.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
-        self.node.next_wake().into_iter().chain(self.locks_due()).min().filter(|_| !self.is_stopped())
+        let wake = self.node.next_wake().into_iter().chain(self.locks_due()).min();
+        if self.is_stopped() { None } else { wake }
     }
 
     /// Returns [`next_wake`](Self::next_wake), and records that the event loop sleeps until then.
@@ -519,7 +527,7 @@ impl Driver {
         }
     }
 
-    /// Ends all tokens, and rejects further events.
+    /// Invalidates all fencing tokens, and rejects further events.
     pub(crate) fn halt(&mut self) {
         self.state = RunState::Stopped;
         self.has_changed = true;
@@ -570,10 +578,11 @@ mod tests {
     }
 
     #[test]
-    fn a_stopped_node_refuses_commands_and_its_reader_sees_the_end() {
+    fn stopped_driver_rejects_commands_and_ends_subscriptions() {
         let Started { mut driver, mut notices, .. } = settings().start().expect("starts");
         let mut out = Outbox::new();
         drop(driver.stop());
+
         let answer = driver.step(Event::Command(Command::Join { seeds: vec![] }), &mut out);
         assert_eq!(answer, Some(Err(Rejected::Stopped)));
         assert_eq!(driver.step(Event::Tick, &mut out), None);

@@ -89,7 +89,7 @@ pub use view::View;
 #[doc(hidden)]
 pub use follow::Follows;
 
-// The methods of the handles are written by a macro in other crates, which needs these.
+// The handle macros expand in other crates, and need these items there.
 #[doc(hidden)]
 pub use serde::{Serialize, de::DeserializeOwned};
 
@@ -102,5 +102,6 @@ pub fn to_json(value: &impl Serialize) -> Result<Vec<u8>, ValueError> {
 pub fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ValueError> {
     Ok(serde_json::from_slice(bytes)?)
 }
+
 #[doc(hidden)]
 pub use waiters::Topic;

@@ -1,5 +1,5 @@
-//! Another world than the machine that the program runs on, such as a simulation: its time, its randomness,
-//! its names and its sockets.
+//! Traits that replace the operating system's clocks, randomness, DNS and sockets, for example in a
+//! simulation.
 
 use std::fmt;
 use std::future::Future;
@@ -60,9 +60,9 @@ pub trait Runtime: fmt::Debug + Send + Sync + 'static {
 /// A custom transport for a node's datagrams. Pass it to a driver's `Builder::socket`, or return it from a
 /// `Runtime`.
 ///
-/// The transport may lose, delay, duplicate and reorder datagrams, but must keep their boundaries. Over a
-/// stream, such as TCP, send each datagram as one frame, and drop it if the peer's queue is full. The example
-/// `tcp` of `bruit-tokio` does so.
+/// The transport may lose, delay, duplicate and reorder datagrams, but must keep their boundaries. For a
+/// transport over a stream, see "Use a transport other than UDP" in the embedding guide, and the example
+/// `tcp` of `bruit-tokio`.
 ///
 /// No method may block. Several threads may send concurrently. The node drops the socket after it has stopped
 /// and all its handles are dropped.
@@ -87,8 +87,7 @@ pub trait Socket: fmt::Debug + Send + Sync + 'static {
 
     /// Receives a datagram without blocking, and returns its length and its sender. The buffer holds 64 KiB.
     ///
-    /// **The sender must be the address at which the peer receives**, because the node replies to it. The
-    /// source port of an accepted TCP connection is not that address.
+    /// **The sender must be the peer's listening address**, because the node replies to it.
     ///
     /// # Errors
     ///
@@ -96,7 +95,8 @@ pub trait Socket: fmt::Debug + Send + Sync + 'static {
     /// counted in `DriverStats::receive_errors`. A second of nothing but errors stops the node.
     fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
-    /// Waits until a datagram may have arrived. An error stops the node, and is reported as `Trouble::Socket`.
+    /// Waits until a datagram may have arrived. An error stops the node, and is reported as
+    /// `Trouble::Socket`.
     ///
     /// The future must complete if a datagram has arrived since the last `WouldBlock`, even if that was
     /// before this call. The node may drop the future at any time. The blocking driver polls it on the node's
@@ -135,12 +135,13 @@ impl Environment {
     }
 }
 
-/// Looks up `host:port`, or an address, in a runtime.
+/// Parses a socket address, or resolves `host:port` in a custom runtime.
 #[cfg(feature = "udp")]
 pub(crate) fn look_up(text: &str, runtime: &dyn Runtime) -> io::Result<Vec<SocketAddr>> {
     if let Ok(addr) = text.parse() {
         return Ok(vec![addr]);
     }
+
     let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "it is not host:port");
     let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
     let port: u16 = port.parse().map_err(|_| invalid())?;

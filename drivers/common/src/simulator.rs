@@ -25,7 +25,8 @@ pub trait Simulator {
 
 /// The simulator's access to a running driver.
 pub trait SimulatedNode: fmt::Debug + Send + Sync {
-    /// Moves the node out of the driver, so that checks can borrow it. Also returns the time of the next tick.
+    /// Moves the node out of the driver, so that checks can borrow it. Also returns the time of the next
+    /// tick.
     fn lend(&self) -> (Box<Node>, Option<Time>);
 
     /// Returns the node to the driver. This must precede any other use of the driver.

@@ -173,7 +173,8 @@ impl Queue {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for the next write, or until `check_at`. Returns [`Job::Exit`] once the queue is closed and empty.
+    /// Waits for the next write, or until `check_at`. Returns [`Job::Exit`] once the queue is closed and
+    /// empty.
     fn next(&self, check_at: Instant) -> Job {
         let mut pending = self.lock();
         loop {
@@ -656,8 +657,8 @@ mod tests {
         assert_eq!(written.recv(), Ok((Slot::Roster, 2, true)));
         drop(store);
 
-        let written = std::fs::read(dir.path().join("roster.life-00000000abcd0000.slot")).expect("kept");
-        assert!(written.windows(3).any(|bytes| bytes == b"old"), "the first copy stays");
+        let archive = std::fs::read(dir.path().join("roster.life-00000000abcd0000.slot")).expect("kept");
+        assert!(archive.windows(3).any(|bytes| bytes == b"old"), "the first copy stays");
     }
 
     #[test]

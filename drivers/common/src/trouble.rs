@@ -98,7 +98,8 @@ pub enum Trouble {
         /// The operating system's error.
         error: String,
     },
-    /// The journal could not be written. No further event is recorded until [`JournalAgain`](Self::JournalAgain).
+    /// The journal could not be written. No further event is recorded until
+    /// [`JournalAgain`](Self::JournalAgain).
     Journal {
         /// The error, with the path of the file.
         error: String,
@@ -123,7 +124,8 @@ pub enum Trouble {
         /// The number of archived keys.
         keys: usize,
     },
-    /// The node rejected the list of voters, for example because a name is too long. It runs without the list.
+    /// The node rejected the list of voters, for example because a name is too long. It runs without the
+    /// list.
     VotersRefused(Rejected),
     /// A custom socket has failed, and the node has stopped.
     Socket {
@@ -154,8 +156,8 @@ impl Trouble {
         Self::Store { error: format!("{error}{RETRY_SUFFIX}") }
     }
 
-    /// Returns whether this is a failed write to the state directory, which the driver retries. The failure is
-    /// over once the handle's `unwritten_slots` is empty.
+    /// Returns whether this is a failed write to the state directory, which the driver retries. The failure
+    /// is over once the handle's `unwritten_slots` is empty.
     #[must_use]
     pub fn is_write_failure(&self) -> bool {
         matches!(self, Self::Store { error } if error.ends_with(RETRY_SUFFIX))

@@ -1,4 +1,4 @@
-//! The start of a node, with its builder for more settings than a name and an address.
+//! The builder, which configures and starts a node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,9 +75,9 @@ impl Builder {
     bruit_driver::gso_method!();
     bruit_driver::socket_method!();
 
-    /// Runs the node on a thread of its own instead of on the current runtime. **Use this option with locks and
-    /// shards.** Otherwise one task that blocks, even on a multi-thread runtime, can delay their renewals until
-    /// they are lost.
+    /// Runs the node on a thread of its own instead of on the current runtime. **Use this option with locks
+    /// and shards.** Otherwise one task that blocks, even on a multi-thread runtime, can delay their renewals
+    /// until they are lost.
     ///
     /// The node then outlives the application's runtime, until its last handle is dropped. The option has no
     /// effect with a custom [`Runtime`].
@@ -143,27 +143,30 @@ impl Builder {
         self.start_at(BindTarget::Port(port)).await
     }
 
-    async fn start_at(mut self, place: BindTarget) -> Result<(Bruit, Notices), StartError> {
-        // Without a timer, the caller must panic, and not the node's task.
+    async fn start_at(mut self, target: BindTarget) -> Result<(Bruit, Notices), StartError> {
+        // If the runtime has timers disabled, panic here in the caller instead of later in the node's task.
         drop(tokio::time::sleep(Duration::ZERO));
 
-        self.runtime = self.runtime.or_else(runtime::of_thread);
+        self.runtime = self.runtime.or_else(runtime::thread_runtime);
         if self.executor == Some(Executor::Dedicated) && self.runtime.is_none() {
-            return self.start_thread(place).await;
+            return self.start_thread(target).await;
         }
 
-        let (handles, event_loop) = self.create(place, Executor::Application).await?;
+        let (handles, event_loop) = self.create(target, Executor::Application).await?;
         tokio::spawn(event_loop.run());
         Ok(handles)
     }
 
     /// Creates the node on a new thread, whose runtime then owns the sockets and the timer.
-    async fn start_thread(self, place: BindTarget) -> Result<(Bruit, Notices), StartError> {
-        let failed = |source| StartError::system("start a thread", source);
+    async fn start_thread(self, target: BindTarget) -> Result<(Bruit, Notices), StartError> {
+        let spawn_error = |source| StartError::system("start a thread", source);
         let (sender, started) = oneshot::channel();
         let work = move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed);
-            match runtime.and_then(|it| Ok((it.block_on(self.create(place, Executor::Dedicated))?, it))) {
+            let runtime =
+                tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(spawn_error);
+            match runtime.and_then(|runtime| {
+                Ok((runtime.block_on(self.create(target, Executor::Dedicated))?, runtime))
+            }) {
                 Ok(((handles, event_loop), runtime)) => {
                     // If the start was cancelled, this drops the last handle, and the loop ends immediately.
                     drop(sender.send(Ok(handles)));
@@ -173,48 +176,53 @@ impl Builder {
             }
         };
 
-        thread::Builder::new().name("bruit-tokio".to_owned()).spawn(work).map_err(failed)?;
-        started.await.map_err(|panicked| failed(io::Error::other(panicked)))?
+        thread::Builder::new().name("bruit-tokio".to_owned()).spawn(work).map_err(spawn_error)?;
+        started.await.map_err(|panicked| spawn_error(io::Error::other(panicked)))?
     }
 
     async fn create(
         self,
-        place: BindTarget,
+        target: BindTarget,
         executor: Executor,
     ) -> Result<((Bruit, Notices), EventLoop), StartError> {
-        let (opened, sockets) = self.open(place).await?;
+        let (opened, sockets) = self.open(target).await?;
         let wake_up = TaskWakeUp::new(executor, opened.status());
         let (shared, notices) = opened.run(wake_up)?;
         let event_loop = EventLoop::new(Turn::new(Arc::clone(&shared)), sockets);
         Ok(((Bruit::new(shared), notices.into()), event_loop))
     }
 
-    async fn open(self, place: BindTarget) -> Result<(Opened, Receivers), StartError> {
+    async fn open(self, target: BindTarget) -> Result<(Opened, Receivers), StartError> {
         let Self { setup, keys, voters, new_cluster, gso, runtime, socket, executor: _ } = self;
         let prepare = move |opened: Opened| -> Result<Opened, StartError> {
             Ok(opened.with_keys(keys)?.with_new_cluster(new_cluster)?.with_voters(voters))
         };
+
         if let Some(socket) = socket {
-            let (receivers, is_simulated) = (Receivers::Custom(Arc::clone(&socket)), runtime.is_some());
-            let addr = match place {
+            let receivers = Receivers::Custom(Arc::clone(&socket));
+            let is_simulated = runtime.is_some();
+            let addr = match target {
                 BindTarget::Addr(addr) => addr,
                 BindTarget::Port(port) => format!("0.0.0.0:{port}"),
             };
             let create = move || prepare(setup.open_custom(socket, &addr, runtime)?);
             return Ok((if is_simulated { create()? } else { open(create).await? }, receivers));
         }
+
         if let Some(runtime) = runtime {
-            let (opened, socket) = runtime::open(setup, place, runtime).await?;
+            let (opened, socket) = runtime::open(setup, target, runtime).await?;
             return Ok((prepare(opened)?, Receivers::Custom(socket)));
         }
+
         let mut opened = open(move || {
-            let opened = match place {
+            let opened = match target {
                 BindTarget::Addr(addr) => setup.open(&addr),
                 BindTarget::Port(port) => setup.open_on_port(port),
             };
             Ok(prepare(opened?)?.with_gso(gso))
         })
         .await?;
+
         let sockets: io::Result<_> =
             opened.take_receivers().into_iter().inspect(accept_runs).map(UdpSocket::from_std).collect();
         let sockets = sockets.map_err(|source| StartError::system("watch the socket", source))?;
@@ -222,7 +230,7 @@ impl Builder {
     }
 }
 
-/// Opens the node on a thread for blocking calls: it looks names up and waits for the disk.
+/// Opens the node on Tokio's blocking pool, because that resolves names and waits for the disk.
 async fn open(
     open: impl FnOnce() -> Result<Opened, StartError> + Send + 'static,
 ) -> Result<Opened, StartError> {

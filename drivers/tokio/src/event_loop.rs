@@ -1,5 +1,4 @@
-//! The loop: sleep until a datagram, a deadline or a wake-up; read a bounded batch; give the node its tick if
-//! due.
+//! The event loop: wait for a datagram, a deadline or a wake-up; read a bounded batch; run a tick if due.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -17,7 +16,8 @@ use tokio::time::{Instant, Sleep};
 
 use crate::wake::TaskWakeUp;
 
-/// The longest sleep. It keeps the timer within its range; waking once an hour for nothing costs nothing.
+/// The maximum sleep time, which keeps the deadline within the timer's range. An hourly wake-up is
+/// negligible.
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 
 /// The sockets that the loop reads.
@@ -30,7 +30,7 @@ pub(crate) enum Receivers {
 #[derive(Debug)]
 pub(crate) struct EventLoop {
     sockets: Receivers,
-    /// It is dropped last, so the sockets are closed when it ends the node.
+    /// Declared last, so that the sockets are closed before its drop shuts the node down.
     turn: Turn<TaskWakeUp>,
 }
 
@@ -39,13 +39,13 @@ impl EventLoop {
         Self { sockets, turn }
     }
 
-    /// Runs until it is asked to stop and the durable slots are written.
+    /// Runs until a stop is requested, and then waits for the last disk writes.
     pub(crate) async fn run(mut self) {
         let mut sleep = pin!(tokio::time::sleep(SLEEP_MAX));
         let mut sockets = Sockets::Drained;
         while !self.turn.shared().is_asked_to_stop() {
             match sockets {
-                // Other tasks of this thread have their turn too.
+                // Yield, so that a flood of datagrams cannot starve the other tasks of this thread.
                 Sockets::HaveMore => tokio::task::yield_now().await,
                 Sockets::Drained => {
                     let timeout = self.turn.sleep().unwrap_or(SLEEP_MAX).min(SLEEP_MAX);
@@ -60,6 +60,7 @@ impl EventLoop {
                     }
                 }
             }
+
             sockets = match &self.sockets {
                 Receivers::System(sockets) => self.turn.read_runs(sockets, try_receive),
                 Receivers::Custom(socket) => {
@@ -71,7 +72,8 @@ impl EventLoop {
 
         self.turn.shared().halt();
 
-        // Dropping the loop waits for the disk. In a simulation, a thread would end at another time in each run.
+        // Dropping the loop blocks on the disk. A simulation must not use the blocking pool for that, because
+        // the timing of a real thread is not deterministic.
         let runtime = self.turn.shared().lock().runtime().cloned();
         let Some(runtime) = runtime else {
             // If the runtime is shutting down, it drops the closure, and the loop with it.
@@ -82,11 +84,12 @@ impl EventLoop {
             .await;
     }
 
-    /// Waits until a socket can be read, the time is over, or the loop is woken.
+    /// Waits until a socket is readable, the timer expires, or the loop is woken.
     async fn wait(&self, mut sleep: Pin<&mut Sleep>) -> io::Result<()> {
         let mut woken = pin!(self.turn.shared().wake_up().woken());
         let mut readable =
             if let Receivers::Custom(socket) = &self.sockets { Some(socket.readable()) } else { None };
+
         poll_fn(|cx| {
             let mut awake = woken.as_mut().poll(cx).is_ready() || sleep.as_mut().poll(cx).is_ready();
             match (&self.sockets, &mut readable) {
@@ -105,12 +108,12 @@ impl EventLoop {
 }
 
 fn try_receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<Received> {
-    // An empty socket is reported as such, so that the task is woken by the next datagram.
+    // `try_io` clears the readiness on `WouldBlock`, so that the task waits for the next datagram.
     socket
         .try_io(Interest::READABLE, || receive(socket, buffer, |socket, buffer| socket.try_recv_from(buffer)))
 }
 
-/// Whether a socket can be read. An error ends the loop.
+/// Returns whether a socket is readable. An error ends the loop.
 fn is_ready(ready: Poll<io::Result<()>>) -> io::Result<bool> {
     match ready {
         Poll::Ready(result) => result.map(|()| true),

@@ -63,16 +63,16 @@
 //!
 //! The driver works on current-thread and multi-thread runtimes, with I/O and time enabled. Runtime workers
 //! never block on DNS or fsync: one dedicated thread resolves host names, and another writes the state
-//! directory. There are two exceptions: the node appends to the optional journal on the current thread, without
-//! fsync, and [`Bruit::rotate_keys`] blocks for two fsyncs.
+//! directory. There are two exceptions: the node appends to the optional journal on the current thread,
+//! without fsync, and [`Bruit::rotate_keys`] blocks for two fsyncs.
 //!
-//! **A task that blocks can starve the node**, even on a multi-thread runtime. The member is then suspected, and
-//! loses its locks and shards. Use [`Builder::dedicated_thread`] if that matters.
+//! **A task that blocks can starve the node**, even on a multi-thread runtime. The member is then suspected,
+//! and loses its locks and shards. Use [`Builder::dedicated_thread`] if that matters.
 //!
 //! Do not pause Tokio's test clock. Timeouts would follow it, but the node uses the operating system's clock.
 //!
-//! `bruit_sim::tokio::check` runs an application unchanged under simulated faults. For another simulator, such as
-//! turmoil, implement [`Runtime`] and call [`use_runtime`].
+//! `bruit_sim::tokio::check` runs an application unchanged under simulated faults. For another simulator,
+//! such as turmoil, implement [`Runtime`] and call [`use_runtime`].
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 

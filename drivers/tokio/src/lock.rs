@@ -1,4 +1,4 @@
-//! Named locks, for tasks.
+//! The async handle of a distributed lock.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::wake::{TaskWakeUp, wait};
 /// [`Bruit::acquire`](crate::Bruit::acquire) and [`Bruit::lock`](crate::Bruit::lock).
 ///
 /// At most one member holds a lock at a time. Dropping this value releases the lock or cancels the request. A
-/// `Lock` does not keep the node running. Drop it before the last [`Bruit`](crate::Bruit): a stopped node sends
-/// no release, so the next holder must wait until the lock expires.
+/// `Lock` does not keep the node running. Drop it before the last [`Bruit`](crate::Bruit): a stopped node
+/// sends no release, so the next holder must wait until the lock expires.
 ///
 /// A lock does not synchronise the KV store: a new holder may not yet see the previous holder's writes.
 #[doc(alias = "distributed lock", alias = "mutex")]
@@ -65,10 +65,11 @@ impl Lock {
     /// If the lock was lost, this method requests it again. **Stop the work that the lost lock protected
     /// before you call this method**, because the new request lets others acquire the lock.
     ///
-    /// **Keep the `Lock` in a variable.** `bruit.lock("job")?.wait(..)` returns a token, but drops and releases
-    /// the lock in the same statement. [`Bruit::acquire`](crate::Bruit::acquire) prevents this mistake.
+    /// **Keep the `Lock` in a variable.** `bruit.lock("job")?.wait(..)` returns a token, but drops and
+    /// releases the lock in the same statement. [`Bruit::acquire`](crate::Bruit::acquire) prevents this
+    /// mistake.
     pub async fn wait(&self, within: Duration) -> Option<u64> {
-        tokio::time::timeout(within, self.held()).await.ok().flatten()
+        tokio::time::timeout(within, self.wait_until_held()).await.ok().flatten()
     }
 
     /// Waits until the lock is no longer held. You must then stop the work that the lock protects within a
@@ -77,17 +78,17 @@ impl Lock {
     /// During that time, no other member and no other local `Lock` can acquire the lock, even if this member
     /// leaves the cluster. Dropping this `Lock` or calling [`wait`](Self::wait) again ends that time early.
     pub async fn lost(&self) {
-        while !self.check(|driver| self.inner.token_in(driver).is_none()).await {}
+        while !self.wait_one_interval(|driver| self.inner.token_in(driver).is_none()).await {}
     }
 
     /// Waits for the lock. Returns `None` if the node ends first.
-    async fn held(&self) -> Option<u64> {
+    async fn wait_until_held(&self) -> Option<u64> {
         loop {
             let is_requested = self.inner.request_again();
             let has_changed = |driver: &Driver| {
                 self.inner.token_in(driver).is_some() || is_requested && self.inner.needs_request(driver)
             };
-            self.check(has_changed).await;
+            self.wait_one_interval(has_changed).await;
 
             let driver = self.inner.shared().lock();
             let token = self.inner.token_in(&driver);
@@ -98,7 +99,7 @@ impl Lock {
     }
 
     /// Waits for `done`, for at most one check interval.
-    async fn check(&self, done: impl Fn(&Driver) -> bool) -> bool {
+    async fn wait_one_interval(&self, done: impl Fn(&Driver) -> bool) -> bool {
         wait(self.inner.shared(), self.inner.topic(), self.inner.check_interval(), done).await
     }
 }

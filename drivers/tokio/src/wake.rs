@@ -9,14 +9,14 @@ use bruit_driver::Driver;
 use bruit_driver::udp::{Shared, Status, Topic, Waiter, WakeUp};
 use tokio::sync::Notify;
 
-/// Whose runtime runs the node's task.
+/// The runtime that runs the node's task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Executor {
     Application,
     Dedicated,
 }
 
-/// Wakes the loop with a permit.
+/// Wakes the event loop through a [`Notify`], and publishes the node's status.
 #[derive(Debug)]
 pub(crate) struct TaskWakeUp {
     woken: Notify,

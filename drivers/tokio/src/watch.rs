@@ -1,4 +1,4 @@
-//! A watch of the node's status, for tasks that need the present state and not the history.
+//! A watch on the node's status, for tasks that need only the latest state.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
@@ -36,20 +36,20 @@ impl Watch {
     /// The final status has `stopped` set, and later calls return `None`. This method is cancel safe.
     pub async fn changed(&mut self) -> Option<Status> {
         until(&self.shared, Topic::Status, |_| self.latest() != self.seen).await;
-        (!self.seen.stopped).then(|| self.see())
+        (!self.seen.stopped).then(|| self.mark_seen())
     }
 
     /// Waits until the status satisfies `wanted`, starting with the current status. Returns `None` if the
     /// node stops first.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&Status) -> bool) -> Option<Status> {
-        let mut status = self.see();
+        let mut status = self.mark_seen();
         while !wanted(&status) {
             status = self.changed().await?;
         }
         Some(status)
     }
 
-    fn see(&mut self) -> Status {
+    fn mark_seen(&mut self) -> Status {
         self.seen = self.latest();
         self.seen
     }

@@ -1,4 +1,4 @@
-//! Tests of the parts that only the tokio driver has: the watch, the stream, cancelled waits, the end of the runtime.
+//! Tokio-specific behaviour: status watches, streams, cancellation and runtime shutdown.
 #![expect(clippy::std_instead_of_core, reason = "a test is built on std")]
 
 use std::future::{Future, poll_fn};
@@ -16,50 +16,58 @@ use futures_core::Stream;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-const SOON: Duration = Duration::from_secs(30);
-const NOBODY: [SocketAddr; 0] = [];
+const TIMEOUT: Duration = Duration::from_secs(30);
+const NO_SEEDS: [SocketAddr; 0] = [];
 
 async fn start(name: &str) -> (Bruit, Notices) {
-    Bruit::bind("127.0.0.1:0", name, Config::local("tasks")).await.expect("it starts")
+    Bruit::bind("127.0.0.1:0", name, Config::local("tasks")).await.expect("the node starts")
 }
 
 /// Starts two members that know each other.
-async fn two() -> [(Bruit, Notices); 2] {
-    let (a, b) = (start("a").await, start("b").await);
+async fn cluster_of_two() -> [(Bruit, Notices); 2] {
+    let a = start("a").await;
+    let b = start("b").await;
     a.0.join([b.0.local_addr()]).expect("joins");
     b.0.join([a.0.local_addr()]).expect("joins");
-    assert!(a.0.joined(SOON).await && b.0.joined(SOON).await);
+    assert!(a.0.joined(TIMEOUT).await && b.0.joined(TIMEOUT).await);
     [a, b]
 }
 
 #[tokio::test]
-async fn a_watch_shows_the_present_and_ends_with_the_node() {
+async fn status_watch_follows_changes_and_ends_with_the_node() {
     let (a, _a_notices) = start("a").await;
     let mut watch = a.watch();
     assert_eq!((watch.latest().phase, watch.latest().members), (Phase::Idle, 0));
-    a.join(NOBODY).expect("joins");
-    let joined = timeout(SOON, watch.changed()).await.expect("in time").expect("it runs");
+
+    a.join(NO_SEEDS).expect("joins");
+    let joined = timeout(TIMEOUT, watch.changed()).await.expect("in time").expect("the node is running");
     assert_eq!((joined.phase, joined.joined, joined.addr), (Phase::Running, false, a.local_addr()));
+
     let (b, _b_notices) = start("b").await;
     b.join([a.local_addr()]).expect("joins");
-    let both = timeout(SOON, watch.wait_for(|status| status.members == 2)).await.expect("in time");
+    let both = timeout(TIMEOUT, watch.wait_for(|status| status.members == 2)).await.expect("in time");
     assert!(both.is_some_and(|status| status.joined && status.notices_sent > joined.notices_sent));
     let member = |bruit: &Bruit| bruit.members().iter().any(|member| member.id == b.id());
     assert!(member(&a), "a change that the watch announces can be read");
-    b.leave(SOON).await.expect("it leaves");
-    timeout(SOON, watch.wait_for(|status| status.members == 1)).await.expect("in time").expect("it runs");
+
+    b.leave(TIMEOUT).await.expect("the leave is accepted");
+    timeout(TIMEOUT, watch.wait_for(|status| status.members == 1))
+        .await
+        .expect("in time")
+        .expect("the node is running");
+
     a.stop().await;
-    assert!(timeout(SOON, watch.wait_for(|status| status.stopped)).await.expect("in time").is_some());
-    assert_eq!(timeout(SOON, watch.changed()).await, Ok(None));
-    assert_eq!(timeout(SOON, watch.wait_for(|_| false)).await, Ok(None));
-    assert_eq!(timeout(SOON, a.watch().changed()).await, Ok(None), "a late watch does not wait");
+    assert!(timeout(TIMEOUT, watch.wait_for(|status| status.stopped)).await.expect("in time").is_some());
+    assert_eq!(timeout(TIMEOUT, watch.changed()).await, Ok(None));
+    assert_eq!(timeout(TIMEOUT, watch.wait_for(|_| false)).await, Ok(None));
+    assert_eq!(timeout(TIMEOUT, a.watch().changed()).await, Ok(None), "a late watch does not wait");
 }
 
 #[tokio::test]
-async fn a_watch_works_inside_read() {
+async fn status_watch_works_inside_read() {
     let (a, _notices) = start("a").await;
     let watch = a.watch();
-    a.join(NOBODY).expect("joins");
+    a.join(NO_SEEDS).expect("joins");
 
     let phases = a.read(|_| [watch.latest().phase, a.watch().latest().phase]);
     assert_eq!(phases, [Phase::Running; 2]);
@@ -67,8 +75,8 @@ async fn a_watch_works_inside_read() {
 
 #[tokio::test]
 async fn notices_are_a_stream() {
-    let [(a, mut notices), (b, _b_notices)] = two().await;
-    let mut next = async || timeout(SOON, poll_fn(|cx| Pin::new(&mut notices).poll_next(cx))).await;
+    let [(a, mut notices), (b, _b_notices)] = cluster_of_two().await;
+    let mut next = async || timeout(TIMEOUT, poll_fn(|cx| Pin::new(&mut notices).poll_next(cx))).await;
     let up = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::Member { change: MemberChange::Up, member }) if member.id == b.id());
     while !next().await.expect("in time").as_ref().is_some_and(up) {}
     a.stop().await;
@@ -76,34 +84,39 @@ async fn notices_are_a_stream() {
 }
 
 #[tokio::test]
-async fn a_cancelled_wait_leaves_nothing_behind() {
-    let [(a, mut notices), (b, _b_notices)] = two().await;
+async fn ping_recv_and_leave_are_cancel_safe() {
+    let [(a, mut notices), (b, _b_notices)] = cluster_of_two().await;
     while notices.try_recv().is_some() {}
-    let nobody = "127.0.0.1:9".parse().expect("an address");
+
+    let unused_addr = "127.0.0.1:9".parse().expect("an address");
     for _ in 0..10 {
-        assert!(timeout(Duration::ZERO, a.ping(NodeId(77), nobody)).await.is_err());
+        assert!(timeout(Duration::ZERO, a.ping(NodeId(77), unused_addr)).await.is_err());
         assert!(timeout(Duration::ZERO, notices.recv()).await.is_err());
     }
+
     let wanted = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::PingFailed { .. }));
     let mut failed = 0;
     while failed < 10 {
-        let notice = timeout(SOON, notices.recv()).await.expect("in time").expect("it runs");
+        let notice = timeout(TIMEOUT, notices.recv()).await.expect("in time").expect("the node is running");
         failed += u32::from(wanted(&notice));
     }
-    assert!(timeout(SOON, a.ping(b.id(), b.local_addr())).await.is_ok_and(|end| end.is_ok()));
-    // A leave goes on after its wait was cancelled.
-    let begun = poll_fn(|cx| Poll::Ready(pin!(a.leave(SOON)).poll(cx))).await;
-    assert_eq!(begun, Poll::Pending);
+    assert!(timeout(TIMEOUT, a.ping(b.id(), b.local_addr())).await.is_ok_and(|end| end.is_ok()));
+
+    // A leave continues after its future is dropped.
+    let first_poll = poll_fn(|cx| Poll::Ready(pin!(a.leave(TIMEOUT)).poll(cx))).await;
+    assert_eq!(first_poll, Poll::Pending);
     let mut watch = a.watch();
     let left = watch.wait_for(|status| status.phase == Phase::Left);
-    assert!(timeout(SOON, left).await.expect("in time").is_some_and(|status| !status.stopped));
+    assert!(timeout(TIMEOUT, left).await.expect("in time").is_some_and(|status| !status.stopped));
 }
 
 #[tokio::test]
-async fn a_flood_leaves_the_only_thread_to_other_tasks_too() {
+async fn datagram_flood_does_not_starve_other_tasks() {
     let (a, _notices) = start("a").await;
-    a.join(NOBODY).expect("joins");
-    let (target, flooding) = (a.local_addr(), Arc::new(AtomicBool::new(true)));
+    a.join(NO_SEEDS).expect("joins");
+
+    let target = a.local_addr();
+    let flooding = Arc::new(AtomicBool::new(true));
     let flag = Arc::clone(&flooding);
     let flood = std::thread::spawn(move || {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("bound");
@@ -111,49 +124,55 @@ async fn a_flood_leaves_the_only_thread_to_other_tasks_too() {
             let _ = socket.send_to(&[0x5a; 1_200], target);
         }
     });
+
     while a.stats().dropped_version < 10_000 {
         tokio::task::yield_now().await;
     }
-    timeout(SOON, a.stop()).await.expect("it stops in the midst of it");
+    timeout(TIMEOUT, a.stop()).await.expect("the node stops during the flood");
     flooding.store(false, Ordering::Relaxed);
-    flood.join().expect("it ends");
+    flood.join().expect("no panic");
 }
 
 #[tokio::test]
-async fn the_last_handle_stops_the_node_and_frees_the_address() {
-    let [(a, mut a_notices), (b, _b_notices)] = two().await;
+async fn dropping_last_handle_stops_node_and_releases_address() {
+    let [(a, mut a_notices), (b, _b_notices)] = cluster_of_two().await;
     let other = a.clone();
     drop(a);
     assert!(!other.is_stopped());
-    let (addr, mut watch) = (other.local_addr(), other.watch());
+
+    let addr = other.local_addr();
+    let mut watch = other.watch();
     drop(other);
-    assert!(timeout(SOON, watch.wait_for(|status| status.stopped)).await.expect("in time").is_some());
-    while timeout(SOON, a_notices.recv()).await.expect("in time").is_some() {}
+    assert!(timeout(TIMEOUT, watch.wait_for(|status| status.stopped)).await.expect("in time").is_some());
+    while timeout(TIMEOUT, a_notices.recv()).await.expect("in time").is_some() {}
+
     let rebound = async {
         while UdpSocket::bind(addr).is_err() {
             tokio::task::yield_now().await;
         }
     };
-    timeout(SOON, rebound).await.expect("the address is free");
+    timeout(TIMEOUT, rebound).await.expect("the address is free");
     assert!(!b.is_stopped());
 }
 
 #[test]
-fn the_end_of_the_runtime_stops_the_node() {
+fn runtime_shutdown_stops_the_node() {
     let dir = tempfile::tempdir().expect("a directory");
     let runtime = Runtime::new().expect("a runtime");
     let builder = Builder::new("a", Config::local("tasks")).state_dir(dir.path());
-    let (a, mut notices) = runtime.block_on(builder.clone().start("127.0.0.1:0")).expect("it starts");
-    a.join(NOBODY).expect("joins");
+    let (a, mut notices) = runtime.block_on(builder.clone().start("127.0.0.1:0")).expect("the node starts");
+    a.join(NO_SEEDS).expect("joins");
+
     drop(runtime);
     assert!(a.is_stopped());
     assert_eq!(a.command(Command::SetMeta(vec![])), Err(Rejected::Stopped));
+
     let runtime = Runtime::new().expect("a runtime");
     runtime.block_on(async {
-        assert!(!a.joined(SOON).await);
-        assert_eq!(a.leave(SOON).await, Err(Rejected::Stopped));
+        assert!(!a.joined(TIMEOUT).await);
+        assert_eq!(a.leave(TIMEOUT).await, Err(Rejected::Stopped));
         a.stop().await;
-        while timeout(SOON, notices.recv()).await.expect("in time").is_some() {}
+        while timeout(TIMEOUT, notices.recv()).await.expect("in time").is_some() {}
         builder.start("127.0.0.1:0").await.expect("the state directory is free");
     });
 }

@@ -1,5 +1,4 @@
-//! An application on the simulated network of turmoil. It is written for a real one, and nothing in it knows
-//! of the simulation. Equal seeds give equal runs.
+//! Runs an unmodified application on turmoil's simulated network. Equal seeds give equal runs.
 
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 
@@ -28,7 +27,7 @@ fn crash(sim: &mut turmoil::Sim<'_>, host: &str) {
     IS_CRASHING.set(false);
 }
 
-/// The world of turmoil.
+/// A [`Runtime`] that is backed by turmoil.
 #[derive(Debug)]
 struct Simulated {
     /// Each start takes the next number as its random bytes.
@@ -83,27 +82,28 @@ impl Socket for SimulatedSocket {
     }
 }
 
-/// What the members tell, in the order in which they tell it: time, member, and words.
+/// The notices of all members in order, as time, member name and text.
 type Log = Rc<RefCell<Vec<(Time, &'static str, String)>>>;
 
-/// The application: it joins the others, writes a key, and tells what it hears.
+/// The application under test: it joins the cluster, writes a key, and logs its notices.
 async fn application(name: &'static str, log: Log) -> turmoil::Result {
     let (bruit, mut notices) = Bruit::bind(format!("0.0.0.0:{PORT}"), name, Config::lan("simulated")).await?;
     bruit.join(HOSTS.map(|host| format!("{host}:{PORT}")))?;
     if bruit.joined(Duration::from_secs(10)).await {
         bruit.kv().put(name, "started")?;
     }
+
     while let Some(notice) = notices.recv().await {
-        let words = match notice.node() {
+        let text = match notice.node() {
             Some(Notice::Member { change, member }) => format!("{change:?} {}", member.name),
             _ => format!("{notice:?}"),
         };
-        log.borrow_mut().push((bruit.clock().now(), name, words));
+        log.borrow_mut().push((bruit.clock().now(), name, text));
     }
     Ok(())
 }
 
-/// Runs four members for two minutes. One of them is cut off from the others for half a minute.
+/// Runs four members for two minutes. One member is partitioned from the others for half a minute.
 fn run(seed: u64) -> Vec<(Time, &'static str, String)> {
     let _guard = use_runtime(Arc::new(Simulated { seed: AtomicU64::new(seed << 32) }));
     let log = Log::default();
@@ -115,42 +115,51 @@ fn run(seed: u64) -> Vec<(Time, &'static str, String)> {
         .max_message_latency(Duration::from_millis(20))
         .udp_capacity(1_000)
         .build();
+
     for name in HOSTS {
         let log = Rc::clone(&log);
         sim.host(name, move || application(name, Rc::clone(&log)));
     }
     sim.client("operator", async {
         tokio::time::sleep(Duration::from_secs(30)).await;
-        HOSTS[..3].iter().for_each(|host| turmoil::partition(*host, HOSTS[3]));
+        for host in &HOSTS[..3] {
+            turmoil::partition(*host, HOSTS[3]);
+        }
         tokio::time::sleep(Duration::from_secs(30)).await;
-        HOSTS[..3].iter().for_each(|host| turmoil::repair(*host, HOSTS[3]));
+        for host in &HOSTS[..3] {
+            turmoil::repair(*host, HOSTS[3]);
+        }
         tokio::time::sleep(Duration::from_secs(60)).await;
         Ok(())
     });
+
     sim.run().expect("no host fails");
     drop(sim);
     log.take()
 }
 
 #[test]
-fn an_application_runs_unchanged_and_equal_seeds_give_equal_runs() {
+fn application_survives_partition_and_runs_deterministically() {
     let log = run(1);
-    let told = |by: &str, about: &str, from: u64, until: u64| {
+    let has_logged = |by: &str, expected: &str, from: u64, until: u64| {
         let within = Time::from_secs(from)..Time::from_secs(until);
-        log.iter().any(|(at, name, words)| within.contains(at) && *name == by && words == about)
+        log.iter().any(|(at, name, text)| within.contains(at) && *name == by && text == expected)
     };
+
     for member in &HOSTS[..3] {
-        assert!(told(member, "Up four", 0, 10), "{log:#?}");
-        assert!(told(member, "Down four", 30, 60), "{log:#?}");
-        let is_back = ["Up", "Refuted"].iter().any(|change| told(member, &format!("{change} four"), 60, 120));
+        assert!(has_logged(member, "Up four", 0, 10), "{log:#?}");
+        assert!(has_logged(member, "Down four", 30, 60), "{log:#?}");
+        let is_back =
+            ["Up", "Refuted"].iter().any(|change| has_logged(member, &format!("{change} four"), 60, 120));
         assert!(is_back, "{log:#?}");
     }
+
     assert_eq!(log, run(1));
-    assert_ne!(log, run(2), "the seed decides something");
+    assert_ne!(log, run(2), "another seed gives another run");
 }
 
 #[test]
-fn a_custom_socket_replaces_the_runtimes_socket_and_keeps_its_clock() -> turmoil::Result {
+fn custom_socket_overrides_runtime_socket_but_not_its_clock() -> turmoil::Result {
     let _runtime = use_runtime(Arc::new(Simulated { seed: AtomicU64::new(1) }));
     let mut sim = turmoil::Builder::new().simulation_duration(Duration::from_secs(60)).build();
     sim.client("host", async {
@@ -158,6 +167,7 @@ fn a_custom_socket_replaces_the_runtimes_socket_and_keeps_its_clock() -> turmoil
         let builder = Bruit::builder("a", Config::lan("memory")).socket(Arc::clone(&socket));
         let (bruit, _notices) = builder.start_anywhere().await?;
         assert_eq!(bruit.local_addr(), socket.local_addr()?);
+
         tokio::time::sleep(Duration::from_secs(10)).await;
         assert!(bruit.clock().now() >= Time::ZERO + Duration::from_secs(9));
         Ok(())
@@ -165,7 +175,8 @@ fn a_custom_socket_replaces_the_runtimes_socket_and_keeps_its_clock() -> turmoil
     sim.run()
 }
 
-/// Waits for a lock, records that it holds it, and keeps it. The second host has no vote, and asks first.
+/// Acquires a lock, records the holder, and never releases it. The second host, a non-voter, requests it
+/// first.
 async fn holder(name: &'static str, held_by: Rc<Cell<&'static str>>) -> turmoil::Result {
     let builder = Bruit::builder(name, Config::local("simulated")).voters([HOSTS[0]]).new_cluster();
     let (bruit, _) = builder.start_on_port(PORT).await?;
@@ -177,7 +188,8 @@ async fn holder(name: &'static str, held_by: Rc<Cell<&'static str>>) -> turmoil:
     let lock = bruit.acquire("job", Duration::MAX).await?;
     held_by.set(name);
 
-    // Tokio drops tasks in an arbitrary order. With several owners, one releases the lock before the node ends.
+    // Tokio drops tasks in an arbitrary order. With several owners, one releases the lock before the node
+    // ends.
     let lock = Arc::new(Mutex::new(Some(lock)));
     for _ in 0..16 {
         let release = Release(Arc::clone(&lock));
@@ -198,7 +210,7 @@ impl Drop for Release {
 }
 
 #[test]
-fn the_lock_of_a_crashed_host_must_expire() -> turmoil::Result {
+fn lock_of_crashed_host_is_released_only_by_expiry() -> turmoil::Result {
     let _runtime = use_runtime(Arc::new(Simulated { seed: AtomicU64::new(1) }));
     let mut sim = turmoil::Builder::new().rng_seed(1).tick_duration(Duration::from_millis(5)).build();
     let held_by = Rc::new(Cell::new(""));

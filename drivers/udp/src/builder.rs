@@ -30,7 +30,8 @@ pub struct Builder {
     socket: Option<Arc<dyn Socket>>,
 }
 
-// These traits are part of the released API. `dyn Socket` lacks them, but the builder only passes its socket on.
+// These traits are part of the released API. `dyn Socket` lacks them, but the builder only passes its socket
+// on.
 impl UnwindSafe for Builder {}
 impl RefUnwindSafe for Builder {}
 

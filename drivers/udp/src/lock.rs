@@ -1,4 +1,4 @@
-//! Named locks, for threads.
+//! The blocking handle of a distributed lock.
 
 use std::time::{Duration, Instant};
 
@@ -12,8 +12,8 @@ use crate::wake::{ThreadWakeUp, wait};
 /// [`Bruit::acquire`](crate::Bruit::acquire) and [`Bruit::lock`](crate::Bruit::lock).
 ///
 /// At most one member holds a lock at a time. Dropping this value releases the lock or cancels the request. A
-/// `Lock` does not keep the node running. Drop it before the last [`Bruit`](crate::Bruit): a stopped node sends
-/// no release, so the next holder must wait until the lock expires.
+/// `Lock` does not keep the node running. Drop it before the last [`Bruit`](crate::Bruit): a stopped node
+/// sends no release, so the next holder must wait until the lock expires.
 ///
 /// A lock does not synchronise the KV store: a new holder may not yet see the previous holder's writes.
 ///
@@ -79,18 +79,20 @@ impl Lock {
     /// If the lock was lost, this method requests it again. **Stop the work that the lost lock protected
     /// before you call this method**, because the new request lets others acquire the lock.
     ///
-    /// **Keep the `Lock` in a variable.** `bruit.lock("job")?.wait(..)` returns a token, but drops and releases
-    /// the lock in the same statement. [`Bruit::acquire`](crate::Bruit::acquire) prevents this mistake.
+    /// **Keep the `Lock` in a variable.** `bruit.lock("job")?.wait(..)` returns a token, but drops and
+    /// releases the lock in the same statement. [`Bruit::acquire`](crate::Bruit::acquire) prevents this
+    /// mistake.
     pub fn wait(&self, within: Duration) -> Option<u64> {
         let started = Instant::now();
         loop {
             let is_requested = self.inner.request_again();
-            let left = within.saturating_sub(started.elapsed());
+            let remaining = within.saturating_sub(started.elapsed());
             let has_changed = |driver: &Driver| {
                 self.inner.token_in(driver).is_some() || is_requested && self.inner.needs_request(driver)
             };
-            let pause = if is_requested { left } else { left.min(self.inner.check_interval()) };
-            let driver = wait(self.inner.shared(), self.inner.topic(), pause, has_changed);
+            let timeout = if is_requested { remaining } else { remaining.min(self.inner.check_interval()) };
+            let driver = wait(self.inner.shared(), self.inner.topic(), timeout, has_changed);
+
             let token = self.inner.token_in(&driver);
             if token.is_some() || driver.has_ended() || started.elapsed() >= within {
                 return token;

@@ -47,8 +47,8 @@ impl Iterator for Views {
 /// A subscription to the live members with their maps: yields the current state, then the latest state after
 /// each change.
 ///
-/// Changes are coalesced while the reader is busy. A change costs one step per member, plus a copy of each map
-/// that has changed. The subscription ends when the node has stopped, and does not keep the node running.
+/// Changes are coalesced while the reader is busy. A change costs one step per member, plus a copy of each
+/// map that has changed. The subscription ends when the node has stopped, and does not keep the node running.
 #[derive(Debug)]
 pub struct LiveViews {
     shared: Arc<Shared<ThreadWakeUp>>,

@@ -28,7 +28,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::create_dir_all(&storage)?;
     let stop = stop_on_signal_or_end_of_input()?;
 
-    // On several hosts, also set `election.durable` and a state directory, so that tokens do not depend on clocks.
+    // On several hosts, also set `election.durable` and a state directory, so that tokens do not depend on
+    // clocks.
     let (bruit, notices) = Bruit::builder(name, Config::local("shards")).voters(NAMES).start(ADDRS[index])?;
     print_changes(&bruit);
     let shards = bruit.shards(ShardSet::new("jobs", 12))?;

@@ -1,5 +1,5 @@
-//! A sharded service. Each shard runs a job once a second, and counts the runs in a file that all members share.
-//! The next owner of a shard continues from that count.
+//! A sharded service. Each shard runs a job once a second, and counts the runs in a file that all members
+//! share. The next owner of a shard continues from that count.
 
 use core::error::Error;
 use core::sync::atomic::{AtomicBool, Ordering};

@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 
 use bruit_core::Node;
 
-const LENT: &str = "a bruit handle was used outside its simulated process; keep handles out of the shared \
+const NODE_LENT_MESSAGE: &str = "a bruit handle was used outside its simulated process; keep handles out of the shared \
                     state, and read nodes with `run.nodes()`";
 
 #[derive(Debug)]
@@ -12,7 +12,7 @@ pub(crate) struct NodeCell(pub(crate) Option<Box<Node>>);
 
 impl NodeCell {
     pub(super) const fn get(&self) -> &Node {
-        self.0.as_ref().expect(LENT)
+        self.0.as_ref().expect(NODE_LENT_MESSAGE)
     }
 }
 
@@ -26,6 +26,6 @@ impl Deref for NodeCell {
 
 impl DerefMut for NodeCell {
     fn deref_mut(&mut self) -> &mut Node {
-        self.0.as_mut().expect(LENT)
+        self.0.as_mut().expect(NODE_LENT_MESSAGE)
     }
 }

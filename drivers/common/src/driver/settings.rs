@@ -1,5 +1,4 @@
-//! The settings of a node, and its start: the directories are opened, the epoch is made durable, the node is
-//! created.
+//! The settings of a node, and its startup: opens the directories, persists the epoch and creates the node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,7 +10,7 @@ use bruit_core::{Boot, Config, ExtendedConfig, Node, NodeId, Slot, Time, broadca
 use super::Driver;
 use super::recorder::Recorder;
 use crate::error::StartError;
-use crate::journal::{self, JournalError, JournalSettings, Plan};
+use crate::journal::{self, JournalError, JournalSettings, PendingJournal};
 use crate::notices::{NOTICES_MAX, Notices};
 use crate::runtime::{Environment, Runtime};
 use crate::state::{Restored, StateDir, StateError, may_start_unwritten, next_epoch};
@@ -93,27 +92,33 @@ impl Settings {
         extended: ExtendedConfig,
         runtime: Option<Arc<dyn Runtime>>,
     ) -> Result<Started, StartError> {
-        let surroundings = Environment(runtime);
+        let environment = Environment(runtime);
         self.config.validate()?;
-        // Without a directory no write would ever be confirmed, and deliveries that wait for one would never
-        // come.
-        let writes = self.config.broadcast.persist_seen != PersistSeen::Never || self.config.election.durable;
-        if self.state_dir.is_none() && writes {
+
+        // Without a state directory, writes are never confirmed, so deliveries that wait for them would
+        // stall.
+        let needs_disk =
+            self.config.broadcast.persist_seen != PersistSeen::Never || self.config.election.durable;
+        if self.state_dir.is_none() && needs_disk {
             return Err(StartError::NoStateDir);
         }
-        let mut boot = Boot::new(self.id, self.name.clone(), self.addr, 0, surroundings.seed()?);
-        (boot.zone, boot.meta, boot.tags) = (self.zone, self.meta, self.tags);
-        // A node without a past refuses what is out of range before the disk is touched.
+
+        let mut boot = Boot::new(self.id, self.name.clone(), self.addr, 0, environment.seed()?);
+        boot.zone = self.zone;
+        boot.meta = self.meta;
+        boot.tags = self.tags;
+
+        // Validate the settings with a throwaway node before touching the disk.
         Node::new_extended(boot.clone(), self.config.clone(), extended.clone(), Time::ZERO)?;
 
         // Simulated hosts would share the real directories.
         let mut simulated_slots = None;
-        if let Some(simulator) = surroundings.simulator() {
+        if let Some(simulator) = environment.simulator() {
             simulated_slots = self.state_dir.take().map(|_| simulator.open_state_dir());
             self.journal = None;
         }
 
-        if let Some(dir) = self.state_dir.as_ref().filter(|dir| journal::is_in(dir)) {
+        if let Some(dir) = self.state_dir.as_ref().filter(|dir| journal::exists_in(dir)) {
             return Err(StateError::HoldsJournal(dir.clone()).into());
         }
         let mut state = self.state_dir.map(|path| StateDir::open(path, self.id)).transpose()?;
@@ -122,46 +127,54 @@ impl Settings {
         {
             return Err(JournalError::StateDir(dir.clone()).into());
         }
+
         let restored = state.as_mut().map(|state| state.take_over(&self.config.cluster, &self.name));
-        let Restored { slots, left, damaged, mut refused } = restored.transpose()?.unwrap_or_default();
+        let Restored { slots, archive_report, damaged, mut write_error } =
+            restored.transpose()?.unwrap_or_default();
         let has_disk = state.is_some() || simulated_slots.is_some();
         let slots = simulated_slots.unwrap_or(slots);
 
-        let calendar = surroundings.calendar_nanos();
-        boot.epoch = next_epoch(&slots, calendar).ok_or(StartError::EpochEnd(calendar))?;
-        let may_start = may_start_unwritten(&slots, calendar);
+        let wall_nanos = environment.calendar_nanos();
+        boot.epoch = next_epoch(&slots, wall_nanos).ok_or(StartError::EpochEnd(wall_nanos))?;
+        let may_start = may_start_unwritten(&slots, wall_nanos);
         if has_disk {
             let mut slots = slots;
             boot.restore(|slot| {
-                let place = slots.iter().position(|(restored, _)| *restored == slot)?;
-                Some(slots.swap_remove(place).1)
+                let index = slots.iter().position(|(restored, _)| *restored == slot)?;
+                Some(slots.swap_remove(index).1)
             });
         }
-        let clock = surroundings.start_clock();
+
+        let clock = environment.start_clock();
         let now = clock.now();
-        let wall_clock = super::WallClockWatch::new(boot.epoch, calendar, now);
+        let wall_clock = super::WallClockWatch::new(boot.epoch, wall_nanos, now);
         let node = Node::new_extended(boot.clone(), self.config, extended, now)?;
         if let Some(state) = &mut state {
-            let epoch = write_epoch(state, node.incarnation().epoch, may_start)?;
-            refused = refused.or(epoch);
+            let epoch_error = write_epoch(state, node.incarnation().epoch, may_start)?;
+            write_error = write_error.or(epoch_error);
         }
-        let (recorder, unrecorded) = match self.journal {
-            Some(settings) => Recorder::start(Plan::new(settings, boot, &node, now), &node, now)?,
+
+        let (recorder, journal_error) = match self.journal {
+            Some(settings) => Recorder::start(PendingJournal::new(settings, boot, &node, now), &node, now)?,
             None => (Recorder::Off, None),
         };
-        let refused = refused.map(|error| Trouble::write_failure(&error));
-        let mut driver = Driver::new(node, clock, surroundings, recorder, self.notices_max);
+
+        let write_error = write_error.map(|error| Trouble::write_failure(&error));
+        let mut driver = Driver::new(node, clock, environment, recorder, self.notices_max);
         driver.wall_clock = wall_clock;
         let notices = driver.notices();
-        let troubles = damaged.into_iter().chain([left, refused, unrecorded].into_iter().flatten());
-        troubles.for_each(|trouble| driver.report_trouble(trouble));
+
+        let troubles =
+            damaged.into_iter().chain([archive_report, write_error, journal_error].into_iter().flatten());
+        for trouble in troubles {
+            driver.report_trouble(trouble);
+        }
         Ok(Started { driver, notices, state })
     }
 }
 
-/// Makes the epoch of a boot durable before any other member hears of it, because an epoch is used for one
-/// boot only (rule A1). Returns the reason if the disk refuses it and the boot may begin all the same. It is
-/// written later then.
+/// Persists the epoch before any other member can see it, because an epoch must not be reused (rule A1). If
+/// the write fails and `may_start` is set, queues a retry and returns the error as `Ok(Some(_))`.
 fn write_epoch(state: &mut StateDir, epoch: u64, may_start: bool) -> Result<Option<StateError>, StateError> {
     let epoch = epoch.to_le_bytes();
     match state.write(Slot::Epoch, &epoch) {
@@ -196,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_rises_with_each_start_and_is_durable_before_the_first_event() {
+    fn epoch_increases_with_each_start_and_is_persisted_first() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut epochs = Vec::new();
         for _ in 0..3 {
@@ -211,52 +224,56 @@ mod tests {
     }
 
     #[test]
-    fn keeping_the_seen_set_needs_a_state_directory() {
+    fn persist_seen_requires_state_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         for persist in [PersistSeen::Every(Duration::from_secs(1)), PersistSeen::BeforeDelivery] {
-            let mut keeping = settings();
-            keeping.config.broadcast.persist_seen = persist;
-            assert!(matches!(keeping.clone().start(), Err(StartError::NoStateDir)));
-            keeping.state_dir = Some(dir.path().to_owned());
-            keeping.start().expect("starts");
+            let mut persistent = settings();
+            persistent.config.broadcast.persist_seen = persist;
+            assert!(matches!(persistent.clone().start(), Err(StartError::NoStateDir)));
+            persistent.state_dir = Some(dir.path().to_owned());
+            persistent.start().expect("starts");
         }
     }
 
     #[test]
-    fn a_setting_out_of_range_is_refused_before_anything_is_touched() {
+    fn invalid_setting_is_rejected_before_touching_the_disk() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("state");
-        let mut wrong = Settings { state_dir: Some(path.clone()), ..settings() };
-        wrong.config.mtu = 9;
-        let error = wrong.start().expect_err("refused").to_string();
+        let mut invalid = Settings { state_dir: Some(path.clone()), ..settings() };
+        invalid.config.mtu = 9;
+        let error = invalid.start().expect_err("refused").to_string();
         assert!(error.contains("mtu is 9") && error.contains("1200"), "{error}");
         assert!(!path.exists());
     }
 
     #[test]
-    fn a_member_that_comes_from_another_cluster_has_neither_its_map_nor_its_roster_and_is_told() {
+    fn start_in_another_cluster_archives_map_and_roster() {
         let dir = tempfile::tempdir().expect("a directory");
-        let keeping = Settings { name: "a".to_owned(), id: NodeId::from_name("a"), ..settings() };
-        let keeping = Settings { state_dir: Some(dir.path().to_owned()), ..keeping };
+        let persistent = Settings { name: "a".to_owned(), id: NodeId::from_name("a"), ..settings() };
+        let persistent = Settings { state_dir: Some(dir.path().to_owned()), ..persistent };
         for file in std::fs::read_dir("tests/fixtures/7517a0c/state-a").expect("listed") {
             let file = file.expect("a file");
             std::fs::copy(file.path(), dir.path().join(file.file_name())).expect("copied");
         }
-        let mut started = keeping.clone().start().expect("starts");
+
+        let mut started = persistent.clone().start().expect("starts");
         assert_eq!(started.notices.try_recv(), None);
         assert!(started.driver.node().quorum().roster().is_some());
         drop(started);
 
-        let elsewhere = Settings { config: Config::local("prod"), ..keeping };
-        let mut started = elsewhere.start().expect("starts");
-        let told = started.notices.try_recv();
-        assert!(matches!(told, Some(DriverNotice::Trouble(Trouble::LeftAside { keys: 21, .. }))), "{told:?}");
+        let other_cluster = Settings { config: Config::local("prod"), ..persistent };
+        let mut started = other_cluster.start().expect("starts");
+        let notice = started.notices.try_recv();
+        assert!(
+            matches!(notice, Some(DriverNotice::Trouble(Trouble::LeftAside { keys: 21, .. }))),
+            "{notice:?}"
+        );
         let node = started.driver.node();
         assert_eq!((node.quorum().roster(), node.store().keys("").len()), (None, 0));
     }
 
     #[test]
-    fn the_journal_and_the_state_need_a_directory_each() {
+    fn journal_and_state_cannot_share_a_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let journal = Some(JournalSettings::new(dir.path().join(".")));
         let shared = Settings { state_dir: Some(dir.path().to_owned()), journal, ..settings() };
@@ -265,32 +282,35 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_goes_on_in_the_directory_of_a_former_member_and_not_in_that_of_a_state() {
+    fn journal_accepts_former_members_directory_but_not_state_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let [state, journal] = ["state", "journal"].map(|name| dir.path().join(name));
-        let of_one = Settings {
+        let one = Settings {
             state_dir: Some(state.clone()),
             journal: Some(JournalSettings::new(&journal)),
             ..settings()
         };
-        drop(of_one.start().expect("starts"));
+        drop(one.start().expect("starts"));
+
         let two = Settings { name: "two".to_owned(), id: NodeId::from_name("two"), ..settings() };
         let start = |dir| Settings { journal: Some(JournalSettings::new(dir)), ..two.clone() }.start();
         let error = start(&state).expect_err("refused").to_string();
         assert!(error.ends_with("is a state directory: use a separate directory for the journal"), "{error}");
         assert!(!state.join("journal-000001.bruit").exists());
+
         drop(start(&journal).expect("a recreated container has a different name"));
         assert_eq!(journal::replay(&journal, |_| {}).expect("it is read").boots, 2);
     }
 
     #[test]
-    fn a_directory_with_a_journal_takes_no_state() {
+    fn journal_directory_is_rejected_as_state_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let journal = Some(JournalSettings::new(dir.path()));
         drop(Settings { journal, ..settings() }.start().expect("starts"));
         let before = std::fs::read_dir(dir.path()).expect("listed").count();
-        let keeping = Settings { state_dir: Some(dir.path().to_owned()), ..settings() };
-        let error = keeping.start().expect_err("refused").to_string();
+
+        let persistent = Settings { state_dir: Some(dir.path().to_owned()), ..settings() };
+        let error = persistent.start().expect_err("refused").to_string();
         assert!(
             error.contains("contains a journal") && error.contains("a separate state directory"),
             "{error}"
@@ -298,22 +318,23 @@ mod tests {
         assert_eq!(std::fs::read_dir(dir.path()).expect("listed").count(), before, "nothing is touched");
     }
 
-    /// A directory stands where the new epoch would be written, so that the disk refuses it.
+    /// A directory at the path of the temporary file makes the epoch write fail.
     #[test]
-    fn a_member_that_has_started_before_starts_although_its_epoch_cannot_be_written() {
+    fn failed_epoch_write_prevents_only_the_first_start() {
         let dir = tempfile::tempdir().expect("a directory");
-        let keeping = Settings { state_dir: Some(dir.path().to_owned()), ..settings() };
-        let in_the_way = dir.path().join("epoch.new");
-        std::fs::create_dir(&in_the_way).expect("made");
-        assert!(matches!(keeping.clone().start(), Err(StartError::State(StateError::Io { .. }))));
+        let persistent = Settings { state_dir: Some(dir.path().to_owned()), ..settings() };
+        let obstacle = dir.path().join("epoch.new");
+        std::fs::create_dir(&obstacle).expect("created");
+        assert!(matches!(persistent.clone().start(), Err(StartError::State(StateError::Io { .. }))));
 
-        std::fs::remove_dir(&in_the_way).expect("removed");
-        drop(keeping.clone().start().expect("starts"));
-        std::fs::create_dir(&in_the_way).expect("made");
+        std::fs::remove_dir(&obstacle).expect("removed");
+        drop(persistent.clone().start().expect("starts"));
+        std::fs::create_dir(&obstacle).expect("created");
         std::thread::sleep(Duration::from_millis(20));
-        let mut started = keeping.start().expect("starts");
-        let told = started.notices.try_recv();
-        let Some(DriverNotice::Trouble(Trouble::Store { error })) = told else { panic!("{told:?}") };
+
+        let mut started = persistent.start().expect("starts");
+        let notice = started.notices.try_recv();
+        let Some(DriverNotice::Trouble(Trouble::Store { error })) = notice else { panic!("{notice:?}") };
         assert!(error.contains("epoch.slot"), "{error}");
     }
 }

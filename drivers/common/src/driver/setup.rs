@@ -26,8 +26,8 @@ impl Driver {
         }
     }
 
-    /// Records that DNS names or the peers file are being resolved for the first time. A node that joins waits
-    /// for [`peers_are_found`](Self::peers_are_found). See [`Discovery`].
+    /// Records that DNS names or the peers file are being resolved for the first time. A node that joins
+    /// waits for [`peers_are_found`](Self::peers_are_found). See [`Discovery`].
     pub const fn look_for_peers(&mut self) {
         self.lookup = Lookup::Unreported;
     }

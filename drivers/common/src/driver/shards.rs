@@ -1,7 +1,7 @@
 //! The shard sets that the application uses through handles.
 //!
-//! The driver keeps the shards that the application has not taken yet, so a slow reader misses none. If such a
-//! shard must move or is lost, no work has started on it, and the driver releases it.
+//! The driver keeps the shards that the application has not taken yet, so a slow reader misses none. If such
+//! a shard must move or is lost, no work has started on it, and the driver releases it.
 
 #![cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers have handles"))]
 
@@ -44,7 +44,8 @@ impl ShardUsers {
 }
 
 impl Driver {
-    /// Opens a set, and returns the number of its handle. If the set is still closing, the close is cancelled.
+    /// Opens a set, and returns the number of its handle. If the set is still closing, the close is
+    /// cancelled.
     pub(crate) fn open_shards(&mut self, options: ShardSet, out: &mut Outbox) -> Result<u64, Rejected> {
         let name = options.name.clone();
         let is_closing = self.shard_users.sets.get(&name).is_some_and(|set| set.handle.is_none());
@@ -68,7 +69,8 @@ impl Driver {
 
     /// Returns a set unless it is closed or the node has stopped.
     pub(crate) fn running_shards(&self, name: &str) -> Option<shards::View<'_>> {
-        self.node.shards(name).filter(|_| !self.is_stopped())
+        let set = self.node.shards(name);
+        if self.is_stopped() { None } else { set }
     }
 
     /// Returns the set of a handle, but not a later set of the same name.

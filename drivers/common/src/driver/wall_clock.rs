@@ -42,7 +42,7 @@ impl Driver {
 
         // A pause of the process between the readings of the two clocks would look like a step.
         let now = self.clock.now();
-        let nanos = self.surroundings.calendar_nanos();
+        let nanos = self.environment.calendar_nanos();
         if self.clock.now().since(now) > TOLERANCE / 2 {
             return;
         }

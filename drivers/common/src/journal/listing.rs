@@ -139,7 +139,8 @@ fn entry<'a>(segment: u32, number: u64, body: &'a [u8], version: &str) -> Entry<
     Entry { segment, number, now: Some(now), event: event(rest, version) }
 }
 
-/// Decodes an event that `version` wrote. In 0.1.0, the command indices from [`FIRST_RENUMBERED_COMMAND`] on are lower by one.
+/// Decodes an event that `version` wrote. In 0.1.0, the command indices from [`FIRST_RENUMBERED_COMMAND`] on
+/// are lower by one.
 fn event<'a>(bytes: &'a [u8], version: &str) -> Option<Event<'a>> {
     let (event, rest) = match bytes {
         // 2 and 6 are the indices of `EventRecord::Command` and `EventRecord::ScopedCommand`.

@@ -227,7 +227,7 @@ impl PendingJournal {
             hash: RunningHash(head.hash),
             frame: Vec::new(),
             unchecked_bytes: 0,
-            check_space: check_space,
+            check_space,
             _lock: lock,
         };
         journal.prune()?;

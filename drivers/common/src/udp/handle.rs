@@ -304,7 +304,8 @@ macro_rules! handle_methods {
         /// Returns the slots (units of persistent state, one file each) whose latest write to the state
         /// directory has failed, for example on a full disk.
         ///
-        /// A running node retries these writes. After `leave` or `stop`, the files of these slots are out of date.
+        /// A running node retries these writes. After `leave` or `stop`, the files of these slots are out of
+        /// date.
         #[must_use]
         pub fn unwritten_slots(&self) -> std::collections::BTreeSet<$crate::core::Slot> {
             self.shared.lock().unwritten_slots()

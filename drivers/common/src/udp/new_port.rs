@@ -90,7 +90,8 @@ fn send_all(socket: Option<&NodeSocket>, sends: &[&SendAnew]) -> usize {
     sends.iter().filter(fails).count()
 }
 
-/// Starts the reader thread. `next_socket` returns the socket to read, and `on_receive` receives each datagram or error.
+/// Starts the reader thread. `next_socket` returns the socket to read, and `on_receive` receives each
+/// datagram or error.
 pub(super) fn start_reader(
     next_socket: impl Fn() -> Option<Arc<NodeSocket>> + Send + 'static,
     on_receive: impl Fn(io::Result<(SocketAddr, &[u8])>) + Send + 'static,

@@ -1,6 +1,7 @@
 //! The macros that define the setters of both drivers' builders.
 
-/// Defines the methods `voters` and `new_cluster` of a driver's builder, which must have fields of these names.
+/// Defines the methods `voters` and `new_cluster` of a driver's builder, which must have fields of these
+/// names.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! voters_method {
@@ -25,8 +26,8 @@ macro_rules! voters_method {
         /// only in tests.**
         ///
         /// Call it on every member at its first start. The first lock is then granted as soon as all
-        /// [`voters`](Self::voters) run, instead of after five lease durations. A member without seeds accepts
-        /// conditional KV writes immediately.
+        /// [`voters`](Self::voters) run, instead of after five lease durations. A member without seeds
+        /// accepts conditional KV writes immediately.
         ///
         /// **Using it at a restart can give a lock two holders.** The start fails with
         /// [`StartError::NotNew`](crate::StartError::NotNew) if the state directory contains a roster or a

@@ -15,7 +15,7 @@ use crate::notices::Notices;
 use crate::runtime::{Runtime, Socket, look_up as look_up_in};
 use crate::udp::multicast::Multicast;
 use crate::udp::shared::{Shared, WakeUp};
-use crate::udp::socket::{NodeSocket, plain};
+use crate::udp::socket::{NodeSocket, canonical};
 use crate::udp::stats::Status;
 
 /// The settings that a driver's builder collects. `builder_methods!` defines the setters.
@@ -82,12 +82,13 @@ impl NodeSetup {
         runtime: Option<Arc<dyn Runtime>>,
     ) -> Result<Opened, StartError> {
         let bound = socket.local();
-        let mut addr = plain(self.advertise.unwrap_or(bound));
+        let mut addr = canonical(self.advertise.unwrap_or(bound));
         if addr.port() == 0 {
             addr.set_port(bound.port());
         }
+
         let mut receivers = Vec::new();
-        if socket.is_of_system() {
+        if socket.is_os_socket() {
             receivers
                 .push(socket.receiver().map_err(|source| StartError::system("clone the socket", source))?);
         }
@@ -96,12 +97,13 @@ impl NodeSetup {
             let group = multicast.group;
             receivers.extend(joined.map_err(|source| StartError::Multicast { group, source })?);
         }
+
         self.settings.addr = socket.sender(addr);
         let started = self.settings.start_extended(self.extended, runtime)?;
         Ok(Opened { socket, receivers, started, peers_file: self.peers_file, keys: None })
     }
 
-    /// The group that `broadcast.first` sends to. Every member receives from it, or the broadcasts would not arrive.
+    /// Returns the multicast group in `broadcast.first`. Every member must join it to receive broadcasts.
     fn configured_group(&self) -> Option<Multicast> {
         match self.settings.config.broadcast.first {
             FirstPhase::Multicast { group: Some(group) } => Some(Multicast { group, interface: None }),
@@ -126,10 +128,10 @@ pub struct Opened {
 }
 
 impl Opened {
-    /// Encrypts datagrams with these keys, from the first one on.
+    /// Encrypts all datagrams with these keys.
     ///
     /// # Errors
-    /// The key file is missing or wrong.
+    /// The key file is missing or invalid.
     pub fn with_keys(mut self, keys: Option<Keys>) -> Result<Self, StartError> {
         let Some(keys) = keys else { return Ok(self) };
         let keyring = keys.read()?;
@@ -142,7 +144,9 @@ impl Opened {
     /// Sets the initial voters. All members must use the same list.
     #[must_use]
     pub fn with_voters(mut self, names: Option<Vec<String>>) -> Self {
-        names.into_iter().for_each(|names| self.started.driver.name_voters(names));
+        if let Some(names) = names {
+            self.started.driver.name_voters(names);
+        }
         self
     }
 
@@ -167,25 +171,26 @@ impl Opened {
         self
     }
 
-    /// Takes the sockets that the driver's loop must read: the node's own socket, and a second one if the multicast
-    /// group needs it. They are in non-blocking mode.
+    /// Takes the sockets that the driver's loop must read: the node's own socket, and a second one if the
+    /// multicast group needs it. They are in non-blocking mode.
     #[must_use]
     pub fn take_receivers(&mut self) -> Vec<UdpSocket> {
         std::mem::take(&mut self.receivers)
     }
 
-    /// The status before the first event.
+    /// Returns the status before the first event.
     #[must_use]
     pub fn status(&self) -> Status {
         Status::of(&self.started.driver)
     }
 
-    /// Makes the node take commands. It receives datagrams as soon as the driver's loop runs.
+    /// Starts the background threads, after which the node accepts commands. It receives datagrams once the
+    /// driver's loop runs.
     ///
     /// # Errors
     /// A thread could not be started.
     pub fn run<W: WakeUp>(self, wake_up: W) -> Result<(Arc<Shared<W>>, Notices), StartError> {
-        let failed = |source| StartError::system("start a thread", source);
+        let spawn_error = |source| StartError::system("start a thread", source);
         let Started { driver, notices, state } = self.started;
         let shared = Arc::new_cyclic(|weak| Shared::new(driver, self.socket, wake_up, Weak::clone(weak)));
 
@@ -206,23 +211,25 @@ impl Opened {
                     shared.on_stored(slot, serial, written);
                 }
             };
-            shared.lock().keep_slots_in(state, done).map_err(failed)?;
+            shared.lock().keep_slots_in(state, done).map_err(spawn_error)?;
         }
+
         if let Some((file, keyring)) = self.keys {
-            shared.watch_keys(file, keyring).map_err(failed)?;
+            shared.watch_keys(file, keyring).map_err(spawn_error)?;
         }
         if let Some(path) = self.peers_file {
-            shared.read_peers_file(path).map_err(failed)?;
+            shared.read_peers_file(path).map_err(spawn_error)?;
         }
+
         tracing::info!(target: "bruit::driver", addr = %shared.local_addr(), "the node is ready");
         Ok((shared, notices))
     }
 }
 
-/// The addresses that `addr` (`host:port`) stands for in a runtime.
+/// Resolves `addr` (`host:port`) in a custom runtime.
 ///
 /// # Errors
-/// There is no such host, or the text has another form.
+/// The host does not exist, or `addr` is not `host:port`.
 pub fn addresses(addr: &str, runtime: &dyn Runtime) -> Result<Vec<SocketAddr>, StartError> {
     let unusable = |source| StartError::Address { addr: addr.to_owned(), source };
     look_up_in(addr.trim(), runtime).map_err(unusable)
@@ -238,12 +245,13 @@ fn bind(addr: &str) -> Result<NodeSocket, StartError> {
         }
         Ok(_) | Err(_) => unusable(error),
     })?;
-    let mut last = unusable(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+
+    let mut last_error = unusable(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
     for addr in found {
         match NodeSocket::bind(addr) {
             Ok(socket) => return Ok(socket),
-            Err(source) => last = StartError::Bind { addr, source },
+            Err(source) => last_error = StartError::Bind { addr, source },
         }
     }
-    Err(last)
+    Err(last_error)
 }

@@ -1,8 +1,8 @@
-//! The state that all handles of a node and the driver's loop share: the [`Driver`] under its mutex, the sending
-//! socket, and the means to wake the loop and the callers that wait.
+//! The state that a node's handles share with the event loop: the [`Driver`] under its mutex, the sending
+//! socket, and the wakers of the loop and of waiting callers.
 //!
-//! Each thread that has an event steps the node with the mutex held, and sends with the mutex free, so that a slow
-//! kernel never keeps another thread from the node.
+//! A thread steps the node with the mutex held, and sends after releasing it, so that a slow system call
+//! never blocks other threads.
 
 mod shutdown;
 mod simulated;
@@ -43,17 +43,18 @@ use crate::udp::stats::DriverStats;
 use crate::udp::trace::{Direction, Traced, Tracer};
 use crate::waiters::{Topic, Waiter, Waiters};
 
-/// The most troubles of those that are told once.
-const TOLD_MAX: usize = 256;
-/// After a datagram could not be sent, the reason is looked for at most once in this time.
-const UNSENT_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of distinct errors that [`Shared::report_once`] reports.
+const REPORTED_MAX: usize = 256;
+/// The minimum interval between diagnoses of send errors.
+const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The way in which a driver wakes its loop. No method may block.
+/// The runtime-specific way to wake a driver's event loop. No method may block.
 pub trait WakeUp: fmt::Debug + Send + Sync + 'static {
-    /// Ends the present sleep of the driver's loop, or the next one if it is awake.
+    /// Interrupts the loop's current wait, or its next wait if it is running.
     fn wake_loop(&self);
 
-    /// Called with the mutex held after the status has changed. A driver that uses [`Waiter`] does not need it.
+    /// Called with the mutex held after the status has changed. A driver that uses [`Waiter`] does not need
+    /// it.
     fn wake_callers(&self, _driver: &Driver) {}
 
     /// Returns whether the loop shares a runtime with the application's tasks, which can then starve it.
@@ -64,36 +65,36 @@ pub trait WakeUp: fmt::Debug + Send + Sync + 'static {
 
 /// The state that the handles and the loop share.
 pub struct Shared<W> {
-    /// This state, for threads that must not keep it.
+    /// A weak reference to `self`, for threads that must not keep the node alive.
     weak: Weak<Self>,
     driver: Mutex<Driver>,
-    /// The thread in a call of [`read`](Self::read).
+    /// The thread that is inside [`read`](Self::read), recorded to detect re-entrant calls.
     reader: Mutex<Option<ThreadId>>,
-    /// The addresses of the socket.
+    /// A detached copy of the socket, used only for address conversions.
     socket: NodeSocket,
     /// The socket itself. A stop closes it, because a leftover handle must not keep the port.
     sending: Mutex<Option<Arc<NodeSocket>>>,
     waiters: Waiters,
     new_port: NewPort,
-    /// How long answers are awaited at a new port.
+    /// How long a temporary port stays open for replies.
     join_interval: Duration,
     wake_up: W,
     clock: Clock,
-    /// The thread that looks up names and reads the peers file, once there is something to look up.
+    /// The thread that resolves names and reads the peers file. It is started on demand.
     sources: Mutex<Option<Sources>>,
     /// The thread that reads the key file, if there is one.
     key_watch: Mutex<Option<KeyWatch>>,
-    /// The troubles that were told, of those that are told once.
-    told: Mutex<BTreeSet<String>>,
-    /// The addresses that the node was last given as its peers.
-    chosen: Mutex<Option<Vec<SocketAddr>>>,
-    /// The time from which on the reason for an error of sending is looked for again.
-    explain_at: Mutex<Time>,
+    /// The errors that [`Self::report_once`] has already reported.
+    reported: Mutex<BTreeSet<String>>,
+    /// The peer addresses most recently passed to the node.
+    current_peers: Mutex<Option<Vec<SocketAddr>>>,
+    /// The earliest time of the next diagnosis of a send error.
+    next_diagnosis: Mutex<Time>,
     stop: AtomicBool,
     send_errors: AtomicU64,
     receive_errors: AtomicU64,
     tracer: RwLock<Option<Arc<Tracer>>>,
-    /// True while there is a tracer, so that sending without one takes no lock.
+    /// Whether a tracer is set. The flag avoids locking `tracer` for each datagram when tracing is off.
     tracing: AtomicBool,
 }
 
@@ -104,8 +105,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl<W: WakeUp> Shared<W> {
     pub(crate) fn new(mut driver: Driver, socket: NodeSocket, wake_up: W, weak: Weak<Self>) -> Self {
-        let (clock, join_interval) = (driver.clock(), driver.node().config().membership.join_interval);
+        let clock = driver.clock();
+        let join_interval = driver.node().config().membership.join_interval;
         driver.defers_end = true;
+
         Self {
             weak,
             waiters: driver.waiters.clone(),
@@ -119,9 +122,9 @@ impl<W: WakeUp> Shared<W> {
             clock,
             sources: Mutex::new(None),
             key_watch: Mutex::new(None),
-            told: Mutex::default(),
-            chosen: Mutex::default(),
-            explain_at: Mutex::default(),
+            reported: Mutex::default(),
+            current_peers: Mutex::default(),
+            next_diagnosis: Mutex::default(),
             stop: AtomicBool::new(false),
             send_errors: AtomicU64::new(0),
             receive_errors: AtomicU64::new(0),
@@ -133,7 +136,7 @@ impl<W: WakeUp> Shared<W> {
     /// Locks the driver. The node is blocked until the guard is dropped.
     ///
     /// # Panics
-    /// This thread is in a call of [`read`](Self::read), and would wait for itself.
+    /// Panics inside a call of [`read`](Self::read), which would otherwise deadlock.
     pub fn lock(&self) -> MutexGuard<'_, Driver> {
         match self.driver.try_lock() {
             Ok(driver) => driver,
@@ -150,7 +153,7 @@ impl<W: WakeUp> Shared<W> {
         }
     }
 
-    /// The driver's own means to wake its loop and its callers.
+    /// Returns the driver's [`WakeUp`] implementation.
     pub const fn wake_up(&self) -> &W {
         &self.wake_up
     }
@@ -165,48 +168,49 @@ impl<W: WakeUp> Shared<W> {
         lock(&self.sending).clone()
     }
 
-    /// The one form of the address of a sender.
+    /// Converts a source address to its canonical form.
     pub(super) fn sender(&self, from: SocketAddr) -> SocketAddr {
         self.socket.sender(from)
     }
 
-    /// The address that the socket is bound to.
+    /// Returns the address that the socket is bound to.
     pub const fn local_addr(&self) -> SocketAddr {
         self.socket.local()
     }
 
-    /// The clock that the node is driven by.
+    /// Returns the node's clock.
     pub const fn clock(&self) -> Clock {
         self.clock
     }
 
-    /// Calls `read` with the node. The node waits meanwhile.
+    /// Calls `read` with the node locked.
     ///
     /// # Panics
-    /// `read` locks the driver, or panics itself.
+    /// Panics if `read` locks the driver or panics.
     pub fn read<R>(&self, read: impl FnOnce(&Node) -> R) -> R {
-        /// Ends the call of a reader, also if it panics. It is dropped before the driver is free for the next one.
-        struct Reader<'a>(&'a Mutex<Option<ThreadId>>);
-        impl Drop for Reader<'_> {
+        /// Clears the recorded thread, even after a panic. It must be dropped before the driver is unlocked.
+        struct ReadGuard<'a>(&'a Mutex<Option<ThreadId>>);
+        impl Drop for ReadGuard<'_> {
             fn drop(&mut self) {
                 *lock(self.0) = None;
             }
         }
+
         let driver = self.lock();
         *lock(&self.reader) = Some(thread::current().id());
-        let _reader = Reader(&self.reader);
+        let _guard = ReadGuard(&self.reader);
         read(driver.node())
     }
 
-    /// Gives the node a command and sends the datagrams that come out.
+    /// Runs a command and sends the resulting datagrams.
     ///
     /// # Errors
-    /// The node refuses the command, or has stopped.
+    /// The node rejects the command, or has stopped.
     pub fn command(&self, command: Command) -> Result<Answer, Rejected> {
         self.command_then(command, |_, _| {})
     }
 
-    /// Gives the node a command. `then` runs on the answer before another thread can step the node.
+    /// Runs a command, and calls `then` with the result before another thread can step the node.
     fn command_then(
         &self,
         command: Command,
@@ -222,15 +226,15 @@ impl<W: WakeUp> Shared<W> {
     /// Runs a query command, and returns the reader of its responses.
     ///
     /// # Errors
-    /// The node refuses the query, or has stopped.
+    /// The node rejects the query, or has stopped.
     pub fn start_query(&self, command: Command) -> Result<Responses, Rejected> {
         self.change(|driver, out| driver.start_query(command, out))
     }
 
-    /// Starts a ping. The caller waits for [`Driver::ping_end`] and then forgets it by [`Driver::take_ping`].
+    /// Starts a ping. The caller must wait for [`Driver::ping_end`], and then call [`Driver::take_ping`].
     ///
     /// # Errors
-    /// The node refuses the ping, or has stopped.
+    /// The node rejects the ping, or has stopped.
     pub fn start_ping(&self, id: NodeId, addr: SocketAddr) -> Result<PingId, Rejected> {
         let answer = self.command_then(Command::Ping { id, addr }, |driver, answer| {
             if let Answer::Pinging(ping) = answer {
@@ -241,8 +245,8 @@ impl<W: WakeUp> Shared<W> {
         Ok(ping)
     }
 
-    /// Gives the node one event and sends what comes out. Only the loop may call it: the loop looks at its next
-    /// deadline itself, and so is not woken.
+    /// Handles one event and sends the resulting datagrams. Only the event loop may call this method, because
+    /// it does not wake the loop for an earlier deadline.
     pub(crate) fn step(&self, event: Event<'_>, out: &mut Outbox) {
         let mut driver = self.lock();
         driver.step(event, out);
@@ -250,8 +254,9 @@ impl<W: WakeUp> Shared<W> {
     }
 
     fn end_step(&self, mut driver: MutexGuard<'_, Driver>, out: &mut Outbox) {
-        let (anew, events, batched) =
-            (driver.take_sends_anew(), driver.take_log(), driver.take_batch_receivers());
+        let new_port_sends = driver.take_sends_anew();
+        let events = driver.take_log();
+        let batched = driver.take_batch_receivers();
         let has_changed = std::mem::take(&mut driver.has_changed);
         let has_stopped = has_changed && driver.is_stopped();
         if has_changed {
@@ -265,7 +270,7 @@ impl<W: WakeUp> Shared<W> {
         events.tell();
         if let Some(socket) = socket {
             self.send_all(&socket, out, &batched);
-            self.send_anew(&socket, &anew);
+            self.send_from_new_port(&socket, &new_port_sends);
         }
         out.clear();
 
@@ -274,8 +279,8 @@ impl<W: WakeUp> Shared<W> {
         }
     }
 
-    /// Changes the driver and sends what comes out. It is for every other thread than the loop's, so it wakes the loop
-    /// if that would now sleep too long.
+    /// Calls `change` with the driver locked, and sends the resulting datagrams. Other threads use this
+    /// method, so it wakes the event loop if the next deadline has moved earlier.
     pub(super) fn change<R>(&self, change: impl FnOnce(&mut Driver, &mut Outbox) -> R) -> R {
         let mut out = Outbox::new();
         let mut driver = self.lock();
@@ -294,7 +299,7 @@ impl<W: WakeUp> Shared<W> {
         result
     }
 
-    /// Gives the node datagrams of one sender, one after the other, and sends what comes out of all. Only the loop may call it.
+    /// Like [`step`](Self::step), for a batch of datagrams from one sender.
     pub(crate) fn step_datagrams<'a>(
         &self,
         from: SocketAddr,
@@ -302,13 +307,15 @@ impl<W: WakeUp> Shared<W> {
         out: &mut Outbox,
     ) {
         let mut driver = self.lock();
-        datagrams.for_each(|bytes| _ = driver.step(Event::Datagram { from, bytes }, out));
+        for bytes in datagrams {
+            driver.step(Event::Datagram { from, bytes }, out);
+        }
         self.end_step(driver, out);
     }
 
     fn command_locked(driver: &mut Driver, command: Command, out: &mut Outbox) -> Result<Answer, Rejected> {
         let answer = driver.step(Event::Command(command), out);
-        answer.expect("the core answers a command in its call, and a stopped driver does so for it")
+        answer.expect("every command returns a result, even after a stop")
     }
 
     /// Sends the datagrams of `out`, in batches where the receiver is one of `batched`.
@@ -317,34 +324,37 @@ impl<W: WakeUp> Shared<W> {
             |action| if let Action::Send { to, bytes } = action { Some((to, bytes)) } else { None };
         let mut sends = out.iter().filter_map(datagram).peekable();
         while let Some((to, first)) = sends.next() {
-            let mut run = GsoBatch::new(to, first);
-            while let Some((_, bytes)) = sends.next_if(|(to, bytes)| run.takes(*to, bytes)) {
-                run.push(bytes);
+            let mut batch = GsoBatch::new(to, first);
+            while let Some((_, bytes)) = sends.next_if(|(to, bytes)| batch.can_append(*to, bytes)) {
+                batch.push(bytes);
             }
-            let is_sent = batched.contains(&to) && socket.send_run(&run);
-            for bytes in run.parts() {
+
+            let is_sent = batched.contains(&to) && socket.send_batch(&batch);
+            for bytes in batch.parts() {
                 if !is_sent && let Err(error) = socket.send(to, bytes) {
                     self.send_errors.fetch_add(1, Ordering::Relaxed);
-                    self.on_unsent(socket, &error);
+                    self.on_send_error(socket, &error);
                 }
                 self.trace(Direction::Out, to, bytes);
             }
         }
     }
 
-    /// Looks at what may have changed around this machine, now that a datagram could not be sent: the address of the
-    /// node may be gone, or the way to all addresses of one family.
-    fn on_unsent(&self, socket: &NodeSocket, error: &io::Error) {
+    /// Diagnoses a send error: the host may have lost the node's address, or its route for one address
+    /// family.
+    fn on_send_error(&self, socket: &NodeSocket, error: &io::Error) {
         if error.kind() == io::ErrorKind::WouldBlock {
             return;
         }
+
         let now = self.clock.now();
-        let mut explain_at = lock(&self.explain_at);
-        if now < *explain_at {
+        let mut next_diagnosis = lock(&self.next_diagnosis);
+        if now < *next_diagnosis {
             return;
         }
-        *explain_at = now + UNSENT_INTERVAL;
-        drop(explain_at);
+        *next_diagnosis = now + DIAGNOSIS_INTERVAL;
+        drop(next_diagnosis);
+
         tracing::debug!(target: "bruit::network", %error, "a datagram could not be sent");
         if socket.has_lost_address() {
             self.report_once(Trouble::AddressGone { bound: self.local_addr() });
@@ -352,32 +362,39 @@ impl<W: WakeUp> Shared<W> {
         self.with_sources(Sources::tell_again);
     }
 
-    /// Sends what must leave from a new port, of which there is usually nothing.
-    fn send_anew(&self, socket: &NodeSocket, sends: &[SendAnew]) {
+    /// Sends the datagrams that need a fresh source port. Usually there are none.
+    fn send_from_new_port(&self, socket: &NodeSocket, sends: &[SendAnew]) {
         if sends.is_empty() {
             return;
         }
-        sends.iter().for_each(|send| self.trace(Direction::Out, send.to, &send.bytes));
-        if !socket.is_of_system() {
+
+        for send in sends {
+            self.trace(Direction::Out, send.to, &send.bytes);
+        }
+
+        if !socket.is_os_socket() {
             let failed = sends.iter().filter(|send| socket.send(send.to, &send.bytes).is_err()).count();
             self.send_errors.fetch_add(u64::try_from(failed).unwrap_or(u64::MAX), Ordering::Relaxed);
             return;
         }
+
         let until = self.clock.now() + self.join_interval;
         let (failed, needs_reader) = self.new_port.send(sends, socket, until);
         self.send_errors.fetch_add(u64::try_from(failed).unwrap_or(u64::MAX), Ordering::Relaxed);
         if needs_reader && self.read_new_port().is_err() {
-            self.new_port.has_no_reader();
+            self.new_port.on_reader_failed();
             self.count_receive_error();
         }
     }
 
-    /// Starts the thread that gives the node what arrives at the new port. It does not keep the node while it waits.
+    /// Starts the thread that reads the temporary socket. The thread does not keep the node alive.
     fn read_new_port(&self) -> io::Result<()> {
-        let (next, taker) = (Weak::clone(&self.weak), Weak::clone(&self.weak));
-        let next = move || next.upgrade().and_then(|shared| shared.new_port.to_read(shared.clock().now()));
+        let next = Weak::clone(&self.weak);
+        let receiver = Weak::clone(&self.weak);
+        let next =
+            move || next.upgrade().and_then(|shared| shared.new_port.socket_to_read(shared.clock().now()));
         start_reader(next, move |received| {
-            let Some(shared) = taker.upgrade() else { return };
+            let Some(shared) = receiver.upgrade() else { return };
             match received {
                 Ok((from, bytes)) => shared.on_datagram(from, bytes),
                 Err(_) => shared.count_receive_error(),
@@ -385,19 +402,19 @@ impl<W: WakeUp> Shared<W> {
         })
     }
 
-    /// Gives the node a datagram that has come to another socket than those of the loop.
+    /// Handles a datagram from a socket that the event loop does not read.
     fn on_datagram(&self, from: SocketAddr, bytes: &[u8]) {
         let from = self.sender(from);
         self.trace(Direction::In, from, bytes);
         self.change(|driver, out| driver.step(Event::Datagram { from, bytes }, out));
     }
 
-    /// Called by the loop before it sleeps. Returns how long it may sleep; `None` for as long as it likes.
+    /// Records that the loop is about to wait. Returns the timeout, or `None` for no timeout.
     pub(crate) fn fall_asleep(&self) -> Option<Duration> {
         self.lock().fall_asleep().map(|wake| wake.since(self.clock.now()))
     }
 
-    /// Counts an error of the operating system on receiving, or on waiting for a datagram.
+    /// Counts an I/O error that occurred while receiving or polling.
     pub fn count_receive_error(&self) {
         self.receive_errors.fetch_add(1, Ordering::Relaxed);
     }
@@ -408,7 +425,7 @@ impl<W: WakeUp> Shared<W> {
         self.report_trouble(Trouble::Socket { error: error.to_string() });
     }
 
-    /// The driver's counters.
+    /// Returns the driver's counters.
     pub fn stats(&self) -> DriverStats {
         DriverStats {
             send_errors: self.send_errors.load(Ordering::Relaxed),
@@ -417,7 +434,7 @@ impl<W: WakeUp> Shared<W> {
         }
     }
 
-    /// Called after each attempt to write a durable slot.
+    /// Handles the result of a disk write.
     pub(crate) fn on_stored(&self, slot: Slot, serial: u64, written: Result<(), StateError>) {
         match written {
             Ok(()) => {
@@ -434,18 +451,19 @@ impl<W: WakeUp> Shared<W> {
         self.change(|driver, _| driver.report_trouble(trouble));
     }
 
-    /// Reports a trouble unless it was reported before. Peers decide how many there are, so only the first ones are told.
+    /// Reports an error unless it was reported before. The number of distinct errors depends on the peers, so
+    /// it is capped.
     pub(super) fn report_once(&self, trouble: Trouble) {
-        let mut told = lock(&self.told);
-        let is_new = told.len() < TOLD_MAX && told.insert(trouble.to_string());
-        drop(told);
+        let mut reported = lock(&self.reported);
+        let is_new = reported.len() < REPORTED_MAX && reported.insert(trouble.to_string());
+        drop(reported);
         if is_new {
             self.report_trouble(trouble);
         }
     }
 
-    /// Reports each peer that has addresses, and none that the socket can send to.
-    fn tell_unreachable(&self, peers: impl IntoIterator<Item = Source>) {
+    /// Reports each peer whose addresses all belong to a family that the socket cannot reach.
+    fn report_unreachable(&self, peers: impl IntoIterator<Item = Source>) {
         for Source { text: peer, addrs } in peers {
             if !addrs.is_empty() && !addrs.iter().any(|addr| self.socket.reaches(*addr)) {
                 self.report_once(Trouble::OtherFamily { peer, bound: self.local_addr() });
@@ -453,29 +471,33 @@ impl<W: WakeUp> Shared<W> {
         }
     }
 
-    /// Joins through these seeds, once the names among them and the peers file are looked up.
+    /// Joins through these seeds, once their DNS names are resolved and the peers file is read.
     ///
     /// # Errors
     /// A seed is not `host:port`, there are too many, or the node is leaving or has stopped.
     pub fn join(self: &Arc<Self>, seeds: impl IntoIterator<Item = impl ToString>) -> Result<(), JoinError> {
         let parsed: Result<Vec<Seed>, _> = seeds.into_iter().map(|seed| seed.to_string().parse()).collect();
-        let (mut addrs, mut names) = (Vec::new(), Vec::new());
+        let mut addrs = Vec::new();
+        let mut names = Vec::new();
         let runtime = self.lock().runtime().cloned();
         for seed in parsed? {
             match (seed, &runtime) {
                 (Seed::Addr(addr), _) => addrs.push(addr),
-                // A runtime answers at once, and no thread may ask it.
+                // A custom runtime resolves without blocking, and must not be called from the resolver
+                // thread.
                 (Seed::Name(name), Some(runtime)) => {
                     addrs.extend(look_up(&name, &**runtime).map_err(JoinError::Names)?);
                 }
                 (Seed::Name(name), None) => names.push(name),
             }
         }
+
         if !names.is_empty() {
             self.start_sources(None).map_err(JoinError::Names)?;
         }
         let given: Vec<_> =
             addrs.iter().map(|addr| Source { text: addr.to_string(), addrs: vec![*addr] }).collect();
+
         let joined = self.change(|driver, out| {
             if !names.is_empty() {
                 driver.look_for_peers();
@@ -484,38 +506,41 @@ impl<W: WakeUp> Shared<W> {
             if joined.is_ok() {
                 self.with_sources(|sources| sources.add_names(names));
             }
-            self.end_look_up(driver, out);
+            self.finish_lookup(driver, out);
             joined
         });
         joined?;
-        self.tell_unreachable(given);
+
+        self.report_unreachable(given);
         Ok(())
     }
 
-    /// Reads this file again and again.
+    /// Starts to poll the peers file.
     pub(crate) fn read_peers_file(self: &Arc<Self>, path: PathBuf) -> io::Result<()> {
         self.lock().look_for_peers();
         self.start_sources(Some(path))
     }
 
-    /// Keeps the key file, if the keys came from one. The node has them already.
+    /// Starts to watch the key file, if any. `keyring` contains the keys that the node already has.
     pub(crate) fn watch_keys(self: &Arc<Self>, file: Option<KeyFile>, keyring: Keyring) -> io::Result<()> {
-        let (asked, weak) = (Arc::downgrade(self), Arc::downgrade(self));
-        let wanted = move || {
-            let shared = asked.upgrade();
+        let for_changes = Arc::downgrade(self);
+        let weak = Arc::downgrade(self);
+        let pending_changes = move || {
+            let shared = for_changes.upgrade();
             shared.map_or_else(Vec::new, |shared| shared.lock().node().key_changes().collect())
         };
-        let watch = KeyWatch::start(file, keyring, wanted, move |news| {
+
+        let watch = KeyWatch::start(file, keyring, pending_changes, move |event| {
             if let Some(shared) = weak.upgrade() {
-                shared.on_key_news(news);
+                shared.on_key_file_event(event);
             }
         })?;
         *lock(&self.key_watch) = Some(watch);
         Ok(())
     }
 
-    fn on_key_news(&self, news: KeyFileEvent) {
-        match news {
+    fn on_key_file_event(&self, event: KeyFileEvent) {
+        match event {
             KeyFileEvent::Changed(keyring) => self.change(|driver, out| driver.set_keyring(keyring, out)),
             KeyFileEvent::Unusable(error) => self.report_trouble(Trouble::KeyFile { error }),
             KeyFileEvent::Unwritable { error, changes } => {
@@ -531,7 +556,7 @@ impl<W: WakeUp> Shared<W> {
         }
     }
 
-    /// Makes a key that replaces all others of the key file. The other members get it from this one.
+    /// Generates a key that replaces all keys in the key file. This member distributes it to the others.
     ///
     /// # Errors
     /// There is no key file, or it cannot be written.
@@ -539,6 +564,7 @@ impl<W: WakeUp> Shared<W> {
         let file = lock(&self.key_watch).as_ref().and_then(|watch| watch.file().cloned());
         let file = file.ok_or(RotateError::NoKeyFile)?;
         let key = new_key().map_err(RotateError::Key)?;
+
         let age = match retire {
             Retire::Later => Duration::ZERO,
             Retire::Soon => self.lock().node().config().membership.forget_after,
@@ -546,22 +572,23 @@ impl<W: WakeUp> Shared<W> {
         Ok((key.id(), file.rotate(&key, age).map_err(RotateError::File)?))
     }
 
-    /// A datagram as an unencrypted group would have sent it; `None` if this node cannot read it.
-    pub(super) fn readable<'a>(&self, datagram: &'a [u8]) -> Option<Cow<'a, [u8]>> {
+    /// Returns the plaintext of a datagram, or `None` if this node cannot decrypt it.
+    pub(super) fn plaintext<'a>(&self, datagram: &'a [u8]) -> Option<Cow<'a, [u8]>> {
         match self.lock().node().keyring() {
             Some(keyring) => keyring.open(datagram).ok().map(Cow::Owned),
             None => Some(Cow::Borrowed(datagram)),
         }
     }
 
-    /// Starts the thread that looks up names and reads the peers file, unless it runs already.
+    /// Starts the thread that resolves names and reads the peers file, unless it is already running.
     fn start_sources(self: &Arc<Self>, peers_file: Option<PathBuf>) -> io::Result<()> {
         let mut sources = lock(&self.sources);
         if sources.is_none() {
-            let (weak, fed) = (Arc::downgrade(self), Arc::downgrade(self));
+            let weak = Arc::downgrade(self);
+            let for_feed = Arc::downgrade(self);
             let is_alone = move || weak.upgrade().is_some_and(|shared| shared.is_alone());
-            let started = Sources::start_for(peers_file, is_alone, move |feed| {
-                if let Some(shared) = fed.upgrade() {
+            let started = Sources::start_with_isolation_check(peers_file, is_alone, move |feed| {
+                if let Some(shared) = for_feed.upgrade() {
                     shared.on_feed(feed);
                 }
             })?;
@@ -574,12 +601,12 @@ impl<W: WakeUp> Shared<W> {
         lock(&self.sources).as_ref().map(with)
     }
 
-    /// The names and the entries of the peers file, with the addresses found for them.
+    /// Returns the DNS names and peers file entries, with their resolved addresses.
     pub fn sources(&self) -> Vec<Source> {
         self.with_sources(Sources::shown).unwrap_or_default()
     }
 
-    /// Whether no other member has answered yet, or all are gone.
+    /// Returns whether the node has not joined yet, or has no live peer.
     fn is_alone(&self) -> bool {
         let driver = self.lock();
         !driver.node().is_joined() || driver.node().member_count() <= 1
@@ -588,49 +615,53 @@ impl<W: WakeUp> Shared<W> {
     fn on_feed(&self, feed: Feed) {
         match feed {
             Feed::Trouble(trouble) => self.report_trouble(trouble),
-            // Which addresses of a host are used depends on all that it has, so they are taken by their
-            // hosts.
+            // The choice of address family depends on all addresses of a host, so select per source instead
+            // of using the merged set.
             Feed::Peers(_) => {
-                let chosen = self.sources().into_iter().flat_map(|source| self.socket.choose(source.addrs));
+                let chosen =
+                    self.sources().into_iter().flat_map(|source| self.socket.select_addrs(source.addrs));
                 let peers: Vec<_> = chosen.collect::<BTreeSet<_>>().into_iter().collect();
-                let before = lock(&self.chosen).replace(peers.clone());
-                if before.as_ref() != Some(&peers) {
+                let previous = lock(&self.current_peers).replace(peers.clone());
+                if previous.as_ref() != Some(&peers) {
                     self.change(|driver, out| driver.set_peers(peers, out));
                 }
-                self.change(|driver, out| self.tell_answered(driver, out));
-                self.tell_unreachable(self.sources());
+
+                self.change(|driver, out| self.report_discovery_state(driver, out));
+                self.report_unreachable(self.sources());
             }
-            Feed::LookedUp => self.change(|driver, out| self.end_look_up(driver, out)),
+            Feed::LookedUp => self.change(|driver, out| self.finish_lookup(driver, out)),
         }
     }
 
-    /// Lets the node join, unless names were added that are not looked up yet.
-    fn end_look_up(&self, driver: &mut Driver, out: &mut Outbox) {
+    /// Reports that the initial lookup has completed, unless some names are still unresolved.
+    fn finish_lookup(&self, driver: &mut Driver, out: &mut Outbox) {
         if self.with_sources(Sources::are_looked_up) == Some(true) {
             driver.peers_are_found(out);
-            self.tell_answered(driver, out);
+            self.report_discovery_state(driver, out);
         }
     }
 
-    fn tell_answered(&self, driver: &mut Driver, out: &mut Outbox) {
+    fn report_discovery_state(&self, driver: &mut Driver, out: &mut Outbox) {
         if let Some(have_answered) = self.with_sources(Sources::have_answered) {
             driver.set_answered(have_answered, out);
         }
     }
 
-    /// Shows a datagram to the tracer, if there is one.
+    /// Passes a datagram to the tracer, if there is one.
     pub(crate) fn trace(&self, direction: Direction, peer: SocketAddr, bytes: &[u8]) {
         if !self.tracing.load(Ordering::Relaxed) {
             return;
         }
+
         let tracer = self.tracer.read().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(tracer) = tracer {
-            let plain = self.readable(bytes);
-            tracer.see(self.clock.now(), direction, peer, bytes, plain.as_deref().unwrap_or(bytes));
+            let plain = self.plaintext(bytes);
+            tracer.on_datagram(self.clock.now(), direction, peer, bytes, plain.as_deref().unwrap_or(bytes));
         }
     }
 
-    /// Sets the function that is shown every datagram with a message of one of these kinds. Without kinds, tracing ends.
+    /// Sets the callback for datagrams that contain a message of one of these kinds. No kinds disables
+    /// tracing.
     pub fn set_trace(
         &self,
         kinds: impl IntoIterator<Item = Kind>,

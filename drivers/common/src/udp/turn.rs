@@ -76,9 +76,9 @@ impl<W: WakeUp> Turn<W> {
         self.shared.fall_asleep()
     }
 
-    /// Reads a bounded batch from each socket, so that no socket starves another. `receive` fills the buffer and must
-    /// not block: it returns [`WouldBlock`](io::ErrorKind::WouldBlock) when the socket is empty. A second of
-    /// nothing but errors stops the node.
+    /// Reads a bounded batch from each socket, so that no socket starves another. `receive` fills the buffer
+    /// and must not block: it returns [`WouldBlock`](io::ErrorKind::WouldBlock) when the socket is empty. A
+    /// second of nothing but errors stops the node.
     pub fn read<S>(
         &mut self,
         sockets: &[S],

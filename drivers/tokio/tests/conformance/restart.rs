@@ -35,7 +35,8 @@ fn settings(persist_seen: PersistSeen, dir: &Path) -> Options {
 }
 
 /// Returns the payloads that `b` delivers in each of three boots, while `a` keeps running. Both members
-/// broadcast once per boot. `wait_persisted` receives the previous seen set, and waits until a newer set is on disk.
+/// broadcast once per boot. `wait_persisted` receives the previous seen set, and waits until a newer set is
+/// on disk.
 fn deliveries_per_boot(
     kinds: [DriverKind; 3],
     options: &Options,

@@ -57,8 +57,8 @@ macro_rules! kv_methods {
 
         /// Like [`write`](Self::write), but skips each write that would not change the local replica.
         ///
-        /// A write is never skipped if it or the current value has a TTL, or during the initial sync. A skipped
-        /// write does not supersede another member's write that has not arrived yet.
+        /// A write is never skipped if it or the current value has a TTL, or during the initial sync. A
+        /// skipped write does not supersede another member's write that has not arrived yet.
         ///
         /// # Errors
         ///

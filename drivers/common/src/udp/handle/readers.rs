@@ -47,16 +47,17 @@ macro_rules! reader_methods {
         /// Sends a query directly to the named members, and to no others. With one member, this is a request
         /// and its response.
         ///
-        /// The query is retransmitted to each member until it responds, fails or restarts, or until the timeout.
-        /// Each member runs it at most once. See [`Command::QueryTo`](crate::Command::QueryTo).
+        /// The query is retransmitted to each member until it responds, fails or restarts, or until the
+        /// timeout. Each member runs it at most once. See [`Command::QueryTo`](crate::Command::QueryTo).
         ///
         /// A member that does not match the query's zone or tags is skipped, and is not reported as silent.
-        /// If you drop the responses, the query continues until a new query needs its slot, of which there are 16.
+        /// If you drop the responses, the query continues until a new query needs its slot, of which there
+        /// are 16.
         ///
         /// # Errors
         ///
-        /// Fails if a member is unknown, if there are more than 64, if the name and the payload together exceed
-        /// 1,024 bytes, if too many queries are open, or if the node has not joined or has stopped.
+        /// Fails if a member is unknown, if there are more than 64, if the name and the payload together
+        /// exceed 1,024 bytes, if too many queries are open, or if the node has not joined or has stopped.
         #[doc(alias = "request", alias = "rpc", alias = "unicast")]
         pub fn query_to(
             &self,
@@ -72,8 +73,8 @@ macro_rules! reader_methods {
 
         /// Responds to a query that arrived as a [`Notice::Query`](crate::Notice::Query).
         ///
-        /// The response can be a `&str`, bytes, an `Option` of bytes or a [`Reply`](crate::Reply). If you have no
-        /// response, pass `None` so that the sender does not wait for the timeout.
+        /// The response can be a `&str`, bytes, an `Option` of bytes or a [`Reply`](crate::Reply). If you
+        /// have no response, pass `None` so that the sender does not wait for the timeout.
         ///
         /// # Errors
         ///

@@ -14,8 +14,8 @@ macro_rules! shard_methods {
         /// # Errors
         ///
         /// Fails with [`Rejected::ShardsOpen`](crate::Rejected::ShardsOpen) if the set is already open; clone
-        /// its handle instead. Also fails if a setting of the set exceeds its limit, or if the node is leaving
-        /// or has stopped.
+        /// its handle instead. Also fails if a setting of the set exceeds its limit, or if the node is
+        /// leaving or has stopped.
         #[doc(alias = "sharding", alias = "partitioning")]
         pub fn shards(&self, set: $crate::core::shards::ShardSet) -> Result<Shards, $crate::core::Rejected> {
             $crate::udp::ShardsUse::open(std::sync::Arc::clone(&self.shared), set).map(Shards::new)
@@ -35,7 +35,8 @@ macro_rules! shard_methods {
             self.owner_of(self.shard_of(key))
         }
 
-        /// Returns the member that has published its ownership of a shard, even if that member is marked down.
+        /// Returns the member that has published its ownership of a shard, even if that member is marked
+        /// down.
         ///
         /// This is a hint for routing, and can be outdated. The receiver must check its [`Shard::token`].
         #[must_use]
@@ -43,8 +44,8 @@ macro_rules! shard_methods {
             self.inner.owner_of(shard)
         }
 
-        /// Changes this member's weight, to which its share of the shards is proportional. Weight 0 drains the
-        /// member.
+        /// Changes this member's weight, to which its share of the shards is proportional. Weight 0 drains
+        /// the member.
         ///
         /// # Errors
         ///

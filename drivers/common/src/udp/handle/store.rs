@@ -49,9 +49,9 @@ macro_rules! store_methods {
             self.run_write($crate::core::Command::Write(writes.into_iter().collect()))
         }
 
-        /// Like [`write`](Self::write), but skips each write that would change nothing. A skipped key keeps its
-        /// version, is not sent and is not reported to watchers. The returned version is the map's, so a skipped
-        /// key can have a lower one.
+        /// Like [`write`](Self::write), but skips each write that would change nothing. A skipped key keeps
+        /// its version, is not sent and is not reported to watchers. The returned version is the map's, so a
+        /// skipped key can have a lower one.
         ///
         /// A write is never skipped if it or the current value has a TTL. See
         /// [`Command::WriteIfChanged`](crate::Command::WriteIfChanged).
@@ -150,11 +150,11 @@ macro_rules! store_methods {
             Follow::new(std::sync::Arc::clone(&self.shared), prefix.into())
         }
 
-        /// Subscribes to the live members with their maps: yields the current state, then the latest state after
-        /// each change. The maps contain the keys that start with `prefix`.
+        /// Subscribes to the live members with their maps: yields the current state, then the latest state
+        /// after each change. The maps contain the keys that start with `prefix`.
         ///
-        /// Unlike [`get`](Self::get) and [`follow`](Self::follow), this never shows a restarted member with the
-        /// map of its previous process. See [`LiveView`](crate::LiveView).
+        /// Unlike [`get`](Self::get) and [`follow`](Self::follow), this never shows a restarted member with
+        /// the map of its previous process. See [`LiveView`](crate::LiveView).
         #[doc(alias = "live_nodes_watcher")]
         #[must_use]
         pub fn live_views(&self, prefix: impl Into<String>) -> LiveViews {
