@@ -1,4 +1,4 @@
-//! The views of a node, one after the other.
+//! Blocking subscriptions to the membership view.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,8 +47,8 @@ impl Iterator for Views {
 /// A subscription to the live members with their maps: yields the current state, then the latest state after
 /// each change.
 ///
-/// Changes are coalesced while the reader is busy. A change costs one step per member, plus a copy of each map
-/// that has changed. The subscription ends when the node has stopped, and does not keep the node running.
+/// Changes are coalesced while the reader is busy. A change costs one step per member, plus a copy of each
+/// map that has changed. The subscription ends when the node has stopped, and does not keep the node running.
 #[derive(Debug)]
 pub struct LiveViews {
     shared: Arc<Shared<ThreadWakeUp>>,
@@ -64,8 +64,9 @@ impl LiveViews {
     pub fn next_within(&mut self, within: Duration) -> Option<Arc<LiveView>> {
         let started = Instant::now();
         loop {
-            let left = within.saturating_sub(started.elapsed());
-            let mut driver = wait(&self.shared, Topic::Maps, left, |driver| self.follower.is_behind(driver));
+            let remaining = within.saturating_sub(started.elapsed());
+            let mut driver =
+                wait(&self.shared, Topic::Maps, remaining, |driver| self.follower.is_behind(driver));
             let view = self.follower.next(&mut driver);
             if view.is_some() || driver.has_ended() || started.elapsed() >= within {
                 return view;
