@@ -1,7 +1,7 @@
-//! A voter: it grants one process at a time a lease, and needs no disk for that (PaxosLease, the acceptor).
+//! The PaxosLease acceptor: a voter that grants the lease to one process at a time, without needing a disk.
 //!
-//! While a lease that it has granted lasts, it rejects all other proposers. It never lowers its promise.
-//! After a start it abstains until every lease that it may have granted earlier has expired.
+//! While a granted lease is valid, the acceptor rejects all other proposers. The acceptor never lowers its
+//! promise. After a start, it abstains until every lease that it may have granted earlier has expired.
 
 use core::time::Duration;
 
@@ -20,11 +20,11 @@ pub(crate) struct Owner {
 
 /// A request for the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct Ask {
+pub(crate) struct VoteRequest {
     pub(crate) step: Step,
     pub(crate) ticket: u64,
     pub(crate) round: u64,
-    /// The round of a lease that was given up for the sender; 0 if there is none.
+    /// The round of a lease that was handed over to the sender, or 0.
     pub(crate) ended: u64,
     /// The term of a renewal, or `None` for the whole lease (rule E26).
     pub(crate) term: Option<Duration>,
@@ -33,9 +33,9 @@ pub(crate) struct Ask {
 /// How long a voter honours a request on its own clock, including the allowance for drift.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GrantTimes {
-    /// For the term of this request.
+    /// The duration for the term of this request.
     pub(crate) term: Duration,
-    /// For a whole lease.
+    /// The duration for a whole lease.
     pub(crate) whole: Duration,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Vote {
     pub(crate) ticket: u64,
     pub(crate) granted: bool,
     pub(crate) promised: u64,
-    /// How long the voter must go on refusing, as far as it knows.
+    /// How much longer the voter expects to refuse requests.
     pub(crate) wait: Duration,
 }
 
@@ -60,25 +60,25 @@ pub(crate) struct Grant {
 /// The state of a voter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Acceptor {
-    /// No lower round can begin, because this voter may have promised as much before its start. A lease that others have granted in a lower round
-    /// is extended all the same: otherwise a leader would lose each voter that starts after it.
+    /// The lowest round that a Prepare may start, because an earlier boot may have promised up to this round.
+    /// Renewals of lower rounds are still granted. Otherwise a leader would lose every voter that restarts.
     pub(crate) floor: u64,
-    /// Lower rounds are refused.
+    /// The highest promised round. Lower rounds are refused.
     pub(crate) promised: u64,
-    /// The process that alone may use that round.
+    /// The only process that may use the promised round.
     pub(crate) promised_to: Option<Owner>,
-    /// By this time, the attempt to which the promise was made has expired (rule E29).
+    /// The time at which the promise lapses, because the promised election attempt has expired (rule E29).
     pub(crate) lapses_at: Time,
-    /// The leases of all lower rounds were released or replaced.
+    /// The leases of all rounds below this number were released or replaced.
     pub(crate) ended_below: u64,
     pub(crate) grant: Option<Grant>,
-    /// The time from which on it votes.
-    pub(crate) votes_from: Time,
+    /// The voter abstains until this time.
+    pub(crate) abstains_until: Time,
 }
 
 impl Acceptor {
-    /// A voter that lets no round below `floor` begin, and votes from a time on.
-    pub(crate) const fn new(floor: u64, votes_from: Time) -> Self {
+    /// Creates a voter that refuses to start rounds below `floor`, and abstains until `abstains_until`.
+    pub(crate) const fn new(floor: u64, abstains_until: Time) -> Self {
         Self {
             floor,
             promised: 0,
@@ -86,21 +86,27 @@ impl Acceptor {
             lapses_at: Time::ZERO,
             ended_below: 0,
             grant: None,
-            votes_from,
+            abstains_until,
         }
     }
 
-    /// When the lease ends that this voter has granted last, if it has not ended yet.
+    /// Returns the expiry time of the granted lease, if that lease is still valid.
     pub(crate) fn granted_until(&self, now: Time) -> Option<Time> {
-        self.grant.map(|held| held.until).filter(|until| now < *until)
+        self.grant.map(|grant| grant.until).filter(|until| now < *until)
     }
 
     /// Votes on a request. A release gets no vote (rule E6).
-    pub(crate) fn on_ask(&mut self, owner: Owner, ask: Ask, times: GrantTimes, now: Time) -> Option<Vote> {
-        let Ask { step, ticket, round, ended, .. } = ask;
+    pub(crate) fn on_request(
+        &mut self,
+        owner: Owner,
+        vote_request: VoteRequest,
+        times: GrantTimes,
+        now: Time,
+    ) -> Option<Vote> {
+        let VoteRequest { step, ticket, round, ended, .. } = vote_request;
         if step == Step::Release {
             // A round can repeat after voters have lost their promises, so the owner must match (rule E28).
-            if self.grant.is_none_or(|held| held.round != round || held.owner == owner) {
+            if self.grant.is_none_or(|grant| grant.round != round || grant.owner == owner) {
                 self.release(round);
             }
             return None;
@@ -109,23 +115,24 @@ impl Acceptor {
             self.release(ended);
         }
 
-        let held = self.grant.filter(|held| now < held.until);
-        let is_own = held.is_some_and(|held| (held.owner, held.round) == (owner, round));
-        let wait = match held {
-            // Only the lease itself can be extended, even if its owner asks for another one.
-            Some(held) if !(is_own && step == Step::Propose) => held.until.since(now),
-            _ => self.votes_from.since(now),
+        let grant = self.grant.filter(|grant| now < grant.until);
+        let is_same_lease = grant.is_some_and(|grant| (grant.owner, grant.round) == (owner, round));
+        let wait = match grant {
+            // A valid lease admits only its own renewals. Even its owner cannot start a new round.
+            Some(grant) if !(is_same_lease && step == Step::Propose) => grant.until.since(now),
+            _ => self.abstains_until.since(now),
         };
 
-        let is_taken = round == self.promised && self.promised_to.is_some_and(|other| other != owner);
-        let is_outbid = round < self.promised || is_taken;
+        let is_promised_to_other =
+            round == self.promised && self.promised_to.is_some_and(|other| other != owner);
+        let is_outbid = round < self.promised || is_promised_to_other;
         let has_lapsed = now >= self.lapses_at && round >= self.ended_below;
-        let is_late = match step {
+        let is_stale = match step {
             Step::Prepare => is_outbid || round < self.floor,
             Step::Propose => is_outbid && !has_lapsed,
             Step::PreVote | Step::Release => false,
         };
-        let granted = wait.is_zero() && !is_late;
+        let granted = wait.is_zero() && !is_stale;
 
         if granted && step != Step::PreVote && !is_outbid {
             self.promised = round;
@@ -134,25 +141,25 @@ impl Acceptor {
         }
         if granted && step == Step::Propose {
             // The owner may still rely on an earlier request with a longer term (rule E26).
-            let until = held.map_or(now, |held| held.until).max(now + times.term);
+            let until = grant.map_or(now, |grant| grant.until).max(now + times.term);
             self.grant = Some(Grant { owner, round, until });
             self.ended_below = self.ended_below.max(round);
         }
         Some(Vote { ticket, granted, promised: self.promised.max(self.floor), wait })
     }
 
-    /// Ends the running lease of a process that has left. Returns whether there was one.
+    /// Ends the lease of a process that has left. Returns whether that process had a valid lease.
     pub(crate) fn on_left(&mut self, owner: Owner, now: Time) -> bool {
-        let Some(held) = self.grant.filter(|held| held.owner == owner && now < held.until) else {
+        let Some(grant) = self.grant.filter(|grant| grant.owner == owner && now < grant.until) else {
             return false;
         };
-        self.release(held.round);
+        self.release(grant.round);
         true
     }
 
     /// Ends a lease and its round, so that a late request cannot revive it (rule E16).
     fn release(&mut self, round: u64) {
-        if self.grant.is_some_and(|held| held.round == round) {
+        if self.grant.is_some_and(|grant| grant.round == round) {
             self.grant = None;
         }
 

@@ -22,17 +22,18 @@ const WRITES_MAX: usize = 16;
 /// The stored bound, and the writes that raise it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Ballot {
-    /// Rounds below this one may be promised.
+    /// The confirmed bound. Rounds below it may be promised.
     durable: u64,
     /// The serial number and the bound of each unconfirmed write, oldest first.
     writes: Vec<(u64, u64)>,
     serial: u64,
 }
 
-/// Returns how far a write reaches beyond its round, so that a contested election needs no further write.
+/// Returns how far the stored bound exceeds the round, so that a contested election needs only one write.
 ///
-/// Rounds are nanoseconds, and a restart skips the unused ones. A margin well below the abstention after a
-/// restart keeps tokens from running ahead of the wall clock, which orders them after a loss of all disks.
+/// Rounds are nanoseconds, and a restart skips to the stored bound. The margin is much shorter than the
+/// abstention after a restart, so tokens do not run ahead of the wall clock. Tokens therefore still increase
+/// if all disks are lost.
 pub(super) fn margin(lease: Duration) -> u64 {
     nanos(lease / 2).min(4 * LOCK_TOKENS)
 }
@@ -64,7 +65,7 @@ impl Ballot {
             return;
         }
 
-        // The oldest writes complete first, so the previous one is the least useful.
+        // The oldest writes complete first, so a full list drops its newest entry.
         self.writes.truncate(WRITES_MAX - 1);
         let bound = round + margin.max(1);
         self.serial += 1;

@@ -1,7 +1,9 @@
-//! An exhaustive check of the lease: every order in which questions, votes, time, restarts and releases can follow each other, with two nodes that
-//! want the lease and three voters. Questions are lost, late and repeated at will.
+//! An exhaustive model check of the lease, with two candidates and three voters. It explores every
+//! interleaving of requests, votes, clock ticks, restarts and releases. Requests may be lost, delayed or
+//! duplicated.
 //!
-//! The machines are those of the library. Their times are kept relative to the present, so that a state that returns is known.
+//! The model uses the real [`Acceptor`] and [`Proposer`]. Their times are relative to the present, so that
+//! the checker recognises repeated states.
 #![expect(clippy::cast_possible_truncation, reason = "the numbers of the model are small")]
 
 use std::collections::BTreeSet;
@@ -11,25 +13,28 @@ use core::time::Duration;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use super::acceptor::{Acceptor, Ask, GrantTimes, Owner, Vote};
-use super::proposer::{Progress, Proposer, Request, Stage};
+use super::acceptor::{Acceptor, GrantTimes, Owner, Vote, VoteRequest};
+use super::proposer::{OpenRequest, Progress, Proposer, Stage};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::Step;
 
-/// The present time of every state.
+/// The current time in every state.
 const NOW: Time = Time::from_secs(1_000);
 const TICK: Duration = Duration::from_secs(1);
 
-/// A small world, and how far it is followed.
+/// The parameters and bounds of one model.
 #[derive(Clone, Copy, Debug)]
 struct World {
-    /// The lease, and for how long voters grant it and are silent after a restart, in ticks.
+    /// The leader's lease duration, in ticks.
     lease: u32,
+    /// How long a voter honours a lease, in ticks.
     grant: u32,
-    silence: u32,
-    /// How often each of the two nodes may stand, ask again or give up, and how often voters restart in all.
-    turns: [u8; 2],
+    /// How long a voter abstains after a restart, in ticks.
+    abstention: u32,
+    /// How often each candidate may stand, renew or release.
+    steps: [u8; 2],
+    /// The total number of voter restarts.
     restarts: u8,
     /// Whether the first node leads from the start, and may renew for a term of one tick (rule E26).
     has_terms: bool,
@@ -41,86 +46,92 @@ struct World {
 struct State {
     voters: [Acceptor; 3],
     nodes: [Proposer; 2],
-    /// The messages that were sent, in order of their contents. Each may arrive at any later time, and again.
-    asks: Vec<(usize, Ask)>,
+    /// The sent requests, sorted. Each request may arrive at any later time, and more than once.
+    vote_requests: Vec<(usize, VoteRequest)>,
     votes: Vec<(usize, usize, Vote)>,
-    turns: [u8; 2],
+    steps: [u8; 2],
     restarts: u8,
-    /// The round that was given up last.
+    /// The most recently released round.
     ended: u64,
     /// The greatest token, and the node that has led with it.
     latest: (u64, usize),
     have_led: [bool; 2],
-    broken: BTreeSet<Broken>,
+    violations: BTreeSet<Violation>,
 }
 
-/// What must never happen.
+/// A violation of a safety property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Broken {
-    /// A leader had no greater token than one before it.
+enum Violation {
+    /// A leader's token did not exceed the token of an earlier leader.
     Token,
     /// A voter lowered its promise, broke it before it had lapsed, or revived a released round.
     Promise,
-    /// A vote for an earlier question counted for the present one.
+    /// A vote for an earlier request was counted for the current request.
     Vote,
 }
 
 impl State {
-    /// This state with its voters in a fixed order. Their order makes no difference to what can follow.
+    /// Returns this state with its voters in canonical order, for symmetry reduction.
     fn representative(&self) -> Self {
-        let memory = |voter: usize| {
-            let Acceptor { floor, promised, promised_to, lapses_at, ended_below, grant, votes_from } =
+        let acceptor_state = |voter: usize| {
+            let Acceptor { floor, promised, promised_to, lapses_at, ended_below, grant, abstains_until } =
                 &self.voters[voter];
             let grant = grant.map(|grant| (grant.owner, grant.round, grant.until));
-            (*floor, *promised, *promised_to, *lapses_at, *ended_below, grant, *votes_from)
+            (*floor, *promised, *promised_to, *lapses_at, *ended_below, grant, *abstains_until)
         };
         let votes = |voter: usize| {
-            let votes = self.votes.iter().filter(move |(of, ..)| *of == voter);
+            let votes = self.votes.iter().filter(move |(index, ..)| *index == voter);
             votes.map(|(_, node, vote)| (*node, *vote))
         };
         let granted = |voter: usize| {
             let requests = self.nodes.iter().flat_map(|node| &node.open);
             requests.map(move |request| request.granted.contains(&NodeId(voter as u64)))
         };
+
         let mut order = [0, 1, 2];
-        order.sort_by(|one, other| {
-            let by_memory = memory(*one).cmp(&memory(*other));
-            by_memory
-                .then_with(|| votes(*one).cmp(votes(*other)))
-                .then_with(|| granted(*one).cmp(granted(*other)))
+        order.sort_by(|left, right| {
+            let by_state = acceptor_state(*left).cmp(&acceptor_state(*right));
+            by_state
+                .then_with(|| votes(*left).cmp(votes(*right)))
+                .then_with(|| granted(*left).cmp(granted(*right)))
         });
+
         let mut state = self.clone();
         if order == [0, 1, 2] {
             return state;
         }
-        let place = |voter: usize| order.iter().position(|of| *of == voter).expect("all are there");
+
+        let new_index = |voter: usize| order.iter().position(|index| *index == voter).expect("a permutation");
         state.voters = order.map(|voter| self.voters[voter].clone());
-        state.votes.iter_mut().for_each(|(voter, ..)| *voter = place(*voter));
+        for (voter, ..) in &mut state.votes {
+            *voter = new_index(*voter);
+        }
         state.votes.sort_unstable();
         for request in state.nodes.iter_mut().flat_map(|node| &mut node.open) {
             for id in &mut request.granted {
-                *id = NodeId(place(id.0 as usize) as u64);
+                *id = NodeId(new_index(id.0 as usize) as u64);
             }
             request.granted.sort_unstable();
         }
         state
     }
 
-    /// Whether a question can still change anything at a voter that keeps its promise.
-    fn matters(&self, node: usize, ask: Ask) -> bool {
+    /// Returns whether a request can still affect a voter that keeps its promise.
+    fn is_relevant(&self, node: usize, vote_request: VoteRequest) -> bool {
         self.voters.iter().any(|voter| {
-            let is_held =
-                voter.grant.is_some_and(|grant| (grant.owner, grant.round) == (owner(node), ask.round));
-            let lowest = if ask.step == Step::Prepare { voter.promised } else { voter.ended_below };
-            ask.round >= lowest || is_held
+            let is_held = voter
+                .grant
+                .is_some_and(|grant| (grant.owner, grant.round) == (owner(node), vote_request.round));
+            let lowest = if vote_request.step == Step::Prepare { voter.promised } else { voter.ended_below };
+            vote_request.round >= lowest || is_held
         })
     }
 
     /// Numbers the open requests of each node from 1. All other requests get the ticket 0.
     fn renumber_tickets(&mut self) {
-        let Self { nodes, asks, votes, .. } = self;
+        let Self { nodes, vote_requests, votes, .. } = self;
         let renumbered = |node: usize, ticket| {
-            let index = nodes[node].open.iter().position(|request| request.ask.ticket == ticket);
+            let index = nodes[node].open.iter().position(|request| request.vote_request.ticket == ticket);
             index.map_or(0, |index| index as u64 + 1)
         };
 
@@ -132,24 +143,29 @@ impl State {
         votes.sort_unstable();
         votes.dedup();
 
-        for (node, ask) in asks.iter_mut() {
-            ask.ticket = renumbered(*node, ask.ticket);
+        for (node, vote_request) in vote_requests.iter_mut() {
+            vote_request.ticket = renumbered(*node, vote_request.ticket);
         }
-        asks.sort_unstable();
-        asks.dedup();
+        vote_requests.sort_unstable();
+        vote_requests.dedup();
 
-        // A closed request has the same effect as an open one with its content, whose vote is lost.
-        let open: Vec<(usize, Ask)> = asks.iter().copied().filter(|(_, ask)| ask.ticket != 0).collect();
-        asks.retain(|closed| !open.iter().any(|&(node, ask)| *closed == (node, Ask { ticket: 0, ..ask })));
+        // A closed request is equivalent to an open request with the same content whose vote is lost.
+        let open: Vec<(usize, VoteRequest)> =
+            vote_requests.iter().copied().filter(|(_, vote_request)| vote_request.ticket != 0).collect();
+        vote_requests.retain(|closed| {
+            !open
+                .iter()
+                .any(|&(node, vote_request)| *closed == (node, VoteRequest { ticket: 0, ..vote_request }))
+        });
 
         for node in nodes {
             for (request, ticket) in node.open.iter_mut().zip(1..) {
-                request.ask.ticket = ticket;
+                request.vote_request.ticket = ticket;
                 request.granted.sort_unstable();
             }
             node.ticket = node.open.len() as u64;
             if node.stage == Stage::Idle {
-                *node = Proposer::new(node.heard, 0);
+                *node = Proposer::new(node.highest_round, 0);
             }
         }
     }
@@ -161,12 +177,12 @@ impl State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    /// A node stands, and has heard of this round.
+    /// A node stands for election, having seen the given round.
     Stand(usize, u64),
     /// The retry timer of a node fires, and a new renewal would have this term.
-    AskAgain(usize, Option<Duration>),
+    Retry(usize, Option<Duration>),
     Release(usize),
-    Ask(usize, Ask, usize),
+    Deliver(usize, VoteRequest, usize),
     Vote(usize, usize, Vote),
     Restart(usize),
     Tick,
@@ -176,56 +192,64 @@ fn owner(node: usize) -> Owner {
     Owner { id: NodeId(node as u64 + 1), boot: 7 }
 }
 
-/// A time that is one tick nearer to the past. What lies further back than `most` is the same as what lies there.
-fn age(time: Time, most: u32) -> Time {
-    let oldest = NOW.as_nanos() - (TICK * (most + 1)).as_nanos() as u64;
+/// Moves `time` one tick into the past. All times more than `max_ticks` ago map to the same value.
+fn age(time: Time, max_ticks: u32) -> Time {
+    let oldest = NOW.as_nanos() - (TICK * (max_ticks + 1)).as_nanos() as u64;
     Time::from_nanos(time.as_nanos().saturating_sub(TICK.as_nanos() as u64).max(oldest))
 }
 
 impl World {
-    fn send(state: &mut State, node: usize, ask: Option<Ask>) {
-        state.asks.extend(ask.map(|ask| (node, ask)));
+    fn send(state: &mut State, node: usize, vote_request: Option<VoteRequest>) {
+        state.vote_requests.extend(vote_request.map(|vote_request| (node, vote_request)));
     }
 
     fn elect_first_node(self, state: &mut State) {
         let mut next = Some(state.nodes[0].stand(Some(0), NOW));
-        while let Some(ask) = next.take() {
+        while let Some(vote_request) = next.take() {
             for voter in 0..2 {
-                let vote = self.vote(state, 0, ask, voter).expect("it is no release");
+                let vote = self.vote(state, 0, vote_request, voter).expect("only a release gets no vote");
                 let progress = state.nodes[0].on_vote(NodeId(voter as u64), vote, 2, TICK * self.lease, NOW);
-                if let Progress::Ask(ask) = progress {
-                    next = Some(ask);
+                if let Progress::Send(vote_request) = progress {
+                    next = Some(vote_request);
                 }
             }
         }
+
         state.latest = (state.nodes[0].round, 0);
         state.have_led[0] = true;
     }
 
     /// Lets a voter handle a request, and checks that it keeps its promise.
-    fn vote(self, state: &mut State, node: usize, ask: Ask, voter: usize) -> Option<Vote> {
+    fn vote(self, state: &mut State, node: usize, vote_request: VoteRequest, voter: usize) -> Option<Vote> {
         let voter = &mut state.voters[voter];
         let Acceptor { promised, lapses_at, ended_below, .. } = *voter;
         let whole = TICK * self.grant;
-        let vote = voter.on_ask(owner(node), ask, GrantTimes { term: ask.term.unwrap_or(whole), whole }, NOW);
+        let vote = voter.on_request(
+            owner(node),
+            vote_request,
+            GrantTimes { term: vote_request.term.unwrap_or(whole), whole },
+            NOW,
+        );
 
-        let agrees = ask.step != Step::PreVote && vote.is_some_and(|vote| vote.granted);
-        let lowest = if ask.step == Step::Propose && lapses_at <= NOW { ended_below } else { promised };
-        if voter.promised < promised || agrees && ask.round < lowest {
-            state.broken.insert(Broken::Promise);
+        let agrees = vote_request.step != Step::PreVote && vote.is_some_and(|vote| vote.granted);
+        let lowest =
+            if vote_request.step == Step::Propose && lapses_at <= NOW { ended_below } else { promised };
+        if voter.promised < promised || agrees && vote_request.round < lowest {
+            state.violations.insert(Violation::Promise);
         }
         vote
     }
 
     fn tick(self, state: &mut State) {
         for voter in &mut state.voters {
-            voter.votes_from = age(voter.votes_from, 0).max(NOW);
+            voter.abstains_until = age(voter.abstains_until, 0).max(NOW);
             voter.lapses_at = age(voter.lapses_at, 0);
             if let Some(grant) = &mut voter.grant {
                 grant.until = age(grant.until, 0);
                 voter.grant = voter.grant.filter(|grant| grant.until > NOW);
             }
         }
+
         for node in &mut state.nodes {
             for request in &mut node.open {
                 request.sent = age(request.sent, self.lease - 1);
@@ -239,8 +263,8 @@ impl World {
         }
     }
 
-    /// Forgets what changes nothing any more, so that states with the same future are the same.
-    fn forget(self, state: &mut State) {
+    /// Discards irrelevant state, so that equivalent states compare equal.
+    fn normalize(self, state: &mut State) {
         for node in &mut state.nodes {
             // A Prepare that has expired cannot lead to a proposal.
             let is_expired = match node.stage {
@@ -252,7 +276,7 @@ impl World {
             }
         }
 
-        let State { nodes, votes, broken, .. } = state;
+        let State { nodes, votes, violations, .. } = state;
         votes.retain(|(voter, node, vote)| {
             let node = &nodes[*node];
             let is_late = vote.granted && node.request(vote.ticket).is_none();
@@ -260,10 +284,10 @@ impl World {
                 let mut after = node.clone();
                 after.on_vote(NodeId(*voter as u64), *vote, 2, TICK * self.lease, NOW);
                 if (after.stage, &after.open) != (node.stage, &node.open) {
-                    broken.insert(Broken::Vote);
+                    violations.insert(Violation::Vote);
                 }
             }
-            let is_counted = |request: &Request| request.granted.contains(&NodeId(*voter as u64));
+            let is_counted = |request: &OpenRequest| request.granted.contains(&NodeId(*voter as u64));
             vote.granted && !is_late && !node.request(vote.ticket).is_some_and(is_counted)
         });
         state.renumber_tickets();
@@ -280,9 +304,9 @@ impl World {
         }
 
         if state.restarts == self.restarts {
-            let mut asks = core::mem::take(&mut state.asks);
-            asks.retain(|(node, ask)| state.matters(*node, *ask));
-            state.asks = asks;
+            let mut vote_requests = core::mem::take(&mut state.vote_requests);
+            vote_requests.retain(|(node, vote_request)| state.is_relevant(*node, *vote_request));
+            state.vote_requests = vote_requests;
         }
     }
 }
@@ -295,14 +319,14 @@ impl Model for World {
         let mut state = State {
             voters: [(); 3].map(|()| Acceptor::new(0, NOW)),
             nodes: [(); 2].map(|()| Proposer::new(0, 1)),
-            asks: vec![],
+            vote_requests: vec![],
             votes: vec![],
-            turns: [0; 2],
+            steps: [0; 2],
             restarts: 0,
             ended: 0,
             latest: (0, 0),
             have_led: [false; 2],
-            broken: BTreeSet::new(),
+            violations: BTreeSet::new(),
         };
 
         if self.has_terms {
@@ -312,30 +336,38 @@ impl Model for World {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        for (place, node) in state.nodes.iter().enumerate() {
-            if state.turns[place] == self.turns[place] {
+        for (index, node) in state.nodes.iter().enumerate() {
+            if state.steps[index] == self.steps[index] {
                 continue;
             }
+
             if node.stage == Stage::Idle {
                 // The worlds without terms cover releases, and a second attempt of the first node.
-                if self.has_terms && place == 0 {
+                if self.has_terms && index == 0 {
                     continue;
                 }
-                let heard = BTreeSet::from([node.heard, state.nodes[1 - place].heard.max(node.heard)]);
-                actions.extend(heard.into_iter().map(|heard| Action::Stand(place, heard)));
+                let highest_round = BTreeSet::from([
+                    node.highest_round,
+                    state.nodes[1 - index].highest_round.max(node.highest_round),
+                ]);
+                actions.extend(
+                    highest_round.into_iter().map(|highest_round| Action::Stand(index, highest_round)),
+                );
             } else {
                 // Every request can arrive again anyway, so only a leader's retries add anything.
-                actions.extend(node.leads(NOW).map(|_| Action::AskAgain(place, None)));
+                actions.extend(node.leads(NOW).map(|_| Action::Retry(index, None)));
                 if self.has_terms {
-                    actions.extend(node.leads(NOW).map(|_| Action::AskAgain(place, Some(TICK))));
+                    actions.extend(node.leads(NOW).map(|_| Action::Retry(index, Some(TICK))));
                 }
             }
+
             if matches!(node.stage, Stage::Propose(_) | Stage::Lead(_)) && !self.has_terms {
-                actions.push(Action::Release(place));
+                actions.push(Action::Release(index));
             }
         }
-        for (node, ask) in &state.asks {
-            actions.extend((0..3).map(|voter| Action::Ask(*node, *ask, voter)));
+
+        for (node, vote_request) in &state.vote_requests {
+            actions.extend((0..3).map(|voter| Action::Deliver(*node, *vote_request, voter)));
         }
         actions.extend(state.votes.iter().map(|(voter, node, vote)| Action::Vote(*voter, *node, *vote)));
         if state.restarts < self.restarts {
@@ -347,37 +379,38 @@ impl Model for World {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = last.clone();
         let lease = TICK * self.lease;
+
         match action {
-            Action::Stand(node, heard) => {
-                state.turns[node] += 1;
-                state.nodes[node].hear(heard);
-                // Whether a majority would agree is asked first, and changes nothing at the voters.
-                let ask = state.nodes[node].stand(Some(state.ended), NOW);
-                Self::send(&mut state, node, Some(ask));
+            Action::Stand(node, highest_round) => {
+                state.steps[node] += 1;
+                state.nodes[node].observe_round(highest_round);
+                // The model skips the pre-vote, which changes no voter state.
+                let vote_request = state.nodes[node].stand(Some(state.ended), NOW);
+                Self::send(&mut state, node, Some(vote_request));
             }
-            Action::AskAgain(node, term) => {
-                state.turns[node] += 1;
-                let ask = state.nodes[node].ask_again(term, lease, NOW);
-                Self::send(&mut state, node, ask);
+            Action::Retry(node, term) => {
+                state.steps[node] += 1;
+                let vote_request = state.nodes[node].next_request(term, lease, NOW);
+                Self::send(&mut state, node, vote_request);
             }
             Action::Release(node) => {
-                state.turns[node] += 1;
-                let ask = state.nodes[node].stop();
-                state.ended = ask.map_or(state.ended, |ask| ask.round);
-                Self::send(&mut state, node, ask);
+                state.steps[node] += 1;
+                let vote_request = state.nodes[node].stop();
+                state.ended = vote_request.map_or(state.ended, |vote_request| vote_request.round);
+                Self::send(&mut state, node, vote_request);
             }
-            Action::Ask(node, ask, voter) => {
-                let vote = self.vote(&mut state, node, ask, voter);
+            Action::Deliver(node, vote_request, voter) => {
+                let vote = self.vote(&mut state, node, vote_request, voter);
                 state.votes.extend(vote.map(|vote| (voter, node, vote)));
             }
             Action::Vote(voter, node, vote) => {
                 let from = NodeId(voter as u64);
                 match state.nodes[node].on_vote(from, vote, 2, lease, NOW) {
-                    Progress::Ask(ask) => Self::send(&mut state, node, Some(ask)),
+                    Progress::Send(vote_request) => Self::send(&mut state, node, Some(vote_request)),
                     Progress::Won { .. } => {
                         let lead = (state.nodes[node].round, node);
                         if lead != state.latest && lead.0 <= state.latest.0 {
-                            state.broken.insert(Broken::Token);
+                            state.violations.insert(Violation::Token);
                         }
                         state.latest = state.latest.max(lead);
                         state.have_led[node] = true;
@@ -387,34 +420,35 @@ impl Model for World {
             }
             Action::Restart(voter) => {
                 state.restarts += 1;
-                // Its epoch comes from the wall clock, and is above all earlier rounds.
-                let epoch = state.nodes.iter().map(|node| node.heard + 1).max().unwrap_or(1);
-                state.voters[voter] = Acceptor::new(epoch, NOW + TICK * self.silence);
+                // The new epoch comes from the wall clock, and is above all earlier rounds.
+                let epoch = state.nodes.iter().map(|node| node.highest_round + 1).max().unwrap_or(1);
+                state.voters[voter] = Acceptor::new(epoch, NOW + TICK * self.abstention);
             }
             Action::Tick => self.tick(&mut state),
         }
-        self.forget(&mut state);
+
+        self.normalize(&mut state);
         (state != *last).then_some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("one leads at a time", |_, state: &State| state.leaders() <= 1),
-            Property::always("tokens rise", |_, state: &State| !state.broken.contains(&Broken::Token)),
+            Property::always("at most one leader", |_, state: &State| state.leaders() <= 1),
+            Property::always("tokens rise", |_, state: &State| !state.violations.contains(&Violation::Token)),
             Property::always("promises are kept", |_, state: &State| {
-                !state.broken.contains(&Broken::Promise)
+                !state.violations.contains(&Violation::Promise)
             }),
             Property::always("late votes do not count", |_, state: &State| {
-                !state.broken.contains(&Broken::Vote)
+                !state.violations.contains(&Violation::Vote)
             }),
-            Property::sometimes("one leads after the other", |_, state: &State| {
+            Property::sometimes("both nodes lead in turn", |_, state: &State| {
                 state.have_led == [true; 2] && state.leaders() == 1
             }),
         ]
     }
 }
 
-/// Follows the world to its end, and returns the number of states and what was found.
+/// Explores the whole model. Returns the number of states and the names of the discoveries.
 fn explore(world: World) -> (usize, Vec<&'static str>) {
     let checker = world.checker().symmetry_fn(State::representative).threads(2);
     let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_dfs().join();
@@ -423,23 +457,26 @@ fn explore(world: World) -> (usize, Vec<&'static str>) {
     (checker.unique_state_count(), found)
 }
 
-/// The worlds of the tests: one in which a voter restarts, one in which a lease is long enough to be renewed,
-/// and one in which promises lapse. `BRUIT_MODEL` names another one.
+/// Returns the models to check. They cover a voter restart, a lease renewal and a lapsing promise. The
+/// environment variable `BRUIT_MODEL` selects a different size.
 fn worlds() -> Vec<World> {
-    let with_lapses = World { has_lapses: true, ..sound("1,1,0,2") };
-    let named = std::env::var("BRUIT_MODEL");
-    named.map_or_else(
-        |_| std::vec![sound("1,1,1,1"), sound("2,1,0,2"), with_lapses],
-        |size| std::vec![sound(&size)],
+    let with_lapses = World { has_lapses: true, ..correct_world("1,1,0,2") };
+    let custom_size = std::env::var("BRUIT_MODEL");
+    custom_size.map_or_else(
+        |_| std::vec![correct_world("1,1,1,1"), correct_world("2,1,0,2"), with_lapses],
+        |size| std::vec![correct_world(&size)],
     )
 }
 
-/// A world of this size: the turns of the one node and of the other, the restarts, and the ticks of a lease.
-fn sound(size: &str) -> World {
+/// Parses a correct model from four numbers: the steps of each candidate, the restarts, and the lease in
+/// ticks.
+fn correct_world(size: &str) -> World {
     let mut size = size.split(',').map(|number| number.parse::<u8>().expect("a number"));
     let mut next = || size.next().expect("four numbers");
-    let (turns, restarts, lease) = ([next(), next()], next(), next().into());
-    World { lease, grant: lease, silence: lease, turns, restarts, has_terms: false, has_lapses: false }
+    let steps = [next(), next()];
+    let restarts = next();
+    let lease = next().into();
+    World { lease, grant: lease, abstention: lease, steps, restarts, has_terms: false, has_lapses: false }
 }
 
 // Rules E1, E4 and E5.
@@ -449,7 +486,7 @@ fn two_leases_never_overlap() {
     for world in worlds() {
         let (states, found) = explore(world);
         std::eprintln!("{states} states");
-        assert_eq!(found, ["one leads after the other"], "{world:?}");
+        assert_eq!(found, ["both nodes lead in turn"], "{world:?}");
     }
 }
 
@@ -457,17 +494,20 @@ fn two_leases_never_overlap() {
 #[test]
 #[ignore = "long"]
 fn renewals_with_different_terms_never_overlap_with_another_lease() {
-    let (states, found) = explore(World { has_terms: true, ..sound("2,1,0,2") });
+    let (states, found) = explore(World { has_terms: true, ..correct_world("2,1,0,2") });
     std::eprintln!("{states} states");
-    assert_eq!(found, ["one leads after the other"]);
+    assert_eq!(found, ["both nodes lead in turn"]);
 }
 
 // Rule E3.
 #[test]
 #[ignore = "long"]
-fn a_grant_or_a_silence_that_is_too_short_gives_two_leaders() {
-    let sound = sound("1,1,1,1");
-    for world in [World { grant: sound.lease - 1, ..sound }, World { silence: sound.lease - 1, ..sound }] {
-        assert!(explore(world).1.contains(&"one leads at a time"), "{world:?}");
+fn short_grant_or_short_abstention_allows_two_leaders() {
+    let correct_world = correct_world("1,1,1,1");
+    for world in [
+        World { grant: correct_world.lease - 1, ..correct_world },
+        World { abstention: correct_world.lease - 1, ..correct_world },
+    ] {
+        assert!(explore(world).1.contains(&"at most one leader"), "{world:?}");
     }
 }

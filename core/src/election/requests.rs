@@ -5,10 +5,10 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::acceptor::{Ask, Owner, Vote};
+use super::acceptor::{Owner, Vote, VoteRequest};
 use super::proposer::{Progress, Stage};
-use super::summary::{Inherited, Publisher};
-use super::voting::{Incoming, with_trailer};
+use super::summary::{Inherited, SummaryPublisher};
+use super::voting::{IncomingRequest, with_trailer};
 use super::{Election, Timer};
 use crate::api::boot::EPOCH_CREDIBLE;
 use crate::base::id::NodeId;
@@ -16,13 +16,13 @@ use crate::base::time::{Time, nanos};
 use crate::context::Ctx;
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
-use crate::wire::{Election as Kinds, LeaseAsk, LeaseTrailer, LockSummary, Step};
+use crate::wire::{Election as ElectionMessage, LeaseAsk, LeaseTrailer, LockSummary, Step};
 
-/// Everything that a ticket fixes. A vote does not show which transmission it responds to, so all
-/// transmissions must be identical (rule E4).
+/// The immutable content of a request. A vote does not identify the transmission that it responds to, so all
+/// transmissions of a ticket must be identical (rule E4).
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Outgoing {
-    ask: Ask,
+pub(super) struct OutgoingRequest {
+    vote_request: VoteRequest,
     owner: Owner,
     /// The successor that a release names.
     successor: NodeId,
@@ -33,13 +33,14 @@ pub(super) struct Outgoing {
     summary: Vec<u8>,
 }
 
-impl Outgoing {
-    fn message(&self) -> Kinds {
-        let Ask { step, ticket, round, ended, term } = self.ask;
+impl OutgoingRequest {
+    fn message(&self) -> ElectionMessage {
+        let VoteRequest { step, ticket, round, ended, term } = self.vote_request;
 
-        // Earlier releases read this field only in a release, and grant the whole lease (rule E26).
+        // The term reuses `heir`. Older versions read that field only in a Release, and so grant the whole
+        // lease (rule E26).
         let heir = term.map_or(self.successor, |term| NodeId(nanos(term)));
-        Kinds::LeaseAsk(LeaseAsk {
+        ElectionMessage::LeaseAsk(LeaseAsk {
             step,
             ticket,
             round,
@@ -89,8 +90,8 @@ impl Election {
 
     /// Sends a new renewal, if this node leads.
     pub(super) fn renew(&mut self, term: Option<Duration>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if let Some(ask) = self.proposer.renew(term, cx.now) {
-            self.begin_step(ask, peers, cx);
+        if let Some(vote_request) = self.proposer.renew(term, cx.now) {
+            self.begin_step(vote_request, peers, cx);
         }
     }
 
@@ -104,25 +105,26 @@ impl Election {
     }
 
     /// Sends a request that is not a retry.
-    pub(super) fn begin_step(&mut self, ask: Ask, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn begin_step(&mut self, vote_request: VoteRequest, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.retries = 0;
         if matches!(self.proposer.stage, Stage::Propose(_)) {
-            self.publisher = Publisher::default();
+            self.publisher = SummaryPublisher::default();
         }
 
-        // A step that follows a forwarded vote needs the same detours.
-        self.send(ask, Attempt::retry_if(cx.forwarded.is_some()), peers, cx);
+        // If the vote was forwarded, the next request probably needs forwarding too.
+        self.send(vote_request, Attempt::retry_if(cx.forwarded.is_some()), peers, cx);
     }
 
     /// Repeats the current request, or renews the lease.
-    pub(super) fn on_ask_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn on_send_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.proposer.stage == Stage::Idle {
             return;
         }
 
-        // Nothing can be lost between a sole voter and its disk, and a new round would need another write.
-        if self.is_sole_voter() && !self.waiting.is_empty() {
-            return self.deadlines.arm(Timer::Ask, cx.now + cx.config.election.patience, cx.now);
+        // A sole voter is only waiting for its disk, so nothing was lost. A new round would need another
+        // write.
+        if self.is_sole_voter() && !self.awaiting_disk.is_empty() {
+            return self.deadlines.arm(Timer::Send, cx.now + cx.config.election.patience, cx.now);
         }
 
         let responses = self.proposer.open.last().map(|latest| latest.granted.len() + latest.refused.len());
@@ -130,17 +132,18 @@ impl Election {
         self.retries = if responses.is_some() { self.retries.saturating_add(1) } else { 0 };
 
         let term = self.next_term(peers, cx);
-        let Some(ask) = self.proposer.ask_again(term, cx.config.election.lease, cx.now) else {
+        let Some(vote_request) = self.proposer.next_request(term, cx.config.election.lease, cx.now) else {
             return self.on_attempt_failed(peers, cx);
         };
 
-        // Voters that do not have the new roster yet respond only to the last renewal under the previous one.
+        // Voters that still have the previous roster respond only to the last renewal made under that roster.
         let previous = self.outgoing.iter().rfind(|request| request.digest != self.electorate.digest);
-        if let Some(previous) = previous.filter(|it| self.proposer.request(it.ask.ticket).is_some()).cloned()
+        if let Some(previous) =
+            previous.filter(|request| self.proposer.request(request.vote_request.ticket).is_some()).cloned()
         {
             self.transmit(&previous, attempt, peers, cx);
         }
-        self.send(ask, attempt, peers, cx);
+        self.send(vote_request, attempt, peers, cx);
     }
 
     /// Ends the lease or the attempt, and notifies the voters if they may have granted the lease (rule E16).
@@ -153,54 +156,55 @@ impl Election {
     ) {
         // Only a process that is leading may send a summary (rule E24).
         if self.proposer.leads(cx.now).is_none() {
-            self.publisher = Publisher::default();
+            self.publisher = SummaryPublisher::default();
         }
 
-        self.deadlines.cancel(Timer::Ask);
-        self.deadlines.cancel(Timer::End);
-        if let Some(ask) = self.proposer.stop() {
-            let request = Outgoing { successor, ..self.compose(ask, peers) };
+        self.deadlines.cancel(Timer::Send);
+        self.deadlines.cancel(Timer::Expire);
+        if let Some(vote_request) = self.proposer.stop() {
+            let request = OutgoingRequest { successor, ..self.compose(vote_request, peers) };
             self.transmit(&request, attempt, peers, cx);
         }
         self.publish(0, cx);
     }
 
-    /// Releases a lease that has expired. The voters may have granted renewals whose votes were lost, and would
-    /// otherwise refuse other candidates for another lease.
+    /// Releases a lease that has expired. The voters may have granted renewals whose votes were lost, and
+    /// would otherwise refuse other candidates for another lease.
     pub(super) fn release_expired(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if matches!(self.proposer.stage, Stage::Lead(until) if until <= cx.now) {
             self.term.measure(cx.now, cx.config.election.lease, cx.now);
 
-            // This node may be in a minority, so it lets no successor skip the pre-vote.
+            // This node may be in a minority, so it names no successor, which would skip the pre-vote.
             self.release(NodeId::NOBODY, Attempt::Retry, peers, cx);
         }
     }
 
     /// Sends an open request for the first time or again, and sets the timer for its retry.
-    fn send(&mut self, ask: Ask, attempt: Attempt, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.outgoing.retain(|request| self.proposer.request(request.ask.ticket).is_some());
-        let known = self.outgoing.iter().find(|request| request.ask.ticket == ask.ticket).cloned();
+    fn send(&mut self, vote_request: VoteRequest, attempt: Attempt, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.outgoing.retain(|request| self.proposer.request(request.vote_request.ticket).is_some());
+        let known =
+            self.outgoing.iter().find(|request| request.vote_request.ticket == vote_request.ticket).cloned();
         let request = known.unwrap_or_else(|| {
-            let request = self.compose(ask, peers);
+            let request = self.compose(vote_request, peers);
             self.outgoing.push(request.clone());
             request
         });
 
-        let delay = self.retry_delay(ask, peers, cx);
-        self.deadlines.arm(Timer::Ask, cx.now + delay, cx.now);
+        let delay = self.retry_delay(vote_request, peers, cx);
+        self.deadlines.arm(Timer::Send, cx.now + delay, cx.now);
         self.transmit(&request, attempt, peers, cx);
     }
 
-    /// Fixes the content of a new ticket.
-    fn compose(&mut self, ask: Ask, peers: Peers<'_>) -> Outgoing {
+    /// Builds the immutable content of a new request.
+    fn compose(&mut self, vote_request: VoteRequest, peers: Peers<'_>) -> OutgoingRequest {
         let is_renewal = matches!(self.proposer.stage, Stage::Lead(_));
         if is_renewal {
-            self.publisher.on_sent(ask.ticket);
+            self.publisher.on_sent(vote_request.ticket);
         }
 
-        let has_summary = is_renewal || ask.step == Step::Release;
-        Outgoing {
-            ask,
+        let has_summary = is_renewal || vote_request.step == Step::Release;
+        OutgoingRequest {
+            vote_request,
             owner: Owner { id: self.me, boot: peers.boot() },
             successor: NodeId::NOBODY,
             voters: self.electorate.voters.iter().map(|id| (*id, self.publisher.cookie(*id))).collect(),
@@ -211,28 +215,29 @@ impl Election {
     }
 
     /// Returns the time until the next retry, which doubles up to a limit.
-    fn retry_delay(&mut self, ask: Ask, peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
+    fn retry_delay(&mut self, vote_request: VoteRequest, peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
         let settings = &cx.config.election;
-        let term = ask.term.unwrap_or(settings.lease);
+        let term = vote_request.term.unwrap_or(settings.lease);
         let first = response_timeout(peers, cx).clamp(settings.patience.min(term / 64), term / 4);
 
         // A pre-vote has no deadline. The other requests need enough attempts to survive heavy loss.
-        let limit = match ask.step {
-            Step::PreVote => settings.patience * (2 + self.above),
+        let limit = match vote_request.step {
+            Step::PreVote => settings.patience * (2 + self.higher_candidates),
             Step::Prepare | Step::Propose | Step::Release => term / 16,
         };
         let delay = (first * (1 << self.retries.min(16))).min(limit.max(first));
         delay - self.rng.jitter(delay / 4)
     }
 
-    /// Sends a request to those of its voters that have not granted it, including this node.
-    fn transmit(&mut self, request: &Outgoing, attempt: Attempt, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let open = self.proposer.request(request.ask.ticket);
+    /// Sends a request to each voter that has not granted it yet, including this node.
+    fn transmit(&mut self, request: &OutgoingRequest, attempt: Attempt, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let open = self.proposer.request(request.vote_request.ticket);
         let has_granted = |id| open.is_some_and(|open| open.granted.contains(&id));
 
         for &(id, cookie) in &request.voters {
             // A leader that cannot receive may have marked the voters down.
-            let is_release = request.ask.step == Step::Release && id != self.me && !peers.has_left(id);
+            let is_release =
+                request.vote_request.step == Step::Release && id != self.me && !peers.has_left(id);
             let addr = peers.receiver(id).or_else(|| if is_release { peers.addr(id) } else { None });
             if !has_granted(id)
                 && let Some(addr) = addr
@@ -245,12 +250,17 @@ impl Election {
         // The local vote comes last, because it can complete this step and start the next.
         if !has_granted(self.me) && request.digest == self.electorate.digest {
             let trailer = request.cookie(self.me).and_then(|cookie| request.trailer(cookie));
-            let local = Incoming { from: None, owner: request.owner, ask: request.ask, is_forwarded: false };
+            let local = IncomingRequest {
+                from: None,
+                owner: request.owner,
+                vote_request: request.vote_request,
+                is_forwarded: false,
+            };
             self.vote(local, trailer.unwrap_or_default(), peers, cx);
         }
     }
 
-    /// Counts a vote for its own ticket, among the voters of that ticket.
+    /// Counts a vote for the request with the same ticket, if that request was sent to the voter.
     pub(super) fn on_vote(
         &mut self,
         from: NodeId,
@@ -259,27 +269,30 @@ impl Election {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        // These are useful even if the request has its majority already.
+        // The round and the cookie are useful even if the request already has a majority.
         if self.electorate.has(from) {
-            self.proposer.hear(vote.promised);
+            self.proposer.observe_round(vote.promised);
             self.publisher.on_cookie(from, trailer.cookie);
         }
 
-        let is_its_request = |it: &&Outgoing| it.ask.ticket == vote.ticket && it.cookie(from).is_some();
-        let Some(&Outgoing { majority, .. }) = self.outgoing.iter().find(is_its_request) else { return };
+        let matches_vote = |request: &&OutgoingRequest| {
+            request.vote_request.ticket == vote.ticket && request.cookie(from).is_some()
+        };
+        let Some(&OutgoingRequest { majority, .. }) = self.outgoing.iter().find(matches_vote) else { return };
         let Some(sent) = self.proposer.request(vote.ticket).map(|request| request.sent) else { return };
 
         let stage = self.proposer.stage;
         if matches!(stage, Stage::Prepare(_)) && vote.granted {
             self.promises.add(vote.ticket, sent, trailer);
         }
+
         // All disks may have been lost. Then only the wall clock is above the earlier tokens (rule E5).
         if stage == Stage::PreVote && vote.granted && cx.config.election.durable && !self.has_ballot() {
-            self.proposer.hear(self.wall_clock.at(cx.now).min(EPOCH_CREDIBLE - 1));
+            self.proposer.observe_round(self.wall_clock.at(cx.now).min(EPOCH_CREDIBLE - 1));
         }
 
         match self.proposer.on_vote(from, vote, majority, cx.config.election.lease, cx.now) {
-            Progress::Ask(ask) => self.begin_step(ask, peers, cx),
+            Progress::Send(vote_request) => self.begin_step(vote_request, peers, cx),
             Progress::Won { sent, term } => {
                 self.on_granted(stage, vote.ticket, sent, cx);
                 self.keep_leading(sent, term, peers, cx);
@@ -288,7 +301,8 @@ impl Election {
         }
     }
 
-    /// Updates the summary after the majority for an election or a renewal. `before` is the previous stage.
+    /// Updates the summary after a majority has granted an election or a renewal. `before` is the previous
+    /// stage.
     fn on_granted(&mut self, before: Stage, ticket: u64, sent: Time, cx: &Ctx<'_>) {
         let lease = cx.config.election.lease;
         if matches!(before, Stage::Propose(_)) {
@@ -303,12 +317,12 @@ impl Election {
     fn keep_leading(&mut self, sent: Time, term: Option<Duration>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Stage::Lead(until) = self.proposer.stage else { return };
         let lease = cx.config.election.lease;
-        self.deadlines.arm(Timer::End, until, cx.now);
+        self.deadlines.arm(Timer::Expire, until, cx.now);
 
         // A later renewal that is in flight keeps its retry timer.
         let due = self.term.on_granted(sent, term, lease);
         if self.proposer.open.is_empty() {
-            self.deadlines.arm(Timer::Ask, due, cx.now);
+            self.deadlines.arm(Timer::Send, due, cx.now);
         }
 
         self.schedule.on_leader(Owner { id: self.me, boot: peers.boot() }, lease, cx.now);
@@ -318,19 +332,19 @@ impl Election {
 
     /// Moves the retry to the time at which a majority can agree, if the refusals show that time (rule E6).
     fn wait_for_voters(&mut self, ticket: u64, majority: usize, cx: &Ctx<'_>) {
-        let wait = self.proposer.request(ticket).and_then(|request| request.free_in(majority));
+        let wait = self.proposer.request(ticket).and_then(|request| request.time_until_majority(majority));
         let Some(wait) = wait.filter(|wait| !wait.is_zero()) else { return };
 
-        let retry_at = cx.now + wait + cx.config.election.patience * self.above;
+        let retry_at = cx.now + wait + cx.config.election.patience * self.higher_candidates;
         let has_all_votes = self.proposer.request(ticket).is_some_and(|request| {
             request.granted.len() + request.refused.len() == self.electorate.voters.len()
         });
         if has_all_votes && self.proposer.stage == Stage::PreVote {
             self.retries = 0;
-            self.deadlines.arm(Timer::Ask, retry_at, cx.now);
+            self.deadlines.arm(Timer::Send, retry_at, cx.now);
         } else {
             // A missing vote may only have been lost, and the later stages have a deadline.
-            self.deadlines.arm_by(Timer::Ask, retry_at, cx.now);
+            self.deadlines.arm_by(Timer::Send, retry_at, cx.now);
         }
     }
 }

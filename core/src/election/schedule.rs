@@ -1,26 +1,26 @@
-//! When a voter stands for the lease (rules E6 and E27).
+//! Schedules a voter's election attempts (rules E6 and E27).
 //!
-//! Candidates that stand concurrently outbid each other. They therefore stand in the order of their ranks, and
-//! defer to a candidate that is further along. Every deferral is bounded, and none affects safety.
+//! Candidates that stand concurrently outbid each other. They therefore stand in the order of their ranks,
+//! and defer to a candidate that is further along. Every deferral is bounded, and none affects safety.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::acceptor::{Ask, Owner};
+use super::acceptor::{Owner, VoteRequest};
 use super::proposer::Stage;
-use super::{Election, Others, Timer};
+use super::{Election, OtherCandidates, Timer};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::{Attempt, Peers};
 use crate::wire::Step;
 
-/// For how many leases a leader that has failed ranks below the other candidates.
+/// The number of leases for which a failed leader ranks below the other candidates.
 const DEMOTION_LEASES: u32 = 6;
 
-/// What a voter remembers to choose the time at which it stands.
+/// The state from which a voter chooses the time of its next election attempt.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Schedule {
     /// Whether this node may request the lease.
@@ -38,7 +38,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Whether a member ranks last, because an election means that it has failed as the leader.
+    /// Whether a member ranks last. A recent leader does, because a new election implies that it has failed.
     pub(super) fn is_demoted(&self, id: NodeId) -> bool {
         self.leaders.iter().any(|(leader, _)| leader.id == id)
     }
@@ -53,7 +53,7 @@ impl Schedule {
     }
 
     /// Prevents further attempts until the view is evaluated again.
-    pub(super) fn on_gave_up(&mut self, me: NodeId) {
+    pub(super) fn on_stepped_down(&mut self, me: NodeId) {
         self.may_lead = false;
         self.on_handover(me);
     }
@@ -79,45 +79,45 @@ impl Election {
     pub(super) fn follow_lease(
         &mut self,
         may_lead: bool,
-        others: &Others,
+        other_candidates: &OtherCandidates,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
         self.schedule.may_lead = may_lead;
         if !may_lead {
-            return self.give_up(peers, cx);
+            return self.step_down(peers, cx);
         }
         if self.proposer.leads(cx.now).is_some() {
             return;
         }
 
-        // A sole voter that knows the past has no other candidate to wait for.
+        // A sole voter that already has a summary has no other candidate to wait for.
         let settings = &cx.config.election;
-        let is_alone = self.is_sole_voter() && !self.keeper.summary().is_empty();
+        let is_alone = self.is_sole_voter() && !self.summary_store.summary().is_empty();
         let patience = settings.patience / if is_alone { 16 } else { 1 };
 
-        // A leader's record can outlast its lease by a long suspicion timeout, so only renewals postpone an
-        // attempt for longer than one lease.
-        let wait = match others.leader {
+        // A failed leader stays in the view until its suspicion times out, which can take long. Its record
+        // therefore postpones an attempt by only one lease; renewals postpone it further.
+        let wait = match other_candidates.leader {
             Some(_) => settings.grant(),
             None => patience + self.rng.jitter(patience / 4),
         };
-        let free = self.schedule.defers_until.max(cx.now + wait);
-        self.deadlines.arm_by(Timer::Stand, free + patience * self.above, cx.now);
+        let free_at = self.schedule.defers_until.max(cx.now + wait);
+        self.deadlines.arm_by(Timer::Stand, free_at + patience * self.higher_candidates, cx.now);
     }
 
     pub(super) fn on_stand_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         match self.proposer.stage {
             Stage::Idle => self.stand(None, peers, cx),
             // The view has changed, so a voter may have returned.
-            Stage::PreVote => self.on_ask_due(peers, cx),
+            Stage::PreVote => self.on_send_due(peers, cx),
             Stage::Prepare(_) | Stage::Propose(_) | Stage::Lead(_) => {}
         }
     }
 
     fn stand(&mut self, ended: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let ask = self.proposer.stand(ended, cx.now);
-        self.begin_step(ask, peers, cx);
+        let vote_request = self.proposer.stand(ended, cx.now);
+        self.begin_step(vote_request, peers, cx);
     }
 
     /// Ends an attempt that was outbid or has expired, and schedules the next one with a backoff.
@@ -139,7 +139,7 @@ impl Election {
     pub(super) fn defer_to(
         &mut self,
         owner: Owner,
-        ask: Ask,
+        vote_request: VoteRequest,
         is_granted: bool,
         peers: Peers<'_>,
         cx: &Ctx<'_>,
@@ -148,47 +148,53 @@ impl Election {
 
         // Prepares can cross while both wait for the disks. Exactly one of the two candidates must give way.
         let is_ahead = matches!(self.proposer.stage, Stage::Prepare(_))
-            && (self.proposer.round, self.me) > (ask.round, owner.id);
+            && (self.proposer.round, self.me) > (vote_request.round, owner.id);
 
-        match ask.step {
-            // A candidate that cannot receive repeats its pre-vote forever, so this happens once per lease.
+        match vote_request.step {
+            // A candidate that cannot receive repeats its pre-vote forever, so this node yields once per
+            // lease.
             Step::PreVote if is_granted && self.may_yield_to(owner.id, peers, cx.now) => {
                 self.schedule.yields_from = cx.now + settings.lease;
                 self.defer_until(self.schedule.defers_until.max(cx.now), peers, cx);
             }
             // The candidate may have to wait for the disks of other voters.
-            Step::Prepare if is_granted && !is_ahead && ask.round > self.schedule.deferred_round => {
-                self.schedule.deferred_round = ask.round;
+            Step::Prepare if is_granted && !is_ahead && vote_request.round > self.schedule.deferred_round => {
+                self.schedule.deferred_round = vote_request.round;
                 self.defer_until(cx.now + settings.lease / 2, peers, cx);
             }
             // The other voters probably grant this lease, even if this one cannot.
-            Step::Propose if ask.round >= self.acceptor.ended_below => {
+            Step::Propose if vote_request.round >= self.acceptor.ended_below => {
                 self.schedule.on_leader(owner, settings.lease, cx.now);
-                self.defer_until(cx.now + settings.grant_for(ask.term), peers, cx);
+                self.defer_until(cx.now + settings.grant_for(vote_request.term), peers, cx);
             }
             Step::PreVote | Step::Prepare | Step::Propose | Step::Release => {}
         }
     }
 
     fn may_yield_to(&self, id: NodeId, peers: Peers<'_>, now: Time) -> bool {
-        let own = self.rank(self.me, self.own);
+        let local_rank = self.rank(self.me, self.candidacy);
         matches!(self.proposer.stage, Stage::Idle | Stage::PreVote)
             && now >= self.schedule.yields_from
-            && peers.candidate(id).is_some_and(|(_, _, candidacy)| self.rank(id, candidacy) > own)
+            && peers.candidate(id).is_some_and(|(_, _, candidacy)| self.rank(id, candidacy) > local_rank)
     }
 
-    /// Abandons an attempt that has proposed nothing yet, and stands at `free`, after the higher candidates.
-    pub(super) fn defer_until(&mut self, free: Time, peers: Peers<'_>, cx: &Ctx<'_>) {
-        let free = free.max(self.acceptor.granted_until(cx.now).unwrap_or(free));
-        self.schedule.defers_until = free;
+    /// Abandons an attempt that has not reached Propose, and reschedules it for `free_at` plus a delay for
+    /// each higher candidate.
+    pub(super) fn defer_until(&mut self, free_at: Time, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let free_at = free_at.max(self.acceptor.granted_until(cx.now).unwrap_or(free_at));
+        self.schedule.defers_until = free_at;
         if !self.schedule.may_lead || matches!(self.proposer.stage, Stage::Propose(_) | Stage::Lead(_)) {
             return;
         }
 
         self.proposer.stop();
-        self.deadlines.cancel(Timer::Ask);
-        self.above = self.others(peers, cx.config).above;
-        self.deadlines.arm(Timer::Stand, free + cx.config.election.patience * self.above, cx.now);
+        self.deadlines.cancel(Timer::Send);
+        self.higher_candidates = self.other_candidates(peers, cx.config).higher_candidates;
+        self.deadlines.arm(
+            Timer::Stand,
+            free_at + cx.config.election.patience * self.higher_candidates,
+            cx.now,
+        );
     }
 
     /// Handles the first copy of another member's release, which may name a successor (rule E16).
@@ -212,14 +218,14 @@ impl Election {
         }
 
         let has_rival = self.schedule.deferred_round > round;
-        if successor == self.me && self.own.stands {
+        if successor == self.me && self.candidacy.stands {
             self.stand(Some(round), peers, cx);
         } else if successor != NodeId::NOBODY || has_rival {
             self.defer_until(cx.now + cx.config.election.patience, peers, cx);
         } else if self.proposer.stage == Stage::Idle {
             self.defer_until(cx.now, peers, cx);
         } else {
-            self.deadlines.arm_by(Timer::Ask, cx.now, cx.now);
+            self.deadlines.arm_by(Timer::Send, cx.now, cx.now);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The waits of a voter after a start or a rejoin, and the cases in which it can skip them (rules E3 and E25).
+//! The waits of a voter after a start or a rejoin, and the cases in which it can skip them (rules E3 and
+//! E25).
 
 use alloc::vec::Vec;
 
@@ -17,13 +18,14 @@ use crate::wire::{LockSummary, Put as _, Reader};
 /// The first field of `locks.slot`. Version 0.1.2 expects its epoch there, so it ignores this format.
 const SAVED_FORMAT: u64 = u64::MAX;
 
-/// For how many leases a saved summary is valid. A process that runs without the disk leaves no trace on it,
-/// but grants no lock for this long: it abstains for one lease, and waits four for unknown locks.
-const SAVED_LEASES: u32 = 5;
+/// The validity of a saved summary, in leases. Another process could run without this disk and leave no
+/// trace, but it needs this long to grant a lock: one lease of abstention, and four to wait for unknown
+/// locks.
+const SAVED_SUMMARY_LEASES: u32 = 5;
 
-/// What a voter knows about the leases and locks from before its start, until it follows its first roster.
+/// A voter's knowledge of the leases and locks from before its start. Consumed by the first roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Past {
+pub(super) enum PriorState {
     Unknown,
     /// The application has declared that the cluster is new.
     Empty,
@@ -36,21 +38,21 @@ pub(super) enum Past {
     },
 }
 
-/// Whether this process has its id.
+/// Whether this process owns its member id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Presence {
-    /// It has never had the id.
+pub(super) enum IdOwnership {
+    /// The process has never owned the id.
     New,
-    /// It has the id, or knows that no other process has voted with it.
+    /// The process owns the id, or knows that no other process has voted with the id.
     Continuous,
-    /// It has left at this time.
+    /// The process left the cluster at this time.
     Left(Time),
 }
 
-impl Past {
-    /// Reads the saved summary. It is valid only if no process has started or voted since it was written: every
-    /// release stores a greater epoch at its start, and a greater ballot before it votes.
-    pub(super) fn restore(boot: &Boot, ceiling: u64) -> Option<Self> {
+impl PriorState {
+    /// Reads the saved summary. It is valid only if no process has started or voted since it was written. All
+    /// versions store a greater epoch when they start, and a greater ballot before they vote.
+    pub(super) fn restore(boot: &Boot, stored_ballot: u64) -> Option<Self> {
         let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
         let mut reader = Reader::new(slot(Slot::Locks)?);
         if reader.u64().ok()? != SAVED_FORMAT {
@@ -63,7 +65,7 @@ impl Past {
         let stopped_at = reader.u64().ok()?;
 
         // A wall clock that was set back does not show how long the stop was.
-        let is_current = slot(Slot::Epoch)? == epoch.to_le_bytes() && ballot == ceiling;
+        let is_current = slot(Slot::Epoch)? == epoch.to_le_bytes() && ballot == stored_ballot;
         let is_valid = is_current && stopped_at <= boot.epoch;
         is_valid.then(|| Self::Saved { digest, stopped_at, summary: reader.rest().to_vec() })
     }
@@ -76,25 +78,25 @@ impl Election {
     }
 
     pub(crate) fn declare_new_cluster(&mut self, now: Time) {
-        self.past = Past::Empty;
-        self.acceptor.votes_from = now;
-        self.presence = Presence::Continuous;
+        self.prior_state = PriorState::Empty;
+        self.acceptor.abstains_until = now;
+        self.id_ownership = IdOwnership::Continuous;
     }
 
     /// Starts the abstention when this process takes its id. Until then, another process may have had the id
     /// and voted with it (rule E3).
     pub(crate) fn on_started(&mut self, epoch: u64, cx: &Ctx<'_>) {
         let settings = &cx.config.election;
-        let left_at = match core::mem::replace(&mut self.presence, Presence::Continuous) {
-            Presence::Left(at) => at,
-            Presence::Continuous => return,
-            Presence::New => {
-                self.acceptor.votes_from = cx.now + settings.grant();
+        let left_at = match core::mem::replace(&mut self.id_ownership, IdOwnership::Continuous) {
+            IdOwnership::Left(at) => at,
+            IdOwnership::Continuous => return,
+            IdOwnership::New => {
+                self.acceptor.abstains_until = cx.now + settings.grant();
                 return;
             }
         };
 
-        // During a shorter absence, any other process has abstained.
+        // If the absence was shorter than a lease, any other process with this id was still abstaining.
         let absence = cx.now.since(left_at);
         if settings.mode != ElectionMode::Lease || absence < settings.lease {
             return;
@@ -102,52 +104,58 @@ impl Election {
 
         let floor = epoch.max(self.wall_clock.at(cx.now).min(EPOCH_CREDIBLE - 1));
         self.acceptor.floor = self.acceptor.floor.max(floor);
-        self.proposer.hear(floor);
+        self.proposer.observe_round(floor);
 
-        if !self.is_sole_voter() || absence > settings.lease * SAVED_LEASES {
-            self.acceptor.votes_from = cx.now + settings.grant();
-            self.keeper.reset();
+        if !self.is_sole_voter() || absence > settings.lease * SAVED_SUMMARY_LEASES {
+            self.acceptor.abstains_until = cx.now + settings.grant();
+            self.summary_store.reset();
         }
     }
 
     pub(crate) fn on_stopped(&mut self, now: Time) {
-        if self.presence == Presence::Continuous {
-            self.presence = Presence::Left(now);
+        if self.id_ownership == IdOwnership::Continuous {
+            self.id_ownership = IdOwnership::Left(now);
         }
     }
 
-    pub(crate) fn forget_past(&mut self) {
-        self.past = Past::Unknown;
+    pub(crate) fn forget_prior_state(&mut self) {
+        self.prior_state = PriorState::Unknown;
     }
 
-    /// Drops the summary because the electorate has changed, unless this is the one that the past belongs to.
+    /// Drops the summary after a change of the electorate. If the state from before the start is known and
+    /// belongs to the new electorate, the summary is restored from that state.
     pub(super) fn reset_summary(&mut self, roster: RosterVersion, cx: &Ctx<'_>) {
-        self.keeper.reset();
+        self.summary_store.reset();
+
         // An attempt that continues with other voters must not inherit from the previous ones.
-        (self.promises, self.inherited) = (Promises::default(), None);
+        self.promises = Promises::default();
+        self.inherited = None;
         self.publisher.on_new_voters();
+
         if self.electorate.voters.is_empty() {
             return;
         }
 
-        let valid_for = nanos(cx.config.election.lease * SAVED_LEASES);
+        let valid_for = nanos(cx.config.election.lease * SAVED_SUMMARY_LEASES);
         let oldest_stop = self.wall_clock.at(cx.now).saturating_sub(valid_for);
-        match core::mem::replace(&mut self.past, Past::Unknown) {
-            Past::Empty if roster.number() == 1 => self.keeper.assume(LockSummary::default().encode()),
-            Past::Saved { digest, stopped_at, summary }
+        match core::mem::replace(&mut self.prior_state, PriorState::Unknown) {
+            PriorState::Empty if roster.number() == 1 => {
+                self.summary_store.assume(LockSummary::default().encode())
+            }
+            PriorState::Saved { digest, stopped_at, summary }
                 if digest == self.electorate.digest && stopped_at >= oldest_stop =>
             {
-                self.keeper.assume(summary);
-                self.acceptor.votes_from = cx.now;
-                self.presence = Presence::Continuous;
+                self.summary_store.assume(summary);
+                self.acceptor.abstains_until = cx.now;
+                self.id_ownership = IdOwnership::Continuous;
             }
-            Past::Unknown | Past::Empty | Past::Saved { .. } => {}
+            PriorState::Unknown | PriorState::Empty | PriorState::Saved { .. } => {}
         }
     }
 
     /// Whether this node is one of several voters that grant leases, and does not vote yet (rule E3).
     pub(crate) fn abstains(&self, config: &Config, now: Time) -> bool {
-        self.is_voter(config) && !self.is_sole_voter() && now < self.acceptor.votes_from
+        self.is_voter(config) && !self.is_sole_voter() && now < self.acceptor.abstains_until
     }
 
     /// Whether this node takes part in granting leases.
@@ -160,21 +168,21 @@ impl Election {
         self.electorate.voters == [self.me] && self.electorate.majority == 1
     }
 
-    /// Saves the summary of a sole voter that has given up its lease, because it leaves.
+    /// Saves the summary of a sole voter that is leaving and has released its lease.
     pub(crate) fn save_summary(&mut self, epoch: u64, cx: &mut Ctx<'_>) {
-        if !cx.config.election.durable || !self.is_sole_voter() || self.keeper.summary().is_empty() {
+        if !cx.config.election.durable || !self.is_sole_voter() || self.summary_store.summary().is_empty() {
             return;
         }
 
         // If this process joins again, it must invalidate the slot with a greater ballot before it votes.
         let ballot = self.ballot.written();
-        self.proposer.hear(ballot);
+        self.proposer.observe_round(ballot);
         self.acceptor.promised = self.acceptor.promised.max(ballot);
 
         let mut bytes = Vec::new();
         bytes.put_u64s([SAVED_FORMAT, epoch, ballot, self.electorate.digest, self.wall_clock.at(cx.now)]);
-        bytes.put(self.keeper.summary());
-        self.saves += 1;
-        cx.out.store(Slot::Locks, self.saves, &bytes);
+        bytes.put(self.summary_store.summary());
+        self.summary_writes += 1;
+        cx.out.store(Slot::Locks, self.summary_writes, &bytes);
     }
 }

@@ -1,7 +1,8 @@
 //! How the summary of the held locks passes from a leader through the voters to its successor (rule E24).
 //!
 //! ```text
-//! lock table ─► `Publisher` ── renewal ─► `Keeper` of each voter ── vote on Prepare ─► `Promises` ─► next lock table
+//! lock table ─► `SummaryPublisher` ── renewal ─► `SummaryStore` of each voter
+//!                                                   └── vote on Prepare ─► `Promises` ─► next lock table
 //! ```
 //!
 //! A voter has either no summary, or one that is at least as recent as each renewal that it has granted. A
@@ -13,39 +14,41 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::acceptor::{Ask, Owner};
+use super::acceptor::{Owner, VoteRequest};
 use super::proposer::OPEN_REQUESTS_MAX;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::{LeaseTrailer, LockSummary, Step};
 
-/// The bit that every cookie has. Without it, the field holds the age of a summary in milliseconds.
+/// Set in every cookie. If this bit is clear, the cookie field holds a summary's age in milliseconds.
 const COOKIE_BIT: u64 = 1 << 63;
 
 /// Whether an exchange with the voters, which began at `sent`, has taken less than half a lease.
 ///
-/// This must hold for a renewal that acknowledges a summary, and for an election that inherits one. Otherwise a
-/// voter could report its summary to a candidate with a lower round and then grant the renewal, while another
-/// voter grants the renewal, restarts, and elects that candidate.
-fn is_prompt(sent: Time, lease: Duration, now: Time) -> bool {
+/// This must hold for a renewal that acknowledges a summary, and for an election that inherits one. Otherwise
+/// a voter could report its summary to a candidate with a lower round and then grant the renewal, while
+/// another voter grants the renewal, restarts, and elects that candidate.
+fn is_within_half_lease(sent: Time, lease: Duration, now: Time) -> bool {
     now.since(sent) < lease / 2
 }
 
 /// The summary that a voter stores.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Keeper {
-    /// The owner and the round of the lease that the summary belongs to, and the ticket of its latest request.
+pub(super) struct SummaryStore {
+    /// The owner and the round of the lease that the summary belongs to.
     lease: Option<(Owner, u64)>,
+    /// The ticket of that lease's latest request.
     ticket: u64,
-    /// Changes at each reset. A request that echoes it was sent after the reset, by a process that was leading.
+    /// A number that changes at each reset. A request that echoes it was sent by a leader after the reset.
     cookie: u64,
     /// The encoded summary; empty if there is none.
     summary: Vec<u8>,
-    /// No request that this voter has received extends a lease beyond this time (rule E30).
+    /// The time from which the summary's age counts. No received request extends a lease beyond it (rule
+    /// E30).
     ages_from: Time,
 }
 
-impl Keeper {
+impl SummaryStore {
     /// Creates a voter without a summary. `random` must differ between processes.
     pub(super) const fn new(random: u64) -> Self {
         Self {
@@ -75,36 +78,38 @@ impl Keeper {
         &self.summary
     }
 
-    /// Handles a request. `is_accepted` is true if the voter has granted it, or abstains after its start.
-    /// `grant_end` is the end of a grant of the whole lease that begins now.
+    /// Handles a request. `is_accepted` is true if the voter has granted the request or is still abstaining.
+    /// `grant_end` is the expiry time of a whole lease granted now.
     pub(super) fn on_request(
         &mut self,
         owner: Owner,
-        ask: Ask,
+        vote_request: VoteRequest,
         is_accepted: bool,
         trailer: LeaseTrailer<'_>,
         grant_end: Time,
     ) {
-        if ask.step == Step::Propose || !trailer.summary.is_empty() {
+        if vote_request.step == Step::Propose || !trailer.summary.is_empty() {
             self.ages_from = grant_end;
         }
 
-        let is_same_lease = self.lease == Some((owner, ask.round));
+        let is_same_lease = self.lease == Some((owner, vote_request.round));
         let is_fresh = trailer.cookie == self.cookie && trailer.summary.len() <= LockSummary::BYTES_MAX;
+
         // A voter that has promised a later round to a losing candidate refuses the winner for a while. It
         // needs the summary nevertheless, because it may elect the successor.
         let is_accepted = is_accepted || is_fresh;
-        match ask.step {
+        match vote_request.step {
             Step::Propose if is_accepted && !is_same_lease => {
                 self.reset();
-                (self.lease, self.ticket) = (Some((owner, ask.round)), ask.ticket);
+                self.lease = Some((owner, vote_request.round));
+                self.ticket = vote_request.ticket;
             }
-            _ if !is_same_lease || ask.ticket <= self.ticket => {}
+            _ if !is_same_lease || vote_request.ticket <= self.ticket => {}
             Step::Propose if is_accepted => {
-                self.store(ask.ticket, if is_fresh { trailer.summary } else { &[] })
+                self.store(vote_request.ticket, if is_fresh { trailer.summary } else { &[] })
             }
-            // No lock depends on a release, so one without a summary changes nothing.
-            Step::Release if is_fresh => self.store(ask.ticket, trailer.summary),
+            // No lock grant depends on a release, so a release without a summary keeps the stored summary.
+            Step::Release if is_fresh => self.store(vote_request.ticket, trailer.summary),
             Step::PreVote | Step::Prepare | Step::Propose | Step::Release => {}
         }
     }
@@ -115,7 +120,7 @@ impl Keeper {
         self.summary.extend_from_slice(summary);
     }
 
-    /// The trailer of the vote on a request, if it needs one.
+    /// Returns the trailer to attach to a vote, if any.
     pub(super) fn trailer(&self, step: Step, is_granted: bool, now: Time) -> Option<LeaseTrailer<'_>> {
         match step {
             Step::Prepare if is_granted => {
@@ -128,7 +133,7 @@ impl Keeper {
     }
 }
 
-/// The summaries in the votes that have granted one Prepare.
+/// The merged summaries from the votes that granted one Prepare.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Promises {
     /// The ticket of the Prepare, and when it was sent.
@@ -136,11 +141,11 @@ pub(super) struct Promises {
     sent: Time,
     /// The maximum of the summaries, or `None` if a voter has none.
     merged: Option<LockSummary>,
-    /// The minimum of their ages. Voters of earlier releases report zero.
+    /// The minimum age of the summaries. Voters of earlier releases report zero.
     age: Duration,
 }
 
-/// What a new leader knows about the locks of its predecessors.
+/// A new leader's knowledge of the locks that its predecessors granted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Inherited {
     pub(crate) summary: LockSummary,
@@ -162,21 +167,21 @@ impl Promises {
         }
     }
 
-    /// Returns what a lease inherits that is won now. Without a summary, any lock may be held.
+    /// Returns the summary that a lease won at `now` inherits. Without a summary, any lock may be held.
     pub(super) fn take(&mut self, lease: Duration, now: Time) -> Option<Inherited> {
         let summary = self.merged.take()?;
 
         // The voters have responded at different times. Only the age that all of them had when the Prepare
         // was sent proves that the previous lease had ended (rule E30).
         let age = self.age.saturating_sub(now.since(self.sent));
-        is_prompt(self.sent, lease, now).then_some(Inherited { summary, age })
+        is_within_half_lease(self.sent, lease, now).then_some(Inherited { summary, age })
     }
 }
 
 /// The summary that a leader sends with its renewals. Each lease starts with a new publisher.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Publisher {
-    /// The encoded summary, which is empty while the leader does not know all locks, and its version.
+pub(super) struct SummaryPublisher {
+    /// The encoded summary. Empty while the leader does not know all locks.
     summary: Vec<u8>,
     version: u64,
     cookies: SmallVec<[(NodeId, u64); 4]>,
@@ -188,14 +193,15 @@ pub(super) struct Publisher {
     acknowledged: u64,
 }
 
-impl Publisher {
+impl SummaryPublisher {
     pub(super) fn set(&mut self, version: u64, summary: Vec<u8>) {
         self.has_changed |= (self.version, &self.summary) != (version, &summary);
-        (self.version, self.summary) = (version, summary);
+        self.version = version;
+        self.summary = summary;
     }
 
-    /// Notes the cookie in a vote. An outdated one is harmless: the voter then stores no summary, and sends its
-    /// cookie again.
+    /// Records the cookie from a vote. An outdated cookie is harmless: the voter then stores no summary, and
+    /// sends its cookie again.
     pub(super) fn on_cookie(&mut self, voter: NodeId, cookie: u64) {
         if cookie & COOKIE_BIT != 0 && !self.cookies.contains(&(voter, cookie)) {
             self.cookies.retain(|(id, _)| *id != voter);
@@ -204,7 +210,8 @@ impl Publisher {
         }
     }
 
-    /// Whether a renewal must be sent now. Changes that occur while one is in flight share the next one.
+    /// Whether a renewal must be sent now. While a renewal is in flight, changes are batched for the next
+    /// renewal.
     pub(super) fn is_due(&self) -> bool {
         self.has_changed && self.in_flight.is_empty()
     }
@@ -220,10 +227,12 @@ impl Publisher {
 
     /// Handles the majority for the request with this ticket, which was sent at `sent`.
     pub(super) fn on_granted(&mut self, ticket: u64, sent: Time, lease: Duration, now: Time) {
-        let Some(&(_, version)) = self.in_flight.iter().find(|(own, _)| *own == ticket) else { return };
-        self.in_flight.retain(|(own, _)| *own > ticket);
+        let Some(&(_, version)) = self.in_flight.iter().find(|(pending, _)| *pending == ticket) else {
+            return;
+        };
+        self.in_flight.retain(|(pending, _)| *pending > ticket);
 
-        if is_prompt(sent, lease, now) {
+        if is_within_half_lease(sent, lease, now) {
             self.acknowledged = version;
         } else {
             self.has_changed |= version != self.acknowledged;
@@ -258,24 +267,28 @@ mod tests {
 
     // Rule E24.
     #[test]
-    fn a_slow_election_inherits_nothing_and_a_slow_renewal_acknowledges_nothing() {
-        for (took, is_prompt) in [(1, true), (2, false)] {
-            let (summary, now) = (LockSummary::default().encode(), Time::from_secs(took));
+    fn slow_election_or_renewal_does_not_transfer_summary() {
+        for (elapsed, is_within_half_lease) in [(1, true), (2, false)] {
+            let summary = LockSummary::default().encode();
+            let now = Time::from_secs(elapsed);
             let mut promises = Promises::default();
             promises.add(7, Time::ZERO, LeaseTrailer { cookie: 0, summary: &summary });
-            assert_eq!(promises.take(LEASE, now).is_some(), is_prompt);
+            assert_eq!(promises.take(LEASE, now).is_some(), is_within_half_lease);
 
-            let mut publisher = Publisher::default();
+            let mut publisher = SummaryPublisher::default();
             publisher.set(1, summary);
             publisher.on_sent(7);
             publisher.on_granted(7, Time::ZERO, LEASE, now);
-            assert_eq!((publisher.acknowledged() == 1, publisher.is_due()), (is_prompt, !is_prompt));
+            assert_eq!(
+                (publisher.acknowledged() == 1, publisher.is_due()),
+                (is_within_half_lease, !is_within_half_lease)
+            );
         }
     }
 
     // Rule E24.
     #[test]
-    fn one_vote_without_a_trailer_makes_the_successor_inherit_nothing() {
+    fn successor_inherits_no_summary_if_one_vote_lacks_it() {
         let summary = LockSummary::default().encode();
         for votes in [[&summary[..], &[]], [&[], &summary]] {
             let mut promises = Promises::default();

@@ -1,6 +1,6 @@
 //! An exhaustive check that a successor never inherits a summary which omits a held lock (rule E24).
 //!
-//! The voters and candidates consist of the node's own types. There is one lock, whose holder has no vote; the
+//! The voters and candidates use the real election types. There is one lock, whose holder has no vote. The
 //! model in `locks/model.rs` covers the counters.
 //!
 //! - Each request reaches any subset of the voters immediately. Some requests also arrive late, or again.
@@ -15,9 +15,9 @@ use std::vec::Vec;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use super::acceptor::{Acceptor, Ask, GrantTimes, Owner};
+use super::acceptor::{Acceptor, GrantTimes, Owner, VoteRequest};
 use super::proposer::{Progress, Proposer, Stage};
-use super::summary::{Keeper, Promises, Publisher};
+use super::summary::{Promises, SummaryPublisher, SummaryStore};
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
@@ -27,13 +27,13 @@ const LEASE: Duration = Duration::from_secs(5);
 const NODES: usize = 4;
 
 /// A set of nodes, one bit each.
-type Set = u8;
+type NodeSet = u8;
 
-/// How many steps of each kind are left.
+/// The remaining number of steps of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Budget {
     renewals: u8,
-    late: u8,
+    late_deliveries: u8,
     restarts: u8,
     elections: u8,
 }
@@ -41,10 +41,10 @@ struct Budget {
 #[derive(Clone, Copy, Debug)]
 struct World {
     /// The voters of each version of the roster.
-    rosters: &'static [Set],
-    old: Set,
+    rosters: &'static [NodeSet],
+    legacy: NodeSet,
     /// The voters that have promised a later round to a losing candidate, and so refuse the first leader.
-    refusing: Set,
+    refusing: NodeSet,
     budget: Budget,
 }
 
@@ -53,7 +53,7 @@ struct Voter {
     boot: u64,
     roster: usize,
     acceptor: Acceptor,
-    keeper: Keeper,
+    summary_store: SummaryStore,
 }
 
 /// The latest candidate, which may be leading.
@@ -62,9 +62,10 @@ struct Leader {
     node: usize,
     proposer: Proposer,
     promises: Promises,
-    publisher: Publisher,
-    /// Whether it counts the lock, unless it knows nothing, and the version of that summary.
-    counts: Option<bool>,
+    publisher: SummaryPublisher,
+    /// Whether the leader's summary counts the lock, or `None` if the leader has no summary.
+    counts_lock: Option<bool>,
+    /// The version of the summary.
     version: u64,
     /// The roster of the latest request that a majority has granted.
     renewed_under: usize,
@@ -74,7 +75,7 @@ struct Leader {
 struct Request {
     owner: Owner,
     roster: usize,
-    ask: Ask,
+    vote_request: VoteRequest,
     cookies: [u64; NODES],
     summary: Vec<u8>,
 }
@@ -88,7 +89,7 @@ struct State {
     roster: usize,
     sent: Vec<Request>,
     is_held: bool,
-    /// What the election in the last step has inherited: whether the summary counts the lock.
+    /// Whether the summary inherited in the last step counts the lock, or `None` if nothing was inherited.
     inherited: Option<bool>,
     budget: Budget,
 }
@@ -97,13 +98,13 @@ struct State {
 enum Action {
     /// The leader renews its lease, with a summary that does or does not count the lock.
     Renew {
-        counts: Option<bool>,
-        to: Set,
+        counts_lock: Option<bool>,
+        to: NodeSet,
     },
     /// The leader resigns. It may have learned just before that the lock is free.
     Release {
-        counts: Option<bool>,
-        to: Set,
+        counts_lock: Option<bool>,
+        to: NodeSet,
     },
     Deliver {
         request: usize,
@@ -118,12 +119,12 @@ enum Action {
     Elect {
         node: usize,
         after: Duration,
-        prepare: Set,
-        propose: Set,
+        prepare: NodeSet,
+        propose: NodeSet,
     },
 }
 
-fn nodes(set: Set) -> impl Iterator<Item = usize> {
+fn nodes(set: NodeSet) -> impl Iterator<Item = usize> {
     (0..NODES).filter(move |node| set >> node & 1 == 1)
 }
 
@@ -132,17 +133,23 @@ const fn id(node: usize) -> NodeId {
 }
 
 impl Voter {
-    const fn new(node: usize, boot: u64, roster: usize, votes_from: Time) -> Self {
-        let keeper = Keeper::new((boot << 8 | node as u64) << 32);
-        Self { boot, roster, acceptor: Acceptor::new(0, votes_from), keeper }
+    const fn new(node: usize, boot: u64, roster: usize, abstains_until: Time) -> Self {
+        let summary_store = SummaryStore::new((boot << 8 | node as u64) << 32);
+        Self { boot, roster, acceptor: Acceptor::new(0, abstains_until), summary_store }
     }
 }
 
 impl Leader {
-    fn new(node: usize, heard: u64) -> Self {
-        let (proposer, promises, publisher) =
-            (Proposer::new(heard, 0), Promises::default(), Publisher::default());
-        Self { node, proposer, promises, publisher, counts: None, version: 0, renewed_under: 0 }
+    fn new(node: usize, highest_round: u64) -> Self {
+        Self {
+            node,
+            proposer: Proposer::new(highest_round, 0),
+            promises: Promises::default(),
+            publisher: SummaryPublisher::default(),
+            counts_lock: None,
+            version: 0,
+            renewed_under: 0,
+        }
     }
 }
 
@@ -151,41 +158,57 @@ impl World {
         nodes(self.rosters[roster]).count() / 2 + 1
     }
 
-    const fn is_old(&self, node: usize) -> bool {
-        self.old >> node & 1 == 1
+    const fn is_legacy(&self, node: usize) -> bool {
+        self.legacy >> node & 1 == 1
     }
 
-    /// Sends the leader's request to itself and to these voters. Returns its next request, if it has one.
-    fn send(&self, state: &mut State, ask: Ask, to: Set) -> Option<Ask> {
+    /// Sends the leader's request to the leader itself and to the voters in `to`. Returns the follow-up
+    /// request.
+    fn send(&self, state: &mut State, vote_request: VoteRequest, to: NodeSet) -> Option<VoteRequest> {
         let Leader { node, proposer, publisher, .. } = &mut state.leader;
         if matches!(proposer.stage, Stage::Lead(_)) {
-            publisher.on_sent(ask.ticket);
+            publisher.on_sent(vote_request.ticket);
         }
+
         let Voter { boot, roster, .. } = state.voters[*node];
         let cookies = core::array::from_fn(|voter| publisher.cookie(id(voter)));
         let summary = publisher.summary().to_vec();
-        let request = Request { owner: Owner { id: id(*node), boot }, roster, ask, cookies, summary };
+        let request =
+            Request { owner: Owner { id: id(*node), boot }, roster, vote_request, cookies, summary };
+
         let to = [*node].into_iter().chain(nodes(to));
         let next = to.fold(None, |next, voter| self.deliver(state, &request, voter).or(next));
-        state.sent.extend((ask.step != Step::Prepare).then_some(request));
+        if vote_request.step != Step::Prepare {
+            state.sent.push(request);
+        }
         next
     }
 
     /// Lets a voter handle a request, and the leader handle the vote, as `voting.rs` does.
-    fn deliver(&self, state: &mut State, request: &Request, to: usize) -> Option<Ask> {
-        let (&Request { owner, roster, ask, .. }, now) = (request, state.now);
+    fn deliver(&self, state: &mut State, request: &Request, to: usize) -> Option<VoteRequest> {
+        let &Request { owner, roster, vote_request, .. } = request;
+        let now = state.now;
         let State { voters, leader, .. } = state;
         let is_sender = owner == Owner { id: id(leader.node), boot: voters[leader.node].boot };
         let majority = self.majority(roster);
         let voter = Some(&mut voters[to]).filter(|voter| voter.roster == roster)?;
-        let vote = voter.acceptor.on_ask(owner, ask, GrantTimes { term: LEASE, whole: LEASE }, now);
-        let is_accepted = vote.is_some_and(|vote| vote.granted) || now < voter.acceptor.votes_from;
+
+        let vote =
+            voter.acceptor.on_request(owner, vote_request, GrantTimes { term: LEASE, whole: LEASE }, now);
+        let is_accepted = vote.is_some_and(|vote| vote.granted) || now < voter.acceptor.abstains_until;
         let trailer = LeaseTrailer { cookie: request.cookies[to], summary: &request.summary };
         let trailer = Some(trailer).filter(|trailer| !trailer.summary.is_empty()).unwrap_or_default();
-        voter.keeper.on_request(owner, ask, is_accepted, trailer, Time::MAX);
-        let vote = vote.filter(|_| is_sender)?;
-        let trailer = voter.keeper.trailer(ask.step, vote.granted, now).filter(|_| !self.is_old(to));
-        let trailer = trailer.unwrap_or_default();
+        voter.summary_store.on_request(owner, vote_request, is_accepted, trailer, Time::MAX);
+        if !is_sender {
+            return None;
+        }
+
+        let vote = vote?;
+        let trailer = if self.is_legacy(to) {
+            LeaseTrailer::default()
+        } else {
+            voter.summary_store.trailer(vote_request.step, vote.granted, now).unwrap_or_default()
+        };
         leader.publisher.on_cookie(id(to), trailer.cookie);
 
         let sent = leader.proposer.request(vote.ticket)?.sent;
@@ -193,84 +216,96 @@ impl World {
             leader.promises.add(vote.ticket, sent, trailer);
         }
         match leader.proposer.on_vote(id(to), vote, majority, LEASE, now) {
-            Progress::Ask(ask) => return Some(ask),
+            Progress::Send(vote_request) => return Some(vote_request),
             Progress::Won { .. } => {
                 leader.publisher.on_granted(vote.ticket, sent, LEASE, now);
                 leader.renewed_under = roster;
             }
             Progress::None => {}
         }
-        state.is_held |= leader.counts == Some(true) && leader.publisher.acknowledged() == leader.version;
+
+        state.is_held |=
+            leader.counts_lock == Some(true) && leader.publisher.acknowledged() == leader.version;
         None
     }
 
-    /// Changes the leader's summary. It stops counting the lock only after the lock has ended.
-    fn count(&self, state: &mut State, counts: Option<bool>) {
+    /// Changes the leader's summary. A leader stops counting the lock only after the lock has ended.
+    fn set_summary(&self, state: &mut State, counts_lock: Option<bool>) {
         let leader = &mut state.leader;
-        let Some(is_counted) = counts else { return };
-        leader.version += u64::from(is_counted && leader.counts != counts);
-        leader.counts = counts;
+        let Some(is_counted) = counts_lock else { return };
+        leader.version += u64::from(is_counted && leader.counts_lock != counts_lock);
+        leader.counts_lock = counts_lock;
         state.is_held &= is_counted;
-        if self.is_old(leader.node) {
+
+        if self.is_legacy(leader.node) {
             state.is_held = is_counted;
             return;
         }
+
         let mut summary = LockSummary::default();
-        (0..u16::from(is_counted)).for_each(|index| summary.add(index, 1, 4));
+        if is_counted {
+            summary.add(0, 1, 4);
+        }
         leader.publisher.set(leader.version, summary.encode());
     }
 
-    fn renew(&self, state: &mut State, counts: Option<bool>, to: Set) -> Option<()> {
-        self.count(state, counts);
-        let ask = state.leader.proposer.renew(None, state.now)?;
-        self.send(state, ask, to);
+    fn renew(&self, state: &mut State, counts_lock: Option<bool>, to: NodeSet) -> Option<()> {
+        self.set_summary(state, counts_lock);
+        let vote_request = state.leader.proposer.renew(None, state.now)?;
+        self.send(state, vote_request, to);
         Some(())
     }
 
-    /// Runs an election. Returns `None` if it fails, which could only have cleared summaries.
-    fn elect(&self, state: &mut State, node: usize, prepare: Set, propose: Set) -> Option<()> {
+    /// Runs an election. Returns `None` for a failed election, which can only clear summaries and is not
+    /// explored.
+    fn elect(&self, state: &mut State, node: usize, prepare: NodeSet, propose: NodeSet) -> Option<()> {
         let Proposer { round, stage, .. } = state.leader.proposer;
         let is_released = stage == Stage::Idle && state.voters[node].acceptor.promised > round;
         state.leader = Leader::new(node, round);
-        let ask = state.leader.proposer.stand(Some(if is_released { round } else { 0 }), state.now);
-        let ask = self.send(state, ask, prepare)?;
-        self.send(state, ask, propose);
+
+        let vote_request = state.leader.proposer.stand(Some(if is_released { round } else { 0 }), state.now);
+        let vote_request = self.send(state, vote_request, prepare)?;
+        self.send(state, vote_request, propose);
         state.leader.proposer.leads(state.now)?;
-        let inherited = state.leader.promises.take(LEASE, state.now).filter(|_| !self.is_old(node));
+
+        let inherited = state.leader.promises.take(LEASE, state.now);
+        let inherited = if self.is_legacy(node) { None } else { inherited };
         state.inherited = inherited.map(|inherited| inherited.summary.counters().next().is_some());
-        state.leader.counts = state.inherited;
+        state.leader.counts_lock = state.inherited;
         Some(())
     }
 
-    /// The sets of other voters that a request of this node can reach.
-    fn receivers(&self, state: &State, node: usize) -> impl Iterator<Item = Set> + Clone {
+    /// Returns all subsets of the other voters that a request from `node` can reach.
+    fn receivers(&self, state: &State, node: usize) -> impl Iterator<Item = NodeSet> + Clone {
         let roster = state.voters[node].roster;
-        let others = nodes(self.rosters[roster]).filter(|other| *other != node);
-        let all =
-            others.filter(|other| state.voters[*other].roster == roster).fold(0, |set, it| set | 1 << it);
+        let other_voters = nodes(self.rosters[roster]).filter(|other| *other != node);
+        let all = other_voters
+            .filter(|other| state.voters[*other].roster == roster)
+            .fold(0, |set, voter| set | 1 << voter);
         (0..=all).filter(move |set| set & all == *set)
     }
 
     fn leader_actions(&self, state: &State, actions: &mut Vec<Action>) {
-        let Leader { node, counts, .. } = state.leader;
+        let Leader { node, counts_lock, .. } = state.leader;
         // Granting a lock without a summary needs no step: the lock may be held from the beginning.
-        let is_old = self.is_old(node);
-        let changed = Some(counts.map_or(is_old, |counts| !counts));
+        let is_legacy = self.is_legacy(node);
+        let changed = Some(counts_lock.map_or(is_legacy, |counts_lock| !counts_lock));
         for to in self.receivers(state, node) {
             if state.budget.renewals > 0 {
-                actions.extend([counts, changed].map(|counts| Action::Renew { counts, to }));
+                actions.extend([counts_lock, changed].map(|counts_lock| Action::Renew { counts_lock, to }));
             }
-            actions.extend([None, Some(false)].map(|counts| Action::Release { counts, to }));
+            actions.extend([None, Some(false)].map(|counts_lock| Action::Release { counts_lock, to }));
         }
-        // The renewal by a majority stands for the wait until earlier leases have expired.
+
+        // A renewal by a majority models the wait until earlier leases have expired.
         let majority = self.majority(state.roster);
-        let is_settled = state.voters[node].roster == state.roster
+        let is_committed = state.voters[node].roster == state.roster
             && state.leader.renewed_under == state.roster
             && nodes(self.rosters[state.roster])
-                .filter(|it| state.voters[*it].roster == state.roster)
+                .filter(|voter| state.voters[*voter].roster == state.roster)
                 .count()
                 >= majority;
-        if is_settled && self.rosters.get(state.roster + 1).is_some_and(|next| next >> node & 1 == 1) {
+        if is_committed && self.rosters.get(state.roster + 1).is_some_and(|next| next >> node & 1 == 1) {
             actions.push(Action::ChangeRoster);
         }
     }
@@ -279,7 +314,7 @@ impl World {
 impl State {
     fn adopt(&mut self, node: usize) {
         self.voters[node].roster = self.roster;
-        self.voters[node].keeper.reset();
+        self.voters[node].summary_store.reset();
         if node == self.leader.node {
             self.leader.proposer.on_new_voters();
             self.leader.publisher.on_new_voters();
@@ -304,13 +339,15 @@ impl Model for World {
                 inherited: None,
                 budget: self.budget,
             };
-            let others = self.rosters[0] & !1;
+
+            let other_voters = self.rosters[0] & !1;
             for node in nodes(self.refusing) {
                 state.voters[node].acceptor.promised = 2 * LOCK_TOKENS;
                 state.voters[node].acceptor.lapses_at = Time::ZERO + LEASE;
             }
-            self.elect(&mut state, 0, others, others).expect("a majority grants the lease");
-            self.renew(&mut state, Some(is_held), others).expect("the node leads");
+
+            self.elect(&mut state, 0, other_voters, other_voters).expect("a majority grants the lease");
+            self.renew(&mut state, Some(is_held), other_voters).expect("the node leads");
             assert_eq!(state.is_held, is_held);
             state
         };
@@ -318,33 +355,40 @@ impl Model for World {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        let Budget { late, restarts, elections, .. } = state.budget;
+        let Budget { late_deliveries, restarts, elections, .. } = state.budget;
         if elections == 0 {
             return;
         }
+
         let leads = state.leader.proposer.leads(state.now).is_some();
         if leads {
             self.leader_actions(state, actions);
         }
+
         for node in nodes(self.rosters.iter().fold(0, |all, voters| all | voters)) {
             let roster = state.voters[node].roster;
             let is_voter = |roster: usize| self.rosters[roster] >> node & 1 == 1;
-            actions.extend((roster < state.roster).then_some(Action::Adopt(node)));
+            if roster < state.roster {
+                actions.push(Action::Adopt(node));
+            }
             if restarts > 0 {
                 let oldest = roster.min(state.roster.saturating_sub(1));
                 let rosters = (oldest..=roster).filter(|roster| is_voter(*roster));
                 actions.extend(rosters.map(|roster| Action::Restart { node, roster }));
             }
+
             if !is_voter(roster) {
                 continue;
             }
-            let late = (0..state.sent.len()).filter(|at| late > 0 && state.sent[*at].roster == roster);
-            actions.extend(late.map(|request| Action::Deliver { request, to: node }));
+            let late_deliveries = (0..state.sent.len())
+                .filter(|index| late_deliveries > 0 && state.sent[*index].roster == roster);
+            actions.extend(late_deliveries.map(|request| Action::Deliver { request, to: node }));
+
             let majority = self.majority(roster);
             let sets = self.receivers(state, node).filter(|set| nodes(*set).count() + 1 == majority);
             for (prepare, propose) in sets.clone().flat_map(|one| sets.clone().map(move |other| (one, other)))
             {
-                // The voters of the last proposal make no difference.
+                // In the final election, the choice of voters for the Propose does not affect the result.
                 if elections > 1 || prepare == propose {
                     let waits = [LEASE, Duration::ZERO].into_iter().take(if leads { 1 } else { 2 });
                     actions.extend(waits.map(|after| Action::Elect { node, after, prepare, propose }));
@@ -356,18 +400,19 @@ impl Model for World {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = State { inherited: None, ..last.clone() };
         match action {
-            Action::Renew { counts, to } => {
+            Action::Renew { counts_lock, to } => {
                 state.budget.renewals -= 1;
-                self.renew(&mut state, counts, to)?;
+                self.renew(&mut state, counts_lock, to)?;
             }
-            Action::Release { counts, to } => {
-                self.count(&mut state, counts);
-                let ask = state.leader.proposer.stop()?;
-                self.send(&mut state, ask, to);
+            Action::Release { counts_lock, to } => {
+                self.set_summary(&mut state, counts_lock);
+                let vote_request = state.leader.proposer.stop()?;
+                self.send(&mut state, vote_request, to);
             }
             Action::Deliver { request, to } => {
                 self.deliver(&mut state, &last.sent[request], to);
-                state.budget.late -= u8::from((&state.voters, &state.leader) != (&last.voters, &last.leader));
+                state.budget.late_deliveries -=
+                    u8::from((&state.voters, &state.leader) != (&last.voters, &last.leader));
             }
             Action::ChangeRoster => {
                 state.roster += 1;
@@ -387,7 +432,8 @@ impl Model for World {
                 self.elect(&mut state, node, prepare, propose)?;
             }
         }
-        state.forget();
+
+        state.normalize();
         Some(state)
     }
 
@@ -412,30 +458,39 @@ impl State {
         self.budget.elections == 0 && self.voters[self.leader.node].roster + 1 == world.rosters.len()
     }
 
-    /// Forgets what has no effect any more, so that states with the same future are equal.
-    fn forget(&mut self) {
+    /// Discards irrelevant state, so that equivalent states compare equal.
+    fn normalize(&mut self) {
         let Leader { node, proposer, .. } = &mut self.leader;
-        let (node, round) = (*node, proposer.round);
+        let node = *node;
+        let round = proposer.round;
         for request in &mut proposer.open {
             request.refused.clear();
         }
+
         if proposer.stage == Stage::Idle || self.budget.elections == 0 {
             self.leader = Leader::new(node, round);
             self.leader.proposer.round = round;
         }
-        if self.budget.late == 0 || self.budget.elections == 0 {
+        if self.budget.late_deliveries == 0 || self.budget.elections == 0 {
             self.sent.clear();
         }
         if self.budget.elections == 0 {
-            self.voters.iter_mut().for_each(|voter| *voter = Voter::new(0, 0, voter.roster, Time::ZERO));
+            for voter in &mut self.voters {
+                *voter = Voter::new(0, 0, voter.roster, Time::ZERO);
+            }
         }
     }
 }
 
 /// Searches a world with this budget of renewals, late requests, restarts and elections.
-fn check(rosters: &'static [Set], old: Set, budget: [u8; 4]) {
-    let [renewals, late, restarts, elections] = budget;
-    search(World { rosters, old, refusing: 0, budget: Budget { renewals, late, restarts, elections } });
+fn check(rosters: &'static [NodeSet], legacy: NodeSet, budget: [u8; 4]) {
+    let [renewals, late_deliveries, restarts, elections] = budget;
+    search(World {
+        rosters,
+        legacy,
+        refusing: 0,
+        budget: Budget { renewals, late_deliveries, restarts, elections },
+    });
 }
 
 fn search(world: World) {
@@ -447,24 +502,24 @@ fn search(world: World) {
 // Rule E24.
 #[test]
 #[ignore = "long"]
-fn the_summary_of_a_voter_that_refuses_the_leader_hides_no_held_lock() {
-    for (late, restarts, elections) in [(1, 1, 1), (1, 0, 2)] {
-        let budget = Budget { renewals: 2, late, restarts, elections };
-        search(World { rosters: &[0b111], old: 0, refusing: 0b100, budget });
+fn held_lock_is_inherited_from_voter_that_refused_leader() {
+    for (late_deliveries, restarts, elections) in [(1, 1, 1), (1, 0, 2)] {
+        let budget = Budget { renewals: 2, late_deliveries, restarts, elections };
+        search(World { rosters: &[0b111], legacy: 0, refusing: 0b100, budget });
     }
 }
 
 // Rule E24.
 #[test]
 #[ignore = "long"]
-fn a_successor_inherits_a_held_lock_despite_restarts_and_late_requests() {
+fn successor_inherits_held_lock_despite_restarts_and_late_requests() {
     check(&[0b111], 0, [2, 2, 2, 1]);
 }
 
 // Rule E24.
 #[test]
 #[ignore = "long"]
-fn a_held_lock_is_passed_on_by_new_and_old_leaders() {
+fn held_lock_is_inherited_across_current_and_legacy_leaders() {
     check(&[0b111], 0, [2, 0, 1, 2]);
     check(&[0b111], 0b010, [1, 1, 0, 2]);
 }
@@ -472,14 +527,14 @@ fn a_held_lock_is_passed_on_by_new_and_old_leaders() {
 // Rules E2 and E24.
 #[test]
 #[ignore = "long"]
-fn a_successor_inherits_a_held_lock_when_a_voter_is_added() {
+fn successor_inherits_held_lock_when_voter_is_added() {
     check(&[0b0111, 0b1111], 0, [3, 0, 1, 1]);
 }
 
 // Rules E2 and E24.
 #[test]
 #[ignore = "long"]
-fn a_successor_inherits_a_held_lock_when_a_voter_is_removed_or_replaced() {
+fn successor_inherits_held_lock_when_voter_is_removed_or_replaced() {
     check(&[0b111, 0b011], 0, [2, 1, 1, 1]);
     check(&[0b0111, 0b0011, 0b1011], 0, [3, 0, 1, 1]);
 }

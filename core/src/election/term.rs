@@ -11,12 +11,12 @@ use crate::base::time::Time;
 use crate::config::{LEASE_RENEWALS, TERM_RENEWALS};
 
 /// A term lasts for at least this many response timeouts.
-const TIMEOUTS: u32 = 8;
+const TIMEOUTS_PER_TERM: u32 = 8;
 
 /// A term is this many times as long as the longest recent delay of a renewal.
 const HEADROOM: u32 = 4;
 
-/// The term shrinks by the time for which the node has led, divided by this number.
+/// The term shrinks by `1 / DECAY` of the time for which the node has led.
 const DECAY: u32 = 200;
 
 /// The timing of a leader's renewals.
@@ -34,7 +34,7 @@ impl Term {
     /// Returns the term for a renewal that is sent now. `minimum` is the configured term.
     pub(super) fn next(&self, minimum: Duration, timeout: Duration, now: Time) -> Duration {
         let overdue = now.since(self.due);
-        minimum.max(self.needed).max(overdue.saturating_mul(HEADROOM)).max(timeout * TIMEOUTS)
+        minimum.max(self.needed).max(overdue.saturating_mul(HEADROOM)).max(timeout * TIMEOUTS_PER_TERM)
     }
 
     /// Notes that the request from `sent` was granted. Returns when the next renewal is due.

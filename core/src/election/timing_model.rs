@@ -1,8 +1,8 @@
 //! An exhaustive check of the rules that depend on time, in combination: terms (rule E26), lapsing promises
 //! (rule E29) and ageing summaries (rule E30).
 //!
-//! It complements `summary_model`, which has roster changes but coarse time. Here a lease has three ticks, time
-//! can pass between any two steps, and elections overlap with each other and with the running lease.
+//! It complements `summary_model`, which has roster changes but coarse time. Here a lease has three ticks,
+//! time can pass between any two steps, and elections overlap with each other and with the running lease.
 //!
 //! - There are three voters. Node 0 leads at first, and each of the others may stand once.
 //! - A request reaches its sender and at most one other voter. Some requests also arrive late, or again.
@@ -13,9 +13,9 @@ use std::vec::Vec;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use super::acceptor::{Acceptor, Ask, GrantTimes, Owner, Vote};
+use super::acceptor::{Acceptor, GrantTimes, Owner, Vote, VoteRequest};
 use super::proposer::{Progress, Proposer, Stage};
-use super::summary::{Inherited, Keeper, Promises, Publisher};
+use super::summary::{Inherited, Promises, SummaryPublisher, SummaryStore};
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
@@ -24,12 +24,12 @@ use crate::wire::{LeaseTrailer, LockSummary, Step};
 const TICK: Duration = Duration::from_secs(1);
 const LEASE: Duration = Duration::from_secs(3);
 
-/// How many steps of each kind are left.
+/// The remaining number of steps of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Budget {
     ticks: u8,
     renewals: u8,
-    late: u8,
+    late_deliveries: u8,
     restarts: u8,
     elections: u8,
 }
@@ -45,7 +45,7 @@ struct World {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Node {
     acceptor: Acceptor,
-    keeper: Keeper,
+    summary_store: SummaryStore,
     candidate: Option<Candidate>,
     has_stood: bool,
 }
@@ -54,18 +54,19 @@ struct Node {
 struct Candidate {
     proposer: Proposer,
     promises: Promises,
-    publisher: Publisher,
+    publisher: SummaryPublisher,
     /// The next step of the election, which has not reached a voter yet.
-    next: Option<Ask>,
-    /// Whether its summary counts the lock, and the version of that summary.
-    counts: bool,
+    next: Option<VoteRequest>,
+    /// Whether the candidate's summary counts the lock.
+    counts_lock: bool,
+    /// The version of the summary.
     version: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Request {
     from: usize,
-    ask: Ask,
+    vote_request: VoteRequest,
     cookies: [u64; 3],
     summary: Vec<u8>,
 }
@@ -80,7 +81,7 @@ struct State {
     led_until: Time,
     latest_token: u64,
     budget: Budget,
-    /// What has happened in the last step.
+    /// The outcome of the last step.
     outcome: Option<Outcome>,
 }
 
@@ -96,7 +97,7 @@ enum Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     Tick,
-    Renew { node: usize, term: Option<Duration>, counts: bool, to: usize },
+    Renew { node: usize, term: Option<Duration>, counts_lock: bool, to: usize },
     Release { node: usize, to: usize },
     Stand { node: usize, round: u64, to: usize },
     Continue { node: usize, to: usize },
@@ -116,10 +117,10 @@ impl Node {
 
 impl World {
     /// Sends a request to its sender and to one other voter, or only to the sender if `to` is the sender.
-    fn send(&self, state: &mut State, from: usize, ask: Ask, to: usize) -> Option<()> {
+    fn send(&self, state: &mut State, from: usize, vote_request: VoteRequest, to: usize) -> Option<()> {
         let publisher = &state.nodes[from].candidate.as_ref()?.publisher;
         let cookies = core::array::from_fn(|voter| publisher.cookie(owner(voter).id));
-        let request = Request { from, ask, cookies, summary: publisher.summary().to_vec() };
+        let request = Request { from, vote_request, cookies, summary: publisher.summary().to_vec() };
 
         self.deliver(state, &request, from);
         if to != from {
@@ -131,29 +132,34 @@ impl World {
 
     /// Lets a voter handle a request, as `voting.rs` does.
     fn deliver(&self, state: &mut State, request: &Request, to: usize) -> Option<()> {
-        let Request { from, ask, .. } = *request;
+        let Request { from, vote_request, .. } = *request;
         let now = state.now;
-        let Node { acceptor, keeper, .. } = &mut state.nodes[to];
+        let Node { acceptor, summary_store, .. } = &mut state.nodes[to];
 
-        let times = GrantTimes { term: ask.term.unwrap_or(LEASE), whole: self.lapses_after };
-        let vote = acceptor.on_ask(owner(from), ask, times, now);
+        let times = GrantTimes { term: vote_request.term.unwrap_or(LEASE), whole: self.lapses_after };
+        let vote = acceptor.on_request(owner(from), vote_request, times, now);
         let is_granted = vote.is_some_and(|vote| vote.granted);
-        if is_granted && ask.round < acceptor.promised {
+        if is_granted && vote_request.round < acceptor.promised {
             state.outcome.get_or_insert(Outcome::Lapsed);
         }
 
         let cookie = if request.summary.is_empty() { 0 } else { request.cookies[to] };
         let trailer = LeaseTrailer { cookie, summary: &request.summary };
-        keeper.on_request(
+        summary_store.on_request(
             owner(from),
-            ask,
-            is_granted || now < acceptor.votes_from,
+            vote_request,
+            is_granted || now < acceptor.abstains_until,
             trailer,
             now + self.ages_after,
         );
 
-        let keeper = keeper.clone();
-        state.count(from, to, vote?, keeper.trailer(ask.step, is_granted, now).unwrap_or_default())
+        let summary_store = summary_store.clone();
+        state.on_vote(
+            from,
+            to,
+            vote?,
+            summary_store.trailer(vote_request.step, is_granted, now).unwrap_or_default(),
+        )
     }
 
     fn apply(&self, state: &mut State, action: Action) -> Option<()> {
@@ -166,26 +172,26 @@ impl World {
                     state.led_until = state.now;
                 }
             }
-            Action::Renew { node, term, counts, to } => {
+            Action::Renew { node, term, counts_lock, to } => {
                 state.budget.renewals = state.budget.renewals.checked_sub(1)?;
-                let ask = state.renew(node, term, counts)?;
-                self.send(state, node, ask, to)?;
+                let vote_request = state.renew(node, term, counts_lock)?;
+                self.send(state, node, vote_request, to)?;
             }
             Action::Release { node, to } => {
-                let ask = state.nodes[node].candidate.as_mut()?.proposer.stop()?;
-                self.send(state, node, ask, to)?;
+                let vote_request = state.nodes[node].candidate.as_mut()?.proposer.stop()?;
+                self.send(state, node, vote_request, to)?;
             }
             Action::Stand { node, round, to } => {
                 state.budget.elections = state.budget.elections.checked_sub(1)?;
-                let ask = state.stand(node, round);
-                self.send(state, node, ask, to)?;
+                let vote_request = state.stand(node, round);
+                self.send(state, node, vote_request, to)?;
             }
             Action::Continue { node, to } => {
-                let ask = state.nodes[node].candidate.as_mut()?.next.take()?;
-                self.send(state, node, ask, to)?;
+                let vote_request = state.nodes[node].candidate.as_mut()?.next.take()?;
+                self.send(state, node, vote_request, to)?;
             }
             Action::Deliver { request, to } => {
-                state.budget.late = state.budget.late.checked_sub(1)?;
+                state.budget.late_deliveries = state.budget.late_deliveries.checked_sub(1)?;
                 let request = state.sent[request].clone();
                 self.deliver(state, &request, to);
             }
@@ -193,17 +199,18 @@ impl World {
                 state.budget.restarts = state.budget.restarts.checked_sub(1)?;
                 let node = &mut state.nodes[node];
                 node.acceptor = Acceptor::new(node.acceptor.promised + 1, now + LEASE);
-                node.keeper.reset();
+                node.summary_store.reset();
                 node.candidate = None;
             }
         }
         Some(())
     }
 
-    /// Node 0 leads, and all voters have its summary. Voter 2 may have promised a later round to a loser.
-    fn start(&self, counts: bool, is_contested: bool) -> Option<State> {
+    /// Builds an initial state in which node 0 leads and all voters have its summary. If `is_contested`,
+    /// voter 2 has promised a later round to a losing candidate.
+    fn start(&self, counts_lock: bool, is_contested: bool) -> Option<State> {
         let acceptor = Acceptor::new(0, Time::ZERO);
-        let node = Node { acceptor, keeper: Keeper::new(0), candidate: None, has_stood: false };
+        let node = Node { acceptor, summary_store: SummaryStore::new(0), candidate: None, has_stood: false };
         let mut state = State {
             now: Time::ZERO,
             nodes: [node.clone(), node.clone(), node],
@@ -221,55 +228,55 @@ impl World {
         self.apply(&mut state, Action::Stand { node: 0, round: 1, to: 1 })?;
         self.apply(&mut state, Action::Continue { node: 0, to: 1 })?;
         for _ in 0..3 {
-            let ask = state.renew(0, None, counts)?;
-            self.send(&mut state, 0, ask, 1)?;
+            let vote_request = state.renew(0, None, counts_lock)?;
+            self.send(&mut state, 0, vote_request, 1)?;
             let request = state.sent.pop()?;
             self.deliver(&mut state, &request, 2);
         }
 
-        assert_eq!(state.is_held, counts);
-        state.sent.retain(|request| request.from != 0 || request.ask.step != Step::Prepare);
+        assert_eq!(state.is_held, counts_lock);
+        state.sent.retain(|request| request.from != 0 || request.vote_request.step != Step::Prepare);
         Some(State { budget: self.budget, outcome: None, ..state })
     }
 }
 
 impl State {
-    fn stand(&mut self, node: usize, round: u64) -> Ask {
+    fn stand(&mut self, node: usize, round: u64) -> VoteRequest {
         let mut proposer = Proposer::new((round - 1) * LOCK_TOKENS, 0);
-        let ask = proposer.stand(Some(0), self.now);
+        let vote_request = proposer.stand(Some(0), self.now);
 
         self.nodes[node].has_stood = true;
         self.nodes[node].candidate = Some(Candidate {
             proposer,
             promises: Promises::default(),
-            publisher: Publisher::default(),
+            publisher: SummaryPublisher::default(),
             next: None,
-            counts: false,
+            counts_lock: false,
             version: 0,
         });
-        ask
+        vote_request
     }
 
     /// Creates a renewal. A leader stops counting the lock only after the lock has ended.
-    fn renew(&mut self, node: usize, term: Option<Duration>, counts: bool) -> Option<Ask> {
+    fn renew(&mut self, node: usize, term: Option<Duration>, counts_lock: bool) -> Option<VoteRequest> {
         let leader = self.nodes[node].candidate.as_mut()?;
-        let ask = leader.proposer.renew(term, self.now)?;
+        let vote_request = leader.proposer.renew(term, self.now)?;
 
-        leader.version += u64::from(counts && !leader.counts);
-        leader.counts = counts;
-        self.is_held &= counts;
+        leader.version += u64::from(counts_lock && !leader.counts_lock);
+        leader.counts_lock = counts_lock;
+        self.is_held &= counts_lock;
 
         let mut summary = LockSummary::default();
-        if counts {
+        if counts_lock {
             summary.add(0, 1, 4);
         }
         leader.publisher.set(leader.version, summary.encode());
-        leader.publisher.on_sent(ask.ticket);
-        Some(ask)
+        leader.publisher.on_sent(vote_request.ticket);
+        Some(vote_request)
     }
 
     /// Lets a candidate handle a vote, as `requests.rs` does.
-    fn count(&mut self, node: usize, voter: usize, vote: Vote, trailer: LeaseTrailer<'_>) -> Option<()> {
+    fn on_vote(&mut self, node: usize, voter: usize, vote: Vote, trailer: LeaseTrailer<'_>) -> Option<()> {
         let candidate = self.nodes[node].candidate.as_mut()?;
         candidate.publisher.on_cookie(owner(voter).id, trailer.cookie);
 
@@ -281,7 +288,7 @@ impl State {
 
         match candidate.proposer.on_vote(owner(voter).id, vote, 2, LEASE, self.now) {
             Progress::None => {}
-            Progress::Ask(ask) => candidate.next = Some(ask),
+            Progress::Send(vote_request) => candidate.next = Some(vote_request),
             Progress::Won { .. } if matches!(stage, Stage::Propose(_)) => {
                 let inherited = core::mem::take(&mut candidate.promises).take(LEASE, self.now);
                 self.outcome = self.check_election(round, inherited);
@@ -290,7 +297,8 @@ impl State {
             }
             Progress::Won { sent, .. } => {
                 candidate.publisher.on_granted(vote.ticket, sent, LEASE, self.now);
-                self.is_held |= candidate.counts && candidate.publisher.acknowledged() == candidate.version;
+                self.is_held |=
+                    candidate.counts_lock && candidate.publisher.acknowledged() == candidate.version;
             }
         }
         Some(())
@@ -311,38 +319,39 @@ impl State {
         }
     }
 
-    /// Forgets what has no effect any more, so that states with the same future are equal.
-    fn forget(&mut self) {
+    /// Discards irrelevant state, so that equivalent states compare equal.
+    fn normalize(&mut self) {
         let now = self.now;
         for Node { acceptor, candidate, .. } in &mut self.nodes {
             acceptor.grant.take_if(|grant| grant.until <= now);
             acceptor.lapses_at = acceptor.lapses_at.max(now);
-            acceptor.votes_from = acceptor.votes_from.max(now);
+            acceptor.abstains_until = acceptor.abstains_until.max(now);
 
             candidate.take_if(|candidate| match candidate.proposer.stage {
                 Stage::Idle | Stage::PreVote => true,
                 Stage::Prepare(since) | Stage::Propose(since) => {
-                    now >= since + LEASE || self.budget.late == 0 && candidate.next.is_none()
+                    now >= since + LEASE || self.budget.late_deliveries == 0 && candidate.next.is_none()
                 }
                 Stage::Lead(until) => now >= until,
             });
+
             if let Some(Candidate { proposer, next, .. }) = candidate {
-                proposer.heard = proposer.round;
-                proposer.open.retain(|_| self.budget.late > 0 || next.is_some());
+                proposer.highest_round = proposer.round;
+                proposer.open.retain(|_| self.budget.late_deliveries > 0 || next.is_some());
                 for request in &mut proposer.open {
                     request.refused.clear();
                 }
             }
         }
 
-        if self.budget.late == 0 {
+        if self.budget.late_deliveries == 0 {
             self.sent.clear();
         }
-        self.sent.sort_by_key(|request| (request.from, request.ask));
+        self.sent.sort_by_key(|request| (request.from, request.vote_request));
     }
 
     /// Whether another election can still be won.
-    fn has_future(&self) -> bool {
+    fn can_elect(&self) -> bool {
         let is_standing = |node: &Node| node.candidate.is_some() && !node.leads(self.now);
         let may_stand = self.budget.elections > 0 && self.nodes.iter().any(|node| !node.has_stood);
         may_stand || self.nodes.iter().any(is_standing)
@@ -355,28 +364,35 @@ impl Model for World {
 
     fn init_states(&self) -> Vec<State> {
         let variants = [(false, false), (false, true), (true, false), (true, true)];
-        variants.map(|(counts, is_contested)| self.start(counts, is_contested).expect("node 0 wins")).into()
+        variants
+            .map(|(counts_lock, is_contested)| self.start(counts_lock, is_contested).expect("node 0 wins"))
+            .into()
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        if !state.has_future() {
+        if !state.can_elect() {
             return;
         }
 
         actions.push(Action::Tick);
-        for (node, own) in state.nodes.iter().enumerate() {
+        for (node, member) in state.nodes.iter().enumerate() {
             actions.extend((state.budget.restarts > 0).then_some(Action::Restart(node)));
             actions.extend((0..state.sent.len()).map(|request| Action::Deliver { request, to: node }));
 
             for to in 0..3 {
-                if own.leads(state.now) {
+                if member.leads(state.now) {
                     actions.push(Action::Release { node, to });
                     for term in [None, Some(TICK)] {
-                        actions.extend([false, true].map(|counts| Action::Renew { node, term, counts, to }));
+                        actions.extend([false, true].map(|counts_lock| Action::Renew {
+                            node,
+                            term,
+                            counts_lock,
+                            to,
+                        }));
                     }
-                } else if own.candidate.is_some() {
+                } else if member.candidate.is_some() {
                     actions.push(Action::Continue { node, to });
-                } else if !own.has_stood {
+                } else if !member.has_stood {
                     actions.extend([2, 3].map(|round| Action::Stand { node, round, to }));
                 }
             }
@@ -386,34 +402,38 @@ impl Model for World {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = State { outcome: None, ..last.clone() };
         self.apply(&mut state, action)?;
-        state.forget();
+        state.normalize();
 
-        // Skip steps that only use up the budget, and final states in which nobody was elected.
+        // Skip steps that only use up the budget, and final states in which no leader was elected.
         let is_useless = matches!(action, Action::Deliver { .. }) && state.nodes == last.nodes;
         (!is_useless
-            && (state.has_future() || state.outcome.is_some() || state.latest_token != last.latest_token))
+            && (state.can_elect() || state.outcome.is_some() || state.latest_token != last.latest_token))
             .then_some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("one leads at a time", |_, state: &State| {
+            Property::always("at most one leader", |_, state: &State| {
                 state.nodes.iter().filter(|node| node.leads(state.now)).count() <= 1
             }),
-            Property::always("tokens rise", |_, it: &State| it.outcome != Some(Outcome::TokenFell)),
-            Property::always("a held lock is inherited", |_, it: &State| {
-                it.outcome != Some(Outcome::LockOmitted)
+            Property::always("tokens rise", |_, state: &State| state.outcome != Some(Outcome::TokenFell)),
+            Property::always("a held lock is inherited", |_, state: &State| {
+                state.outcome != Some(Outcome::LockOmitted)
             }),
-            Property::always("the age is true", |_, it: &State| it.outcome != Some(Outcome::AgeOverstated)),
-            Property::sometimes("a summary ages", |_, it: &State| it.outcome == Some(Outcome::Aged)),
-            Property::sometimes("a promise lapses", |_, it: &State| it.outcome == Some(Outcome::Lapsed)),
+            Property::always("age is not overstated", |_, state: &State| {
+                state.outcome != Some(Outcome::AgeOverstated)
+            }),
+            Property::sometimes("a summary ages", |_, state: &State| state.outcome == Some(Outcome::Aged)),
+            Property::sometimes("a promise lapses", |_, state: &State| {
+                state.outcome == Some(Outcome::Lapsed)
+            }),
         ]
     }
 }
 
-const fn world([ticks, renewals, late, restarts, elections]: [u8; 5]) -> World {
+const fn world([ticks, renewals, late_deliveries, restarts, elections]: [u8; 5]) -> World {
     World {
-        budget: Budget { ticks, renewals, late, restarts, elections },
+        budget: Budget { ticks, renewals, late_deliveries, restarts, elections },
         lapses_after: LEASE,
         ages_after: LEASE,
     }
@@ -428,7 +448,7 @@ fn explore(world: World) -> impl Checker<World> {
 // Rules E26, E29 and E30.
 #[test]
 #[ignore = "long"]
-fn terms_lapses_and_ages_hide_no_held_lock() {
+fn held_lock_is_inherited_despite_short_terms_lapsed_promises_and_aged_summaries() {
     for budget in [[5, 3, 0, 0, 1], [4, 1, 1, 0, 1], [5, 2, 0, 1, 1], [4, 2, 0, 0, 2]] {
         explore(world(budget)).assert_properties();
     }
@@ -437,8 +457,8 @@ fn terms_lapses_and_ages_hide_no_held_lock() {
 // Rules E29 and E30.
 #[test]
 #[ignore = "long"]
-fn lapsing_or_ageing_too_early_is_unsafe() {
+fn early_promise_lapse_or_summary_ageing_is_unsafe() {
     let correct = world([5, 1, 0, 0, 2]);
-    explore(World { ages_after: TICK, ..correct }).assert_any_discovery("the age is true");
-    explore(World { lapses_after: Duration::ZERO, ..correct }).assert_any_discovery("the age is true");
+    explore(World { ages_after: TICK, ..correct }).assert_any_discovery("age is not overstated");
+    explore(World { lapses_after: Duration::ZERO, ..correct }).assert_any_discovery("age is not overstated");
 }

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::acceptor::{Ask, GrantTimes, Owner, Vote};
+use super::acceptor::{GrantTimes, Owner, Vote, VoteRequest};
 use super::proposer::Stage;
 use super::{Election, ballot};
 use crate::base::id::NodeId;
@@ -12,19 +12,19 @@ use crate::config::ElectionMode;
 use crate::context::Ctx;
 use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
-use crate::wire::{Election as Kinds, LeaseAsk, LeaseTrailer, LeaseVote, Message, Step};
+use crate::wire::{Election as ElectionMessage, LeaseAsk, LeaseTrailer, LeaseVote, Message, Step};
 
 /// A request that this voter has received.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Incoming {
+pub(super) struct IncomingRequest {
     /// The sender, or `None` for this node.
     pub(super) from: Option<Partner>,
     pub(super) owner: Owner,
-    pub(super) ask: Ask,
+    pub(super) vote_request: VoteRequest,
     pub(super) is_forwarded: bool,
 }
 
-pub(super) const fn with_trailer(message: Kinds, trailer: Option<LeaseTrailer<'_>>) -> Message<'_> {
+pub(super) const fn with_trailer(message: ElectionMessage, trailer: Option<LeaseTrailer<'_>>) -> Message<'_> {
     match trailer {
         Some(trailer) => Message::WithSummary(message, trailer),
         None => Message::Election(message),
@@ -35,7 +35,7 @@ impl Election {
     pub(crate) fn on_message(
         &mut self,
         from: Partner,
-        message: &Kinds,
+        message: &ElectionMessage,
         trailer: LeaseTrailer<'_>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
@@ -47,14 +47,14 @@ impl Election {
         self.release_expired(peers, cx);
 
         match *message {
-            Kinds::LeaseAsk(request) => self.on_request(from, request, trailer, peers, cx),
-            Kinds::LeaseVote(LeaseVote { ticket, granted, promised, wait })
-                if promised <= self.credible() =>
+            ElectionMessage::LeaseAsk(request) => self.on_request(from, request, trailer, peers, cx),
+            ElectionMessage::LeaseVote(LeaseVote { ticket, granted, promised, wait })
+                if promised <= self.max_credible_round() =>
             {
                 let wait = Duration::from_millis(wait.into()).min(settings.grant());
                 self.on_vote(from.id, Vote { ticket, granted, promised, wait }, trailer, peers, cx);
             }
-            Kinds::LeaseVote(_) => {}
+            ElectionMessage::LeaseVote(_) => {}
         }
     }
 
@@ -68,52 +68,52 @@ impl Election {
     ) {
         let LeaseAsk { step, ticket, round, boot, voters, heir, ended } = request;
         let is_same_electorate = voters == self.electorate.digest && self.electorate.has(from.id);
-        if !is_same_electorate || round.max(ended) > self.credible() {
+        if !is_same_electorate || round.max(ended) > self.max_credible_round() {
             return;
         }
-        self.proposer.hear(round);
+        self.proposer.observe_round(round);
 
         let term = (step == Step::Propose && heir.0 != 0).then(|| Duration::from_nanos(heir.0));
-        let incoming = Incoming {
+        let incoming = IncomingRequest {
             from: Some(from),
             owner: Owner { id: from.id, boot },
-            ask: Ask { step, ticket, round, ended, term },
+            vote_request: VoteRequest { step, ticket, round, ended, term },
             is_forwarded: cx.forwarded.is_some(),
         };
-        let is_running = round >= self.acceptor.ended_below;
+        let is_current_round = round >= self.acceptor.ended_below;
         let is_granted = self.vote(incoming, trailer, peers, cx);
 
-        if step == Step::Release && is_running {
+        if step == Step::Release && is_current_round {
             self.on_released(from.id, round, heir, peers, cx);
         } else {
-            self.defer_to(incoming.owner, incoming.ask, is_granted, peers, cx);
+            self.defer_to(incoming.owner, incoming.vote_request, is_granted, peers, cx);
         }
     }
 
     /// Votes on a request. Returns whether it is granted, or only waits for the disk.
     pub(super) fn vote(
         &mut self,
-        request: Incoming,
+        request: IncomingRequest,
         trailer: LeaseTrailer<'_>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) -> bool {
-        let Incoming { owner, ask, .. } = request;
+        let IncomingRequest { owner, vote_request, .. } = request;
         let settings = &cx.config.election;
-        let times = GrantTimes { term: settings.grant_for(ask.term), whole: settings.grant() };
+        let times = GrantTimes { term: settings.grant_for(vote_request.term), whole: settings.grant() };
         if self.waits_for_disk(request, times, cx) {
             return true;
         }
 
-        let vote = self.acceptor.on_ask(owner, ask, times, cx.now);
-        let is_accepted = vote.is_some_and(|vote| vote.granted) || cx.now < self.acceptor.votes_from;
-        self.keeper.on_request(owner, ask, is_accepted, trailer, cx.now + times.whole);
+        let vote = self.acceptor.on_request(owner, vote_request, times, cx.now);
+        let is_accepted = vote.is_some_and(|vote| vote.granted) || cx.now < self.acceptor.abstains_until;
+        self.summary_store.on_request(owner, vote_request, is_accepted, trailer, cx.now + times.whole);
         let Some(mut vote) = vote else { return false };
 
-        if ask.step == Step::Propose && vote.granted && request.is_forwarded {
+        if vote_request.step == Step::Propose && vote.granted && request.is_forwarded {
             self.ignores_leaves_until = cx.now + times.whole;
         }
-        if ask.step == Step::PreVote && owner.id != self.me {
+        if vote_request.step == Step::PreVote && owner.id != self.me {
             vote.wait = vote.wait.max(self.schedule.penalty(owner, settings.lease, cx.now));
             vote.granted &= vote.wait.is_zero();
         }
@@ -123,32 +123,36 @@ impl Election {
     }
 
     /// Holds a request back if granting it needs a promise that is not on the disk yet (rule E5).
-    fn waits_for_disk(&mut self, request: Incoming, times: GrantTimes, cx: &mut Ctx<'_>) -> bool {
-        let Incoming { owner, ask, .. } = request;
+    fn waits_for_disk(&mut self, request: IncomingRequest, times: GrantTimes, cx: &mut Ctx<'_>) -> bool {
+        let IncomingRequest { owner, vote_request, .. } = request;
         let settings = &cx.config.election;
-        let is_promise = matches!(ask.step, Step::Prepare | Step::Propose);
-        if !settings.durable || !is_promise || self.ballot.covers(ask.round) {
+        let is_promise = matches!(vote_request.step, Step::Prepare | Step::Propose);
+        if !settings.durable || !is_promise || self.ballot.covers(vote_request.round) {
             return false;
         }
 
-        // A refusal promises nothing. A voter that must still refuse a leader writes in the meantime.
-        let would_grant =
-            self.acceptor.clone().on_ask(owner, ask, times, cx.now).is_some_and(|it| it.granted);
-        if would_grant || ask.step == Step::Propose {
+        // A refusal needs no write. A refused Propose still starts one, so that a later renewal need not
+        // wait.
+        let would_grant = self
+            .acceptor
+            .clone()
+            .on_request(owner, vote_request, times, cx.now)
+            .is_some_and(|vote| vote.granted);
+        if would_grant || vote_request.step == Step::Propose {
             // A sole voter has no rivals, and can restart without abstaining (rule E25).
             let margin = if self.is_sole_voter() { 0 } else { ballot::margin(settings.lease) };
-            self.ballot.cover(ask.round, margin, cx);
+            self.ballot.cover(vote_request.round, margin, cx);
         }
 
         if would_grant {
-            self.waiting.retain(|earlier| earlier.owner.id != owner.id);
-            self.waiting.push(request);
+            self.awaiting_disk.retain(|earlier| earlier.owner.id != owner.id);
+            self.awaiting_disk.push(request);
         }
         would_grant
     }
 
-    fn respond(&mut self, request: Incoming, vote: Vote, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let trailer = self.keeper.trailer(request.ask.step, vote.granted, cx.now);
+    fn respond(&mut self, request: IncomingRequest, vote: Vote, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let trailer = self.summary_store.trailer(request.vote_request.step, vote.granted, cx.now);
         let Some(from) = request.from else {
             let LeaseTrailer { cookie, summary } = trailer.unwrap_or_default();
             let summary = &summary.to_vec();
@@ -158,18 +162,20 @@ impl Election {
         // A wait of zero would mean that the round is outbid, so the wait is rounded up.
         let Vote { ticket, granted, promised, wait } = vote;
         let wait = u32::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
-        let message = with_trailer(Kinds::LeaseVote(LeaseVote { ticket, granted, promised, wait }), trailer);
+        let message =
+            with_trailer(ElectionMessage::LeaseVote(LeaseVote { ticket, granted, promised, wait }), trailer);
         peers.send(from, &message, Attempt::retry_if(request.is_forwarded), &mut self.rng, cx);
     }
 
-    /// Handles a confirmation of the disk. A request that has waited counts as one without a summary.
+    /// Handles a completed ballot write. The deferred requests are processed without their summaries.
     pub(crate) fn on_stored(&mut self, serial: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.ballot.on_stored(serial);
 
         // The highest round goes first, so that only one candidate continues.
-        let mut waiting = core::mem::take(&mut self.waiting);
-        waiting.sort_by_key(|request| core::cmp::Reverse((request.ask.round, request.owner.id)));
-        for request in waiting {
+        let mut awaiting_disk = core::mem::take(&mut self.awaiting_disk);
+        awaiting_disk
+            .sort_by_key(|request| core::cmp::Reverse((request.vote_request.round, request.owner.id)));
+        for request in awaiting_disk {
             let is_abandoned = request.from.is_none() && self.proposer.stage == Stage::Idle;
             if peers.is_in_group() && !is_abandoned {
                 self.vote(request, LeaseTrailer::default(), peers, cx);
@@ -177,8 +183,8 @@ impl Election {
         }
     }
 
-    /// Ends the lease of a process that has left. It has released the lease, but a release that arrives after
-    /// the leave is ignored (rules E16 and E28).
+    /// Ends the lease of a process that has left. That process also sent a release, but a release that
+    /// arrives after the leave is ignored (rules E16 and E28).
     pub(crate) fn on_member_left(&mut self, id: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) {
         let Some(boot) = peers.left_process(id) else { return };
         if cx.now >= self.ignores_leaves_until && self.acceptor.on_left(Owner { id, boot }, cx.now) {

@@ -14,19 +14,19 @@ use crate::wire::Kind;
 
 const TERM: Duration = Duration::from_secs(1);
 
-fn durable() -> Config {
+fn durable_config() -> Config {
     let mut config = config(ElectionMode::Lease);
     config.election.durable = true;
     config
 }
 
-/// Voters with disks, of which the last one leads.
+/// Returns a cluster of durable voters, in which the voter with the highest id leads.
 fn cluster(size: u64, term: Option<Duration>) -> Lan {
     let mut lan = Lan::new(0);
     lan.confirms_ballots = true;
     lan.extended.election.lease_term = term;
     for id in 1..=size {
-        lan.start(boot(id, 1), &durable());
+        lan.start(boot(id, 1), &durable_config());
     }
 
     lan.run(4_000);
@@ -38,7 +38,7 @@ fn cluster(size: u64, term: Option<Duration>) -> Lan {
 
 impl Lan {
     fn restart_voter(&mut self, id: u64) {
-        self.start_with_seeds(id, self.boot_from_disk(id), &durable(), &[1, 2, 3]);
+        self.start_with_seeds(id, self.boot_from_disk(id), &durable_config(), &[1, 2, 3]);
     }
 
     /// Runs until there is a leader with a token above `previous`, and returns its id and its token.
@@ -66,8 +66,8 @@ impl Lan {
 }
 
 /// The time in which a crashed leader must be replaced on a fast network.
-fn failover() -> Duration {
-    durable().election.grant() + durable().election.patience
+fn failover_limit() -> Duration {
+    durable_config().election.grant() + durable_config().election.patience
 }
 
 // Rule E5.
@@ -80,13 +80,13 @@ fn slow_disks_delay_a_failover_by_one_write() {
 
         lan.ballot_delay = Duration::from_millis(millis);
         let token = lan.crash_leader();
-        lan.next_leader(token, failover() + lan.ballot_delay);
+        lan.next_leader(token, failover_limit() + lan.ballot_delay);
     }
 }
 
 // Rule E4.
 #[test]
-fn a_leader_keeps_its_lease_when_the_round_trip_rises() {
+fn leader_keeps_its_lease_when_round_trip_rises() {
     for millis in [200, 500, 1_000] {
         let mut lan = cluster(3, None);
         let leaders = lan.leaders();
@@ -105,18 +105,18 @@ fn candidates_on_slow_links_need_one_attempt() {
         lan.delay = Duration::from_millis(millis);
         lan.run(5_000);
 
-        // The last renewal arrives, and three round trips follow.
+        // The limit allows one delay for the last renewal to arrive, plus three round trips for the election.
         let token = lan.crash_leader();
-        lan.next_leader(token, failover() + lan.delay * 7);
+        lan.next_leader(token, failover_limit() + lan.delay * 7);
     }
 }
 
 // Rule E16.
 #[test]
-fn a_leader_that_cannot_receive_is_replaced_after_one_lease() {
+fn leader_that_cannot_receive_is_replaced_after_one_lease() {
     let mut lan = cluster(3, None);
     lan.deaf = vec![3];
-    lan.next_leader(lan.leader().1, failover());
+    lan.next_leader(lan.leader().1, failover_limit());
 }
 
 // Rule E27.
@@ -126,18 +126,18 @@ fn leaders_in_a_crash_loop_lose_to_a_stable_voter() {
     for id in [3, 2] {
         let token = lan.crash_leader();
         lan.restart_voter(id);
-        assert_eq!(lan.next_leader(token, failover()).0, id - 1);
+        assert_eq!(lan.next_leader(token, failover_limit()).0, id - 1);
         lan.run(2_000);
     }
 }
 
 // Rule E29.
 #[test]
-fn a_voter_that_has_promised_a_loser_supports_the_leader_after_one_lease() {
+fn voter_promised_to_losing_candidate_supports_leader_after_one_lease() {
     let mut lan = cluster(3, None);
     let leaders = lan.leaders();
-    let voter = lan.nodes.get_mut(&1).expect("it runs");
-    voter.machines.siblings.change().election.acceptor.promised += 1;
+    let voter = lan.nodes.get_mut(&1).expect("the node is running");
+    voter.machines.siblings.get_mut().election.acceptor.promised += 1;
 
     lan.run(6_000);
     lan.nodes.remove(&2);
@@ -147,7 +147,7 @@ fn a_voter_that_has_promised_a_loser_supports_the_leader_after_one_lease() {
 
 // Rule E26.
 #[test]
-fn a_crashed_leader_is_replaced_after_one_term() {
+fn crashed_leader_is_replaced_after_one_term() {
     let mut lan = cluster(3, Some(TERM));
     let token = lan.crash_leader();
     lan.next_leader(token, TERM + TERM / 10);
@@ -155,7 +155,7 @@ fn a_crashed_leader_is_replaced_after_one_term() {
 
 // Rule E26.
 #[test]
-fn the_term_grows_after_a_delayed_renewal() {
+fn term_grows_after_delayed_renewal() {
     let mut lan = cluster(3, Some(TERM));
     let leaders = lan.leaders();
     for outage in [600, 1_800] {
@@ -169,7 +169,7 @@ fn the_term_grows_after_a_delayed_renewal() {
 
 // Rule E26.
 #[test]
-fn a_short_term_survives_a_roster_that_spreads_slowly() {
+fn leader_with_short_term_survives_slow_roster_distribution() {
     let mut lan = cluster(3, Some(TERM));
     let leaders = lan.leaders();
 
@@ -195,23 +195,23 @@ fn tokens_rise_after_ten_restarts_and_a_wipe_of_all_voters() {
             // A sole voter restarts fastest after a graceful stop.
             lan.command(1, Command::Leave { within: Duration::ZERO });
             for id in 1..=size {
-                lan.start_with_seeds(id, lan.boot_from_disk(id), &durable(), &[1]);
+                lan.start_with_seeds(id, lan.boot_from_disk(id), &durable_config(), &[1]);
             }
-            token = lan.next_leader(token, failover() * 2).1;
+            token = lan.next_leader(token, failover_limit() * 2).1;
         }
 
         for id in 1..=size {
-            lan.start(boot(id, lan.now.as_nanos()), &durable());
+            lan.start(boot(id, lan.now.as_nanos()), &durable_config());
         }
         lan.run(3_000);
         lan.command(1, Command::ChangeRoster(voters(1..=size)));
-        lan.next_leader(token, failover());
+        lan.next_leader(token, failover_limit());
     }
 }
 
 // Rule E3.
 #[test]
-fn a_durable_voter_is_not_ready_until_its_first_write_is_confirmed() {
+fn durable_voter_is_not_ready_until_its_first_write_is_confirmed() {
     let mut lan = cluster(3, None);
     lan.restart_voter(1);
     lan.run(7_000);
@@ -225,7 +225,7 @@ fn a_durable_voter_is_not_ready_until_its_first_write_is_confirmed() {
 
 // Rule E28.
 #[test]
-fn a_leave_ends_a_lease_unless_a_forwarded_request_has_extended_it() {
+fn leave_ends_lease_unless_renewal_was_forwarded() {
     for is_forwarded in [false, true] {
         let mut lan = cluster(3, None);
         if is_forwarded {
@@ -244,20 +244,20 @@ fn a_leave_ends_a_lease_unless_a_forwarded_request_has_extended_it() {
 
 // Rule E3.
 #[test]
-fn a_replacement_abstains_from_the_time_at_which_it_gets_the_id() {
+fn replacement_voter_abstains_after_taking_over_id() {
     let mut lan = cluster(3, None);
     let replacement = Boot { addr: addr(9), ..boot(1, lan.now.as_nanos()) };
-    lan.start_with_seeds(9, replacement, &durable(), &[2]);
+    lan.start_with_seeds(9, replacement, &durable_config(), &[2]);
     lan.run(7_000);
 
     lan.command(1, Command::Leave { within: TERM });
     lan.run(4_500);
-    assert!(lan.nodes[&9].machines.siblings.get().election.abstains(&durable(), lan.now));
+    assert!(lan.nodes[&9].machines.siblings.get().election.abstains(&durable_config(), lan.now));
 }
 
 // Rule E5.
 #[test]
-fn the_rising_epochs_of_a_voter_in_a_crash_loop_do_not_abort_a_slow_election() {
+fn crash_looping_voter_does_not_abort_slow_election() {
     let mut lan = cluster(3, None);
     lan.ballot_delay = Duration::from_secs(2);
     for _ in 0..6 {
