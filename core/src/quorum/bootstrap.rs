@@ -1,6 +1,7 @@
 //! Creates the first roster of a cluster from a list of voters that is configured on every host (rule E17).
 //!
-//! The first running voter in the list creates the roster. If none appears, the voters step in one at a time.
+//! The first running voter in the list creates the roster. If no roster appears, the other voters take over,
+//! one at a time.
 
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -17,13 +18,13 @@ use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::membership::Peers;
 
-/// For how many probe intervals a node must be the first running voter before it creates the roster. A node
-/// that has just started may not know all members yet.
+/// The number of probe intervals for which a node must be the first running voter before it creates the
+/// roster. A node that has just started may not know all members yet.
 const STABLE_PERIODS: u32 = 3;
 
-/// How long each voter leaves to the previous one before it steps in. Even with a short `quorum.timeout`, the
-/// previous voter needs time to create and announce its roster.
-fn step_in_timeout(config: &Config) -> Duration {
+/// Returns how long each voter waits for the previous voter before taking over. Even with a short
+/// `quorum.timeout`, the previous voter needs time to create and announce its roster.
+fn fallback_timeout(config: &Config) -> Duration {
     config.quorum.timeout.max(config.membership.probe_interval * STABLE_PERIODS * 4)
 }
 
@@ -55,8 +56,8 @@ impl View<'_> {
         let ids: Vec<NodeId> = voters.iter().map(|name| NodeId::from_name(name)).collect();
         match self.first_roster_of(&ids) {
             FirstRoster::Waits(_) => {
-                let misses = |name: &&String| !self.runs(NodeId::from_name(name));
-                FirstRoster::Waits(voters.iter().filter(misses).cloned().collect())
+                let is_missing = |name: &&String| !self.is_running(NodeId::from_name(name));
+                FirstRoster::Waits(voters.iter().filter(is_missing).cloned().collect())
             }
             FirstRoster::Own(_) => FirstRoster::Own(RosterChange::Replace(Roster::of_voters(voters))),
             first @ (FirstRoster::Exists | FirstRoster::Other(_)) => first,
@@ -70,7 +71,7 @@ impl View<'_> {
         match self.quorum.creator(voters, self.membership.peers()) {
             Creator::Nobody => FirstRoster::Exists,
             Creator::Undecided => {
-                let missing = voters.iter().filter(|id| !self.runs(**id));
+                let missing = voters.iter().filter(|id| !self.is_running(**id));
                 FirstRoster::Waits(missing.map(NodeId::to_string).collect())
             }
             Creator::Other(id) => FirstRoster::Other(id),
@@ -81,8 +82,8 @@ impl View<'_> {
         }
     }
 
-    fn runs(self, id: NodeId) -> bool {
-        self.quorum.runs(id, self.membership.peers())
+    fn is_running(self, id: NodeId) -> bool {
+        self.quorum.is_running(id, self.membership.peers())
     }
 }
 
@@ -100,12 +101,12 @@ enum Creator {
 /// This node's part in creating the first roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Role {
-    /// It must not create a roster.
+    /// This node must not create a roster.
     Passive,
-    /// It is the first running voter in its list.
+    /// This node is the first running voter in its list.
     First,
-    /// It steps in after one timeout, and one more for each running voter with a lower id. Those voters may
-    /// run a release that never steps in.
+    /// This node creates the roster after one timeout, plus one timeout for each running voter with a lower
+    /// id. Those voters may run a release without this fallback.
     Fallback { since: Time, lower_ids: u32 },
 }
 
@@ -122,7 +123,8 @@ pub(super) struct Bootstrap {
 impl Quorum {
     pub(crate) fn name_voters(&mut self, voters: &Voters) -> Result<Answer, Rejected> {
         let roster = voters.roster();
-        let roster = roster.changed(RosterChange::Replace(roster.clone()), self.rosters.own.me)?;
+        let roster = roster.changed(RosterChange::Replace(roster.clone()), self.rosters.local.me)?;
+
         let is_needed = !roster.nodes.is_empty() && !self.has_roster();
         self.bootstrap =
             is_needed.then(|| Bootstrap { ids: voters.ids(), roster, role: Role::Passive, inputs: None });
@@ -138,7 +140,10 @@ impl Quorum {
 
     /// Starts or cancels the wait before this node creates the roster. Called at the end of each event.
     pub(crate) fn follow_named_voters(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
-        let Some(mut bootstrap) = self.bootstrap.take().filter(|_| !self.has_roster()) else {
+        if self.has_roster() {
+            self.bootstrap = None;
+        }
+        let Some(mut bootstrap) = self.bootstrap.take() else {
             return self.deadlines.cancel(Timer::FirstRoster);
         };
 
@@ -163,11 +168,12 @@ impl Quorum {
             Role::First => {
                 // In a new cluster no roster can be in transit, and with all voters running the creator is
                 // certain.
-                let is_certain = self.is_new_cluster && bootstrap.ids.iter().all(|id| self.runs(*id, peers));
+                let is_certain =
+                    self.is_new_cluster && bootstrap.ids.iter().all(|id| self.is_running(*id, peers));
                 Some(if is_certain { cx.now } else { stable })
             }
             Role::Fallback { since, lower_ids } => {
-                Some(stable.max(since + step_in_timeout(cx.config) * (lower_ids + 1)))
+                Some(stable.max(since + fallback_timeout(cx.config) * (lower_ids + 1)))
             }
         }
     }
@@ -187,42 +193,45 @@ impl Quorum {
 
     fn role(&self, bootstrap: &Bootstrap, peers: Peers<'_>, now: Time) -> Role {
         let voters = &bootstrap.ids;
-        let may_step_in = match self.creator(voters, peers) {
+        let may_take_over = match self.creator(voters, peers) {
             Creator::Me => return Role::First,
             Creator::Other(_) => true,
             Creator::Nobody => self.are_all_rosters_stale(voters, peers),
             Creator::Undecided => false,
         };
 
-        let me = self.rosters.own.me;
-        let running = || voters.iter().copied().filter(|id| self.runs(*id, peers));
-        if !may_step_in || running().count() <= voters.len() / 2 || !running().any(|id| id == me) {
+        let me = self.rosters.local.me;
+        let running = || voters.iter().copied().filter(|id| self.is_running(*id, peers));
+        if !may_take_over || running().count() <= voters.len() / 2 || !running().any(|id| id == me) {
             return Role::Passive;
         }
 
         // A voter that comes and goes changes the order, but must not restart the wait.
         let since = if let Role::Fallback { since, .. } = bootstrap.role { since } else { now };
-        let lower_ids = u32::try_from(running().filter(|id| *id < me).count()).expect("a roster is small");
+        let lower_ids =
+            u32::try_from(running().filter(|id| *id < me).count()).expect("roster size is bounded");
         Role::Fallback { since, lower_ids }
     }
 
     /// Whether no live member has a verified roster, and no named voter is known to have any roster.
     fn are_all_rosters_stale(&self, voters: &[NodeId], peers: Peers<'_>) -> bool {
-        let is_followed = peers.live_held().any(|(_, held)| held.is_some() && held.is_verified);
-        !self.has_roster() && !is_followed && !voters.iter().any(|id| peers.held(*id).is_some())
+        let has_verified_roster =
+            peers.live_held().any(|(_, roster_ref)| roster_ref.is_some() && roster_ref.is_verified);
+        !self.has_roster() && !has_verified_roster && !voters.iter().any(|id| peers.held(*id).is_some())
     }
 
-    /// Refuses a lock request that no leader will ever grant, or that comes before this node has joined. With
-    /// named voters, a request waits for the join and for the roster.
-    pub(crate) fn must_take_locks(&self, peers: Peers<'_>, cx: &Ctx<'_>) -> Result<(), Rejected> {
+    /// Rejects a lock request if no leader can ever grant it, or if this node has not joined. With named
+    /// voters, the request instead waits for the join and the roster.
+    pub(crate) fn require_lock_support(&self, peers: Peers<'_>, cx: &Ctx<'_>) -> Result<(), Rejected> {
         match &self.bootstrap {
             Some(Bootstrap { ids, .. }) if !self.has_roster() => {
-                if ids.contains(&self.rosters.own.me) && cx.config.election.mode != ElectionMode::Lease {
+                if ids.contains(&self.rosters.local.me) && cx.config.election.mode != ElectionMode::Lease {
                     return Err(Rejected::NoLeases);
                 }
             }
-            Some(_) | None => self.rosters.must_grant_leases()?,
+            Some(_) | None => self.rosters.require_leases()?,
         }
+
         match peers.may_publish() {
             Err(Rejected::NotJoined) if self.has_named_voters => Ok(()),
             result => result,
@@ -230,20 +239,22 @@ impl Quorum {
     }
 
     fn creator(&self, voters: &[NodeId], peers: Peers<'_>) -> Creator {
-        let own = &self.rosters.own;
-        if own.held.is_some() || peers.live_held().any(|(_, held)| held.is_some()) {
+        let local = &self.rosters.local;
+        if local.roster_ref.is_some() || peers.live_held().any(|(_, roster_ref)| roster_ref.is_some()) {
             return Creator::Nobody;
         }
-        let running = || voters.iter().copied().filter(|id| self.runs(*id, peers));
-        match running().next().filter(|_| running().count() > voters.len() / 2) {
-            Some(first) if first == own.me => Creator::Me,
+
+        let running = || voters.iter().copied().filter(|id| self.is_running(*id, peers));
+        match running().next() {
+            Some(_) if running().count() <= voters.len() / 2 => Creator::Undecided,
+            Some(first) if first == local.me => Creator::Me,
             Some(first) => Creator::Other(first),
             None => Creator::Undecided,
         }
     }
 
-    fn runs(&self, id: NodeId, peers: Peers<'_>) -> bool {
-        (id == self.rosters.own.me && peers.may_publish().is_ok()) || peers.live_addr(id).is_some()
+    fn is_running(&self, id: NodeId, peers: Peers<'_>) -> bool {
+        (id == self.rosters.local.me && peers.may_publish().is_ok()) || peers.live_addr(id).is_some()
     }
 }
 

@@ -1,9 +1,9 @@
-//! Which roster counts here.
+//! Selects the roster that this node follows.
 //!
 //! ```text
-//! a command (`change`) ───────────┐           ┌─► the local record names it, and others request it (`fetch`)
-//! another member (`fetch`) ──────┼─► `local` ──┼─► the disk, beside the life of the cluster (`disk`)
-//! the disk, if it wakes (`verify`) ┘           └─► who votes, who is shown, and who must be silent
+//! a command (`change`) ───────────────┐             ┌─► the local record, and other members (`fetch`)
+//! another member (`fetch`) ───────────┼─► `local` ──┼─► the disk, with the generation (`disk`)
+//! the disk, once verified (`verify`) ─┘             └─► the voters, and the hidden and dormant members
 //! ```
 
 mod change;
@@ -32,60 +32,60 @@ use crate::context::Ctx;
 use crate::error::{ConfigError, Rejected};
 use crate::membership::{Peers, RosterNews};
 use disk::Disk;
-use fetch::{Fetch, Served};
+use fetch::{Fetch, ResponseLimiter};
 
 pub(crate) use local::LocalRoster;
 
-/// The deadlines of the roster. Those that are due together fire in this order.
+/// The roster timers. Timers that are due at the same time fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Timer {
-    /// The other members know that this node will be silent.
-    Silence,
-    /// A part of a roster has not come.
+    /// The other members have had time to fetch the roster, so this node may become dormant.
+    Dormancy,
+    /// A request for roster parts has timed out.
     Fetch,
-    /// The roster of the disk has slept for long.
-    Asleep,
-    /// A vote that was given up can be taken away.
-    GivenUp,
+    /// The roster from disk is still unverified after `quorum.timeout`.
+    Unverified,
+    /// The next requested vote removal is due.
+    VoteRemoval,
 }
 
 /// A roster change that has not yet been passed to membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RosterEvent {
-    /// This node has made it.
-    Own,
-    /// It comes from another member, from the disk or with the time.
-    Heard,
+    /// This node made the change.
+    Local,
+    /// The change came from another member, from the disk or from a timer.
+    External,
 }
 
-/// The roster of one node, and all that decides which one that is.
+/// This node's roster, and the state for changing, fetching, verifying and storing it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Rosters {
-    pub(crate) own: LocalRoster,
+    pub(crate) local: LocalRoster,
     /// Whether an earlier process has stored a roster.
     pub(crate) is_restored: bool,
     /// The roster that the local record advertises.
-    named: RosterRef,
-    pub(crate) news: Option<RosterEvent>,
-    /// Whether the quorum must look at the roster again.
+    advertised: RosterRef,
+    pub(crate) pending_event: Option<RosterEvent>,
+    /// Whether the quorum state must be recomputed.
     pub(super) has_changed: bool,
-    /// The time from which on this node is silent, if its domain is inactive.
-    silent_from: Option<Time>,
+    /// The time at which this node becomes dormant, if its domain is inactive.
+    dormant_from: Option<Time>,
     fetch: Option<Fetch>,
-    /// The members had a roster when this node joined them, and it has not read that yet.
-    is_newcomer: bool,
-    served: Served,
-    /// With leases: since when a majority of the voters holds the roster (rule E2).
-    settled: Option<Time>,
-    /// With leases: the token of the lease under which this node has published a roster last.
-    published_by: u64,
+    /// Whether the cluster had a roster when this node joined, and this node has not fetched it yet.
+    awaits_first_roster: bool,
+    response_limiter: ResponseLimiter,
+    /// With leases, the time at which the roster reached a majority of the voters (rule E2).
+    committed_at: Option<Time>,
+    /// With leases, the fencing token under which this node last published a roster.
+    published_under: u64,
     pub(crate) disk: Disk,
-    /// Whether the map of the disk may be shown to others: it belongs to the life of this roster.
+    /// Whether the member map restored from disk may be published, because it belongs to this generation.
     pub(crate) trusts_disk: bool,
-    /// The roster that has just given way to that of another life, and the member that holds this one.
-    left: Option<(LocalRoster, NodeId)>,
-    /// The cluster of which the application was told last that it has joined this one.
-    met: Life,
+    /// The roster that a different generation has just replaced, and the member that has the new roster.
+    archived: Option<(LocalRoster, NodeId)>,
+    /// The foreign generation that was last reported with [`Notice::LivesMet`].
+    reported_generation: Life,
     pub(super) deadlines: Deadlines<Timer>,
     pub(super) rng: Rng,
 }
@@ -93,146 +93,159 @@ pub(crate) struct Rosters {
 impl Rosters {
     pub(super) fn new(boot: &Boot, cluster: &str) -> Result<Self, ConfigError> {
         let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
-        let lives = slot(Slot::Life).map_or(Ok(Lives::default()), Lives::read);
-        let lives = lives.map_err(|_| ConfigError::Restored { slot: Slot::Life })?;
-        if !lives.cluster.is_empty() && lives.cluster != cluster {
-            return Err(ConfigError::OtherCluster { stored: lives.cluster, configured: cluster.into() });
+        let generations = slot(Slot::Life).map_or(Ok(Lives::default()), Lives::read);
+        let generations = generations.map_err(|_| ConfigError::Restored { slot: Slot::Life })?;
+        if !generations.cluster.is_empty() && generations.cluster != cluster {
+            return Err(ConfigError::OtherCluster {
+                stored: generations.cluster,
+                configured: cluster.into(),
+            });
         }
-        let own = LocalRoster::new(boot.id, slot(Slot::Roster), &lives);
-        let own = own.ok_or(ConfigError::Restored { slot: Slot::Roster })?;
+
+        let local = LocalRoster::new(boot.id, slot(Slot::Roster), &generations);
+        let local = local.ok_or(ConfigError::Restored { slot: Slot::Roster })?;
         Ok(Self {
-            is_restored: own.roster.is_some(),
-            named: own.held,
-            news: own.roster.as_ref().map(|_| RosterEvent::Heard),
+            is_restored: local.roster.is_some(),
+            advertised: local.roster_ref,
+            pending_event: local.roster.as_ref().map(|_| RosterEvent::External),
             has_changed: false,
-            silent_from: None,
+            dormant_from: None,
             fetch: None,
-            is_newcomer: false,
-            served: Served::default(),
-            settled: None,
-            published_by: 0,
-            disk: Disk::new(boot.name.clone(), own.held, slot(Slot::Life).is_some()),
+            awaits_first_roster: false,
+            response_limiter: ResponseLimiter::default(),
+            committed_at: None,
+            published_under: 0,
+            disk: Disk::new(boot.name.clone(), local.roster_ref, slot(Slot::Life).is_some()),
             trusts_disk: false,
-            left: None,
-            met: Life::UNKNOWN,
+            archived: None,
+            reported_generation: Life::UNKNOWN,
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Quorum),
-            own,
+            local,
         })
     }
 
-    /// Refuses locks if no voters grant leases. A node that is fetching its first roster waits for it.
-    pub(crate) fn must_grant_leases(&self) -> Result<(), Rejected> {
-        match &self.own.roster {
+    /// Rejects lock requests unless the roster uses leases. They are accepted while the first roster is
+    /// fetched.
+    pub(crate) fn require_leases(&self) -> Result<(), Rejected> {
+        match &self.local.roster {
             Some(roster) if roster.leased => Ok(()),
             Some(_) => Err(Rejected::NoLeases),
-            None if self.is_newcomer || self.fetch.is_some() => Ok(()),
+            None if self.awaits_first_roster || self.fetch.is_some() => Ok(()),
             None => Err(Rejected::NoRoster),
         }
     }
 
-    /// Forgets all lives, as members of earlier versions do: a roster from a disk counts at once.
-    pub(crate) fn forget_lives(&mut self) {
-        let held = self.own.held;
-        self.named =
-            RosterRef { is_verified: held.is_some(), ..held.in_place_of(RosterRef::NONE_WITHOUT_LIFE) };
-        self.own.held = self.named;
-        self.disk.restore(self.named);
+    /// Imitates a release without generations, in which a roster from disk takes effect immediately.
+    pub(crate) fn disable_generations(&mut self) {
+        let roster_ref = self.local.roster_ref;
+        self.advertised = RosterRef {
+            is_verified: roster_ref.is_some(),
+            ..roster_ref.in_place_of(RosterRef::NONE_WITHOUT_LIFE)
+        };
+        self.local.roster_ref = self.advertised;
+        self.disk.restore(self.advertised);
     }
 
-    /// Lets this node join again although its domain is inactive: a member may hold a later roster. If none
-    /// does, the node goes dormant again (rule E15).
-    pub(crate) fn on_called(&mut self, cx: &Ctx<'_>) {
+    /// Lets this node rejoin although its domain is inactive, because a member may have a newer roster.
+    /// Otherwise the node becomes dormant again (rule E15).
+    pub(crate) fn on_reactivation_attempt(&mut self, cx: &Ctx<'_>) {
         let until = cx.now + cx.config.membership.join_wait * 4;
-        self.silent_from = Some(until);
-        self.deadlines.arm(Timer::Silence, until, cx.now);
+        self.dormant_from = Some(until);
+        self.deadlines.arm(Timer::Dormancy, until, cx.now);
     }
 
-    /// Takes the news of a changed roster. If votes are `durable`, the record names a version once it is on
-    /// the disk: the leader counts on it (rule E2).
-    pub(crate) fn take_news(&mut self, durable: bool) -> Option<RosterNews<'_>> {
-        let is_own = self.news.take()? == RosterEvent::Own;
-        let held = self.own.held;
-        if !durable || self.disk.has(held.version) {
-            self.named = held;
+    /// Takes the pending roster change for membership. If `durable`, the record advertises a version only
+    /// once it is on disk, because the leader relies on that (rule E2).
+    pub(crate) fn take_update(&mut self, durable: bool) -> Option<RosterNews<'_>> {
+        let is_own = self.pending_event.take()? == RosterEvent::Local;
+        let roster_ref = self.local.roster_ref;
+        if !durable || self.disk.has(roster_ref.version) {
+            self.advertised = roster_ref;
         }
-        let roster = self.own.roster.as_ref()?;
-        Some(RosterNews { roster, named: self.named, sleeps: held.is_unverified(), is_own })
+
+        let roster = self.local.roster.as_ref()?;
+        Some(RosterNews { roster, named: self.advertised, sleeps: roster_ref.is_unverified(), is_own })
     }
 
-    /// Handles the confirmation of the disk.
+    /// Handles a completed disk write.
     pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
         self.disk.on_stored(slot, serial, cx);
-        if self.named != self.own.held {
-            self.news.get_or_insert(RosterEvent::Heard);
+        if self.advertised != self.local.roster_ref {
+            self.pending_event.get_or_insert(RosterEvent::External);
         }
         self.has_changed = true;
     }
 
-    /// Whether this node must be silent now, because its domain is inactive. If it runs, the others have the
-    /// time to get the roster from it first (rule E15).
+    /// Whether this node must be dormant now, because its domain is inactive. A running node first gives the
+    /// other members time to fetch the roster (rule E15).
     pub(crate) fn is_dormant(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
-        if !self.own.is_inactive() || peers.phase() != Phase::Running {
-            return self.own.is_inactive();
+        if !self.local.is_inactive() || peers.phase() != Phase::Running {
+            return self.local.is_inactive();
         }
-        let from = *self.silent_from.get_or_insert_with(|| {
-            let parts = u32::try_from(self.own.bytes.len() / FRAGMENT_BYTES).expect("a roster is short");
+
+        let from = *self.dormant_from.get_or_insert_with(|| {
+            let parts =
+                u32::try_from(self.local.bytes.len() / FRAGMENT_BYTES).expect("roster size is bounded");
             cx.now + peers.spread_time(cx.config) + cx.config.broadcast.request_timeout * (4 + parts / 4)
         });
-        self.deadlines.arm_by(Timer::Silence, from, cx.now);
+        self.deadlines.arm_by(Timer::Dormancy, from, cx.now);
         from <= cx.now
     }
 
-    /// Holds another roster from now on.
+    /// Replaces the local roster, and notifies the application.
     fn adopt(
         &mut self,
         roster: Roster,
-        held: RosterRef,
+        roster_ref: RosterRef,
         bytes: Vec<u8>,
-        news: RosterEvent,
+        pending_event: RosterEvent,
         cx: &mut Ctx<'_>,
     ) {
-        let overruled = held.version.number() == self.own.held.version.number();
-        self.own = LocalRoster { me: self.own.me, roster: Some(roster), held, bytes };
-        self.news = Some(news);
+        let overruled = roster_ref.version.number() == self.local.roster_ref.version.number();
+        self.local = LocalRoster { me: self.local.me, roster: Some(roster), roster_ref, bytes };
+        self.pending_event = Some(pending_event);
         self.has_changed = true;
-        self.silent_from = None;
-        self.is_newcomer = false;
-        self.settled = None;
-        if held.is_verified {
-            self.deadlines.cancel(Timer::Asleep);
+
+        self.dormant_from = None;
+        self.awaits_first_roster = false;
+        self.committed_at = None;
+        if roster_ref.is_verified {
+            self.deadlines.cancel(Timer::Unverified);
         }
-        cx.out.notify(Notice::Roster { version: held.version, overruled });
+
+        cx.out.notify(Notice::Roster { version: roster_ref.version, overruled });
     }
 
-    /// Does what is due. `token` is that of the lease, if this node has it.
+    /// Handles the expired timers. `token` is the fencing token if this node leads.
     pub(super) fn on_tick(&mut self, token: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         while let Some(timer) = self.deadlines.pop_due(cx.now) {
             match timer {
-                Timer::Silence => self.news = Some(RosterEvent::Heard),
-                Timer::Fetch => self.find_later(peers, cx),
-                Timer::Asleep => self.on_long_sleep(peers, cx),
-                Timer::GivenUp => self.on_given_up(token, peers, cx),
+                Timer::Dormancy => self.pending_event = Some(RosterEvent::External),
+                Timer::Fetch => self.fetch_newer(peers, cx),
+                Timer::Unverified => self.on_verification_timeout(peers, cx),
+                Timer::VoteRemoval => self.remove_next_vote(token, peers, cx),
             }
         }
     }
 
-    /// Follows the members and their rosters.
+    /// Reacts to changes of the members and their rosters.
     pub(super) fn follow(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.wake_if_together(peers, cx);
-        self.judge_disk(peers);
-        self.disk.write(self.own.held, &self.own.bytes, cx);
-        self.note_settled(peers, cx);
-        self.note_given_up(peers, cx);
+        self.try_verify(peers, cx);
+        self.update_disk_trust(peers);
+        self.disk.write(self.local.roster_ref, &self.local.bytes, cx);
+        self.update_committed(peers, cx);
+        self.schedule_vote_removal(peers, cx);
         if has_left(peers) {
             self.deadlines.clear();
         }
     }
 
-    /// Asks for no roster any more, because this node has stopped, and writes down the one that it holds.
+    /// Persists the roster and cancels any fetch, because this node has stopped.
     pub(crate) fn on_stopped(&mut self, cx: &mut Ctx<'_>) {
-        self.disk.finish(self.own.held, &self.own.bytes, cx);
-        (self.fetch, self.is_newcomer) = (None, false);
+        self.disk.finish(self.local.roster_ref, &self.local.bytes, cx);
+        self.fetch = None;
+        self.awaits_first_roster = false;
         self.deadlines.cancel(Timer::Fetch);
     }
 }

@@ -1,4 +1,4 @@
-//! The quorum among a few nodes on a network without loss.
+//! Quorum tests with a few nodes on a lossless network.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
 use QuorumState::{NotInQuorum, SuspectNotInQuorum, Up};
 
-/// A node of the test network, in a domain and at its address.
+/// Returns the roster entry for a node of the test network.
 fn seat(id: u64, voter: bool, domain: &str) -> (NodeId, Seat) {
     let seat = Seat { voter, ..Seat::new(std::format!("node-{id}")).domain(domain).addr(addr(id)) };
     (NodeId(id), seat)
@@ -28,7 +28,7 @@ pub(super) fn voters(ids: impl IntoIterator<Item = u64>) -> Roster {
     Roster { nodes: ids.into_iter().map(|id| seat(id, true, "")).collect(), ..Roster::default() }
 }
 
-/// Six voters in the zones z0 (1 and 4), z1 (2 and 5) and z2 (3 and 6).
+/// Returns a roster of six voters in the zones z0 (1 and 4), z1 (2 and 5) and z2 (3 and 6).
 fn zones() -> Roster {
     let zone = |id: u64| std::format!("z{}", (id - 1) % 3);
     let nodes = (1..=6).map(|id| seat(id, true, &zone(id))).collect();
@@ -48,15 +48,15 @@ impl Lan {
         *version
     }
 
-    fn set(&mut self, id: u64, roster: Roster) {
+    fn set_roster(&mut self, id: u64, roster: Roster) {
         self.change(id, RosterChange::Replace(roster));
     }
 
-    fn standings(&self) -> Vec<QuorumState> {
+    fn quorum_states(&self) -> Vec<QuorumState> {
         self.nodes.values().map(|node| node.quorum().quorum_state()).collect()
     }
 
-    pub(super) fn ups(&self) -> Vec<u64> {
+    pub(super) fn nodes_in_quorum(&self) -> Vec<u64> {
         let is_up = |(_, node): &(&u64, &Node)| node.quorum().quorum_state() == Up;
         self.nodes.iter().filter(is_up).map(|(id, _)| *id).collect()
     }
@@ -67,50 +67,57 @@ impl Lan {
 }
 
 #[test]
-fn a_roster_reaches_all_members_and_its_majority_is_up() {
+fn roster_reaches_all_members_and_gives_quorum() {
     let mut lan = lan(5);
-    assert_eq!(lan.ups().len(), 5, "without a roster every node is up");
-    lan.set(3, voters(1..=5));
+    assert_eq!(lan.nodes_in_quorum().len(), 5, "without a roster every node is up");
+
+    lan.set_roster(3, voters(1..=5));
     lan.run(200);
     let versions: BTreeSet<_> = lan.nodes.values().map(|node| node.quorum().version()).collect();
     assert_eq!(versions.len(), 1);
-    assert_eq!(lan.ups().len(), 5);
+    assert_eq!(lan.nodes_in_quorum().len(), 5);
     let stored = lan.stored.iter().filter(|(_, slot, ..)| *slot == Slot::Roster).count();
-    assert_eq!(stored, 5, "each one stores it once");
+    assert_eq!(stored, 5, "each node stores the roster once");
 }
 
 // Rule E12.
 #[test]
-fn a_long_roster_travels_in_parts() {
+fn large_roster_is_fetched_in_parts() {
     let mut lan = lan(3);
     let mut roster = voters(1..=3);
-    (10..600).for_each(|id| drop(roster.nodes.insert(NodeId(id), seat(id % 200 + 1, false, "far").1)));
-    lan.set(1, roster.clone());
+    for id in 10..600 {
+        roster.nodes.insert(NodeId(id), seat(id % 200 + 1, false, "far").1);
+    }
+
+    lan.set_roster(1, roster.clone());
     lan.run(1_000);
     assert!(lan.nodes.values().all(|node| node.quorum().roster() == Some(&roster)));
-    assert_eq!(lan.ups(), [1, 2, 3]);
+    assert_eq!(lan.nodes_in_quorum(), [1, 2, 3]);
 }
 
 // Rule E12.
 #[test]
-fn of_two_changes_at_a_time_one_wins_everywhere() {
+fn concurrent_roster_changes_converge() {
     let mut lan = lan(4);
-    lan.set(1, voters(1..=3));
-    lan.set(4, voters(2..=4));
+    lan.set_roster(1, voters(1..=3));
+    lan.set_roster(4, voters(2..=4));
     lan.run(1_000);
+
     let rosters: Vec<_> = lan.nodes.values().map(|node| node.quorum().roster().cloned()).collect();
     assert!(rosters.iter().all(|roster| *roster == rosters[0] && roster.is_some()));
+
     let overruled = |notice: &Notice<'_>| {
         if let Notice::Roster { overruled, .. } = notice { Some(*overruled) } else { None }
     };
-    let told = [1, 4].iter().filter(|id| lan.notices_of(**id, overruled).contains(&true)).count();
-    assert_eq!(told, 1, "the author of the overruled roster is notified");
+    let notified = [1, 4].iter().filter(|id| lan.notices_of(**id, overruled).contains(&true)).count();
+    assert_eq!(notified, 1, "the author of the overruled roster is notified");
 }
 
-/// The table of the quorum providers of libopenstorage/gossip: which nodes see a quorum when zones are inactive and nodes are down.
+/// The cases follow the quorum provider table of libopenstorage/gossip. Each lists the inactive zones, the
+/// failed nodes, and the nodes that must see a quorum.
 // Rule E15.
 #[test]
-fn the_voters_of_active_domains_form_the_quorum() {
+fn voters_of_active_domains_form_quorum() {
     let cases: [(&[&str], &[u64], &[u64]); 5] = [
         (&[], &[], &[1, 2, 3, 4, 5, 6]),
         (&["z0"], &[], &[2, 3, 5, 6]),
@@ -122,11 +129,14 @@ fn the_voters_of_active_domains_form_the_quorum() {
         let mut lan = lan(6);
         let mut roster = zones();
         roster.inactive = inactive.iter().map(ToString::to_string).collect();
-        lan.set(1, roster);
+        lan.set_roster(1, roster);
         lan.run(1_000);
-        let rest: Vec<u64> = lan.nodes.keys().copied().filter(|id| !down.contains(id)).collect();
-        down.iter().for_each(|id| drop(lan.nodes.remove(id)));
-        for id in &rest {
+
+        let survivors: Vec<u64> = lan.nodes.keys().copied().filter(|id| !down.contains(id)).collect();
+        for id in down {
+            lan.nodes.remove(id);
+        }
+        for id in &survivors {
             for other in down {
                 lan.event(
                     *id,
@@ -137,34 +147,38 @@ fn the_voters_of_active_domains_form_the_quorum() {
                 );
             }
         }
-        assert_eq!(lan.ups(), expected, "inactive {inactive:?}, down {down:?}");
+
+        assert_eq!(lan.nodes_in_quorum(), expected, "inactive {inactive:?}, down {down:?}");
     }
 }
 
 #[test]
-fn nodes_that_do_not_vote_get_the_verdict_of_the_voters() {
+fn non_voters_derive_quorum_state_from_voters() {
     let mut lan = lan(3);
     let mut roster = voters([1]);
     roster.nodes.extend([seat(2, false, ""), seat(3, false, "")]);
-    lan.set(2, Roster { nodes: [seat(2, false, ""), seat(3, false, "")].into(), ..Roster::default() });
+    lan.set_roster(2, Roster { nodes: [seat(2, false, ""), seat(3, false, "")].into(), ..Roster::default() });
     lan.run(300);
-    assert_eq!(lan.ups(), [0; 0], "nobody votes");
-    lan.set(2, roster);
+    assert_eq!(lan.nodes_in_quorum(), [0; 0], "the roster has no voters");
+
+    lan.set_roster(2, roster);
     lan.run(300);
-    assert_eq!(lan.ups(), [1, 2, 3]);
+    assert_eq!(lan.nodes_in_quorum(), [1, 2, 3]);
 }
 
 #[test]
-fn a_lost_quorum_is_suspected_and_then_gone() {
+fn quorum_loss_is_suspected_then_confirmed_after_timeout() {
     let mut config = Config::lan("test");
     config.quorum.timeout = Duration::from_secs(30);
     let mut lan = Lan::with(3, &config);
     lan.run(4_000);
-    lan.set(1, voters(1..=3));
+    lan.set_roster(1, voters(1..=3));
     lan.run(1_000);
+
     lan.nodes.remove(&2);
     lan.run(20_000);
-    assert_eq!(lan.standings(), [Up, Up]);
+    assert_eq!(lan.quorum_states(), [Up, Up]);
+
     lan.nodes.remove(&3);
     lan.run(15_000);
     let quorum = lan.nodes[&1].quorum();
@@ -174,41 +188,48 @@ fn a_lost_quorum_is_suspected_and_then_gone() {
     );
     assert_eq!(quorum.at_fault(NodeId(2)), NodeId(1), "without a quorum this node is at fault");
     assert!(quorum.lost_at().is_some_and(|at| at <= lan.now + config.quorum.timeout));
+
     lan.run(30_000);
-    assert_eq!(lan.standings(), [NotInQuorum]);
+    assert_eq!(lan.quorum_states(), [NotInQuorum]);
+
     lan.start(boot(3, 9), &config);
     lan.run(15_000);
-    assert_eq!(lan.standings(), [Up, Up]);
-    let told = lan.notices_of(1, |notice| {
+    assert_eq!(lan.quorum_states(), [Up, Up]);
+
+    let notified = lan.notices_of(1, |notice| {
         if let Notice::Standing { standing, .. } = notice { Some(*standing) } else { None }
     });
-    assert_eq!(told, [Up, SuspectNotInQuorum, NotInQuorum, Up], "once per change");
+    assert_eq!(notified, [Up, SuspectNotInQuorum, NotInQuorum, Up], "once per change");
 }
 
 // Rule E14.
 #[test]
-fn a_domain_that_is_silent_as_a_whole_is_only_suspected_to_be_down() {
+fn nodes_of_unreachable_domain_are_suspected_before_marked_down() {
     let mut config = Config::lan("test");
     config.quorum.probation = Duration::from_secs(20);
     let mut lan = Lan::with(6, &config);
     lan.run(4_000);
-    lan.set(1, zones());
+    lan.set_roster(1, zones());
     lan.run(1_000);
+
     lan.nodes.remove(&5);
     lan.run(15_000);
     let statuses = |lan: &Lan, ids: [u64; 2]| ids.map(|id| lan.nodes[&1].quorum().status(NodeId(id)));
     assert_eq!(statuses(&lan, [2, 5]), [Some(NodeStatus::Up), Some(NodeStatus::Down)]);
+
     lan.nodes.remove(&3);
     lan.nodes.remove(&6);
     lan.run(15_000);
     assert_eq!(statuses(&lan, [3, 6]), [Some(NodeStatus::SuspectDown); 2]);
+
     lan.run(40_000);
-    assert_eq!(lan.ups(), [0; 0], "three of six are left");
+    assert_eq!(lan.nodes_in_quorum(), [0; 0], "three of six are left");
     assert_eq!(
         statuses(&lan, [3, 6]),
         [Some(NodeStatus::SuspectDown); 2],
-        "without a quorum nobody judges them"
+        "without a quorum the domain timeout restarts"
     );
+
     lan.start(boot(3, 9), &config);
     lan.run(15_000);
     assert_eq!(statuses(&lan, [3, 6])[0], Some(NodeStatus::Up));
@@ -218,106 +239,121 @@ fn a_domain_that_is_silent_as_a_whole_is_only_suspected_to_be_down() {
 
 // Rule E15.
 #[test]
-fn the_nodes_of_an_inactive_domain_leave_in_silence_and_return() {
+fn nodes_of_inactive_domain_are_dormant_until_reactivated() {
     let mut lan = lan(6);
-    lan.set(1, zones());
+    lan.set_roster(1, zones());
     lan.run(1_000);
+
     let active = |active| RosterChange::SetActive { domain: "z1".into(), active };
     lan.change(1, active(false));
     lan.run(3_000);
-    assert_eq!(lan.ups(), [1, 3, 4, 6]);
+    assert_eq!(lan.nodes_in_quorum(), [1, 3, 4, 6]);
     assert_eq!(lan.nodes[&2].quorum().reason(), Reason::InactiveDomain);
     let states: Vec<_> = lan.states(1).into_iter().filter(|(_, state)| *state == MemberState::Left).collect();
     assert_eq!(states, [(2, MemberState::Left), (5, MemberState::Left)]);
     assert!(!lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::Departed { .. })));
+
     let before = lan.nodes[&2].stats().datagrams_sent;
     lan.run(30_000);
-    assert_eq!(lan.nodes[&2].stats().datagrams_sent, before, "it is silent");
+    assert_eq!(lan.nodes[&2].stats().datagrams_sent, before, "a dormant node sends nothing");
+
     lan.change(1, active(true));
     lan.run(10_000);
-    assert_eq!(lan.ups(), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(lan.nodes_in_quorum(), [1, 2, 3, 4, 5, 6]);
 }
 
 #[test]
-fn a_node_whose_domain_is_inactive_goes_dormant_once_it_has_met_the_others() {
+fn node_restarted_in_inactive_domain_goes_dormant_after_joining() {
     let mut lan = lan(2);
     let mut roster = zones();
     roster.inactive.insert("z2".into());
-    lan.set(1, roster);
+    lan.set_roster(1, roster);
     lan.run(500);
+
     let (_, _, _, bytes) =
-        lan.stored.iter().rfind(|(_, slot, ..)| *slot == Slot::Roster).expect("it was stored").clone();
+        lan.stored.iter().rfind(|(_, slot, ..)| *slot == Slot::Roster).expect("the slot was written").clone();
     let boot = crate::Boot { restored: std::vec![(Slot::Roster, bytes)], ..boot(3, 9) };
     lan.start(boot, &Config::lan("test"));
     lan.run(5_000);
+
     let sent = lan.nodes[&3].stats().datagrams_sent;
     lan.run(60_000);
     assert_eq!(lan.nodes[&3].stats().datagrams_sent, sent);
     assert_eq!(lan.nodes[&3].quorum().quorum_state(), NotInQuorum);
+
     lan.change(3, RosterChange::SetActive { domain: "z2".into(), active: true });
     lan.run(5_000);
     assert!(lan.nodes[&1].member(NodeId(3)).is_some_and(|member| member.state.is_live()));
 }
 
 #[test]
-fn a_silent_node_that_is_told_to_leave_stays_away() {
+fn dormant_node_that_left_is_not_reactivated() {
     let mut lan = lan(6);
-    lan.set(1, Roster { inactive: ["z1".into()].into(), ..zones() });
+    lan.set_roster(1, Roster { inactive: ["z1".into()].into(), ..zones() });
     lan.run(3_000);
+
     lan.command(2, Command::Leave { within: Duration::from_secs(1) });
     lan.change(1, RosterChange::SetActive { domain: "z1".into(), active: true });
     lan.run(10_000);
-    assert_eq!(lan.ups(), [1, 3, 4, 5, 6]);
+
+    assert_eq!(lan.nodes_in_quorum(), [1, 3, 4, 5, 6]);
     let departed = |notice: &Notice<'_>| matches!(notice, Notice::Departed { .. }).then_some(());
     assert_eq!(lan.notices_of(2, departed).len(), 1);
 }
 
 // Rule E15.
 #[test]
-fn a_forged_join_does_not_wake_a_silent_node() {
+fn forged_join_does_not_reactivate_dormant_node() {
     let mut lan = lan(6);
-    lan.set(1, Roster { inactive: ["z1".into()].into(), ..zones() });
+    lan.set_roster(1, Roster { inactive: ["z1".into()].into(), ..zones() });
     lan.run(3_000);
-    let mut stranger = Node::new(boot(99, 5), Config::lan("test"), Time::ZERO).expect("valid");
-    stranger
+
+    let mut outsider =
+        Node::new(boot(99, 5), Config::lan("test"), Time::ZERO).expect("a valid configuration");
+    outsider
         .handle(crate::Event::Command(Command::ChangeRoster(RosterChange::Replace(voters([7])))), Time::ZERO);
-    stranger
+    outsider
         .handle(crate::Event::Command(Command::ChangeRoster(RosterChange::Replace(voters([8])))), Time::ZERO);
     let join = Command::Join { seeds: std::vec![addr(2)] };
-    for action in stranger.handle(crate::Event::Command(join), Time::ZERO) {
+    for action in outsider.handle(crate::Event::Command(join), Time::ZERO) {
         if let crate::Action::Send { bytes, .. } = action {
             lan.event(2, crate::Event::Datagram { from: addr(99), bytes: &bytes });
         }
     }
+
     let sent = lan.nodes[&2].stats().datagrams_sent;
     lan.run(60_000);
     assert_eq!(lan.nodes[&2].stats().datagrams_sent, sent);
 }
 
 #[test]
-fn a_roster_of_a_hidden_member_reaches_all() {
+fn roster_set_by_hidden_member_reaches_all_members() {
     let mut lan = lan(4);
-    lan.set(1, Roster { closed: true, ..voters([1, 2]) });
+    lan.set_roster(1, Roster { closed: true, ..voters([1, 2]) });
     lan.run(1_000);
-    lan.set(4, voters([1, 2, 3, 4]));
+    lan.set_roster(4, voters([1, 2, 3, 4]));
     lan.run(3_000);
-    assert_eq!(lan.ups(), [1, 2, 3, 4]);
+    assert_eq!(lan.nodes_in_quorum(), [1, 2, 3, 4]);
     assert!(lan.nodes.values().all(|node| node.quorum().version().number() == 2));
 }
 
 // Rule E12.
 #[test]
-fn a_roster_that_nobody_can_send_does_not_stand_in_the_way_of_another_one() {
-    for died in [0, 1] {
+fn unfetchable_roster_does_not_block_later_change() {
+    for earlier_changes in [0, 1] {
         let mut lan = lan(5);
-        (0..died).for_each(|_| lan.set(1, voters(1..=5)));
+        for _ in 0..earlier_changes {
+            lan.set_roster(1, voters(1..=5));
+        }
         lan.run(1_000);
+
         lan.lost.push(crate::wire::Kind::RosterPart);
-        lan.set(5, voters(1..=4));
+        lan.set_roster(5, voters(1..=4));
         lan.run(300);
         lan.nodes.remove(&5);
         lan.lost.clear();
-        lan.set(2, voters(1..=3));
+
+        lan.set_roster(2, voters(1..=3));
         lan.run(60_000);
         let versions: BTreeSet<_> = lan.nodes.values().map(|node| node.quorum().version()).collect();
         assert_eq!(versions.len(), 1, "{versions:?}");
@@ -325,11 +361,12 @@ fn a_roster_that_nobody_can_send_does_not_stand_in_the_way_of_another_one() {
 }
 
 #[test]
-fn questions_draw_one_roster_a_second_and_no_more() {
+fn roster_responses_are_rate_limited() {
     let mut lan = lan(2);
     let nodes = (0..2_000).map(|id| std::format!("a long name {id}"));
-    lan.set(1, Roster::of_voters(nodes));
+    lan.set_roster(1, Roster::of_voters(nodes));
     lan.run(3_000);
+
     let header = crate::wire::Header {
         cluster: crate::wire::cluster_tag("test"),
         sender: NodeId(2),
@@ -338,39 +375,46 @@ fn questions_draw_one_roster_a_second_and_no_more() {
         receiver: NodeId(1),
         sequence: 9,
     };
-    let (mut body, version) = (Vec::new(), lan.nodes[&1].quorum().version().bits());
-    (0..100).for_each(|_| {
-        crate::wire::Message::from(crate::wire::RosterAsk { version, offset: 0 }).encode(&mut body)
-    });
+    let mut body = Vec::new();
+    let version = lan.nodes[&1].quorum().version().bits();
+    for _ in 0..100 {
+        crate::wire::Message::from(crate::wire::RosterAsk { version, offset: 0 }).encode(&mut body);
+    }
     let bytes = crate::wire::compose(&header, &body);
+
     let before = lan.nodes[&1].stats().bytes_sent;
-    (0..5).for_each(|_| lan.event(1, crate::Event::Datagram { from: addr(2), bytes: &bytes }));
+    for _ in 0..5 {
+        lan.event(1, crate::Event::Datagram { from: addr(2), bytes: &bytes });
+    }
     let sent = lan.nodes[&1].stats().bytes_sent - before;
     assert!(sent < 80_000, "{sent}");
 }
 
 #[test]
-fn a_closed_roster_hides_all_others() {
+fn closed_roster_hides_unlisted_members() {
     let mut lan = lan(4);
-    lan.set(1, Roster { closed: true, ..voters([1, 2]) });
+    lan.set_roster(1, Roster { closed: true, ..voters([1, 2]) });
     lan.run(1_000);
     assert_eq!(lan.states(1), [(1, MemberState::Alive), (2, MemberState::Alive)]);
-    lan.set(1, Roster { closed: true, ..voters([1, 2, 3]) });
+
+    lan.set_roster(1, Roster { closed: true, ..voters([1, 2, 3]) });
     lan.run(1_000);
     assert_eq!(lan.states(1).len(), 3);
-    lan.set(1, voters([1, 2, 3]));
+
+    lan.set_roster(1, voters([1, 2, 3]));
     lan.run(1_000);
     assert_eq!(lan.states(1).len(), 4);
-    assert!(lan.agree(), "the tables are the same all the time");
+    assert!(lan.agree(), "hiding does not affect the member tables");
 }
 
 #[test]
-fn nodes_are_added_and_removed_without_a_change_of_the_quorum() {
+fn adding_or_removing_nodes_keeps_quorum_size() {
     let mut lan = lan(4);
-    lan.set(1, voters([1, 2, 3]));
+    lan.set_roster(1, voters([1, 2, 3]));
     let (id, voter) = seat(4, true, "");
     let refused = lan.refused(1, Command::ChangeRoster(RosterChange::Add { id, seat: voter.clone() }));
     assert_eq!(refused, Rejected::ChangesQuorum(id));
+
     lan.change(1, RosterChange::Add { id, seat: Seat { voter: false, ..voter } });
     lan.change(1, RosterChange::Remove(NodeId(3)));
     lan.run(500);
@@ -380,10 +424,11 @@ fn nodes_are_added_and_removed_without_a_change_of_the_quorum() {
 }
 
 #[test]
-fn everything_has_an_answer_before_the_start_and_after_the_end() {
-    let mut node = Node::new(boot(1, 1), Config::lan("test"), Time::ZERO).expect("valid");
+fn roster_commands_return_results_before_join_and_after_leave() {
+    let mut node = Node::new(boot(1, 1), Config::lan("test"), Time::ZERO).expect("a valid configuration");
     assert_eq!((node.quorum().quorum_state(), node.quorum().reason()), (NotInQuorum, Reason::NotRunning));
-    let mut give = |command| {
+
+    let mut submit = |command| {
         let actions = node.handle(crate::Event::Command(command), Time::ZERO);
         let answer = actions
             .into_iter()
@@ -391,31 +436,35 @@ fn everything_has_an_answer_before_the_start_and_after_the_end() {
         node.check();
         (answer.expect("a command is answered"), node.quorum().quorum_state())
     };
+
     // The roster does not name this node.
-    let (answer, standing) = give(Command::ChangeRoster(RosterChange::Replace(voters([2, 3]))));
-    assert!(answer.is_ok() && standing == NotInQuorum);
-    let (answer, _) = give(Command::ChangeRoster(RosterChange::Move { domain: "east".into() }));
+    let (answer, state) = submit(Command::ChangeRoster(RosterChange::Replace(voters([2, 3]))));
+    assert!(answer.is_ok() && state == NotInQuorum);
+    let (answer, _) = submit(Command::ChangeRoster(RosterChange::Move { domain: "east".into() }));
     assert_eq!(answer, Err(Rejected::UnknownMember(NodeId(1))));
     let status = Command::SetStatus { id: NodeId(9), status: NodeStatus::Up };
-    assert_eq!(give(status).0, Err(Rejected::UnknownMember(NodeId(9))));
-    assert!(give(Command::Join { seeds: Vec::new() }).0.is_ok());
-    assert!(give(Command::Leave { within: Duration::ZERO }).0.is_ok());
-    let (answer, standing) = give(Command::ChangeRoster(RosterChange::Replace(voters([1]))));
-    assert!(answer.is_ok() && standing == QuorumState::Down);
+    assert_eq!(submit(status).0, Err(Rejected::UnknownMember(NodeId(9))));
+
+    assert!(submit(Command::Join { seeds: Vec::new() }).0.is_ok());
+    assert!(submit(Command::Leave { within: Duration::ZERO }).0.is_ok());
+    let (answer, state) = submit(Command::ChangeRoster(RosterChange::Replace(voters([1]))));
+    assert!(answer.is_ok() && state == QuorumState::Down);
 }
 
 #[test]
-fn a_roster_that_cannot_be_is_refused_with_the_limit() {
+fn invalid_or_oversized_roster_is_rejected() {
     let mut lan = lan(1);
     let mut refused = |change| lan.refused(1, Command::ChangeRoster(change));
     let mut roster = voters([1]);
     roster.inactive.insert("nowhere".into());
     assert_eq!(refused(RosterChange::Replace(roster)), Rejected::UnknownDomain("nowhere".into()));
-    let long = Roster::of_voters([String::from_utf8(std::vec![b'x'; 65]).expect("text")]);
+
+    let long = Roster::of_voters([String::from_utf8(std::vec![b'x'; 65]).expect("ASCII is valid UTF-8")]);
     assert_eq!(
         refused(RosterChange::Replace(long)),
         Rejected::Oversized { what: Field::Name, len: 65, max: 64 }
     );
+
     assert!(matches!(
         refused(RosterChange::Replace(Roster::of_voters(
             (0..4_000).map(|id| std::format!("a long name {id}"))
@@ -426,9 +475,16 @@ fn a_roster_that_cannot_be_is_refused_with_the_limit() {
 
 proptest! {
     #[test]
-    fn rosters_survive_the_wire(
-        nodes in prop::collection::btree_map(1_u64..99, ("[a-z]{0,64}", any::<bool>(), "[a-c]{0,2}", any::<bool>(), any::<bool>()), 0..20),
-        inactive in prop::collection::btree_set("[a-c]{0,2}", 0..3), closed in any::<bool>(), leased in any::<bool>(), rule in 0..3_usize
+    fn roster_encoding_round_trips(
+        nodes in prop::collection::btree_map(
+            1_u64..99,
+            ("[a-z]{0,64}", any::<bool>(), "[a-c]{0,2}", any::<bool>(), any::<bool>()),
+            0..20,
+        ),
+        inactive in prop::collection::btree_set("[a-c]{0,2}", 0..3),
+        closed in any::<bool>(),
+        leased in any::<bool>(),
+        rule in 0..3_usize
     ) {
         let seat = |(name, voter, domain, removed, has_addr): (_, _, _, _, bool)| {
             Seat { name, voter, domain, removed, addr: has_addr.then(|| addr(1)) }
@@ -437,11 +493,12 @@ proptest! {
         let rule = [Rule::Majority, Rule::ActiveDomains, Rule::Always][rule];
         let mut roster = Roster { rule, closed, leased, nodes: nodes.collect(), inactive };
         roster.inactive.retain(|domain| roster.nodes.values().any(|seat| seat.domain == *domain));
+
         prop_assert_eq!(Roster::read(&roster.bytes()), Ok(roster));
     }
 
     #[test]
-    fn no_bytes_make_a_roster_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn roster_decoding_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Ok(roster) = Roster::read(&bytes) {
             prop_assert_eq!(roster.bytes(), bytes);
         }
@@ -449,11 +506,11 @@ proptest! {
 }
 
 #[test]
-fn a_node_knows_how_many_members_hold_its_roster() {
+fn holders_counts_members_with_current_roster() {
     let mut lan = Lan::new(4);
     lan.run(3_000);
     lan.command(1, Command::ChangeRoster(RosterChange::Replace(voters([1, 2, 3]))));
-    assert_eq!(lan.nodes[&1].quorum().holders(), (1, 4), "the others have not heard of it");
+    assert_eq!(lan.nodes[&1].quorum().holders(), (1, 4), "no other member has fetched it yet");
     lan.run(2_000);
     assert_eq!(lan.nodes[&1].quorum().holders(), (4, 4));
 }

@@ -1,4 +1,4 @@
-//! First starts with named voters.
+//! Tests of creating the first roster from named voters.
 
 use std::vec::Vec;
 
@@ -18,7 +18,7 @@ fn config() -> Config {
     config
 }
 
-fn named(ids: &[u64]) -> Voters {
+fn named_voters(ids: &[u64]) -> Voters {
     Voters::with_ids(ids.iter().map(|id| (NodeId(*id), format!("node-{id}"))))
 }
 
@@ -27,7 +27,7 @@ fn cluster(lists: &[&[u64]]) -> Lan {
     let mut lan = Lan::with(0, &config());
     for (id, list) in (1..).zip(lists) {
         lan.start(boot(id, 1), &config());
-        lan.command(id, Command::NameVoters(named(list)));
+        lan.command(id, Command::NameVoters(named_voters(list)));
     }
     lan
 }
@@ -36,7 +36,7 @@ fn cluster(lists: &[&[u64]]) -> Lan {
 fn add_stale_member(lan: &mut Lan, id: u64) {
     let mut old = Lan::with(id, &config());
     old.run(3_000);
-    old.command(id, Command::ChangeRoster(RosterChange::Replace(named(&[7, 8, 9]).roster())));
+    old.command(id, Command::ChangeRoster(RosterChange::Replace(named_voters(&[7, 8, 9]).roster())));
     old.run(1_000);
 
     let restored = [Slot::Roster, Slot::Life].map(|wanted| {
@@ -73,31 +73,31 @@ fn assert_created_after(lan: &mut Lan, timeouts: u64, by: u64) {
 }
 
 #[test]
-fn the_first_listed_voter_creates_the_roster() {
+fn first_listed_voter_creates_roster() {
     assert_created_after(&mut cluster(&[&[3, 2, 1], &[3, 2, 1], &[3, 2, 1]]), 0, 3);
 }
 
 // Rule E17.
 #[test]
-fn the_lowest_id_steps_in_if_each_voter_waits_for_another() {
+fn lowest_id_creates_roster_if_voters_wait_for_each_other() {
     assert_created_after(&mut cluster(&[&[2, 3, 1], &[1, 3, 2], &[1, 2, 3]]), 1, 1);
 }
 
 #[test]
-fn the_next_id_steps_in_if_the_lowest_does_not() {
+fn next_id_creates_roster_if_lowest_id_does_not() {
     assert_created_after(&mut cluster(&[&[], &[1, 2, 3], &[1, 2, 3]]), 2, 2);
 }
 
 // Rule E17.
 #[test]
-fn the_stale_disk_of_a_non_voter_delays_the_roster_by_one_timeout() {
+fn stale_disk_of_non_voter_delays_roster_by_one_timeout() {
     let mut lan = cluster(&[&[3, 2, 1], &[3, 2, 1], &[3, 2, 1]]);
     add_stale_member(&mut lan, 4);
     assert_created_after(&mut lan, 1, 1);
 }
 
 #[test]
-fn no_voter_steps_in_while_a_named_voter_has_a_roster() {
+fn no_roster_is_created_while_named_voter_has_stale_roster() {
     let mut lan = cluster(&[&[1, 2, 3], &[1, 2, 3]]);
     add_stale_member(&mut lan, 3);
     lan.run(3 * TIMEOUT);
@@ -105,7 +105,7 @@ fn no_voter_steps_in_while_a_named_voter_has_a_roster() {
 }
 
 #[test]
-fn a_minority_does_not_step_in() {
+fn minority_does_not_create_roster() {
     let mut lan = cluster(&[&[1, 3, 4]]);
     add_stale_member(&mut lan, 2);
     lan.run(2 * TIMEOUT);
@@ -113,7 +113,7 @@ fn a_minority_does_not_step_in() {
 }
 
 #[test]
-fn a_non_voter_does_not_step_in() {
+fn non_voter_does_not_create_roster() {
     let mut lan = cluster(&[&[2, 3, 4], &[], &[]]);
     lan.run(2 * TIMEOUT);
     assert_eq!(creator(&lan), None);
@@ -124,7 +124,7 @@ fn concurrent_first_rosters_of_the_same_voters_give_one_leader() {
     let mut lan = Lan::with(3, &config());
     lan.run(4_000);
     for (id, list) in [(1, [1, 2, 3]), (2, [2, 3, 1]), (3, [3, 1, 2])] {
-        lan.command(id, Command::NameVoters(named(&list)));
+        lan.command(id, Command::NameVoters(named_voters(&list)));
     }
 
     for _ in 0..TIMEOUT / 10 {

@@ -20,74 +20,82 @@ use crate::membership::{Attempt, Peers};
 use crate::reconcile::Partner;
 use crate::wire::{RosterAsk, RosterPart};
 
-/// The number of parts that answer one question.
-const PARTS: usize = 8;
+/// The maximum number of parts in the response to one request.
+const PARTS_PER_RESPONSE: usize = 8;
 
 /// A roster fetch in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fetch {
-    /// What the member that is asked names.
-    pub(super) held: RosterRef,
-    /// The member that is asked.
+    /// The roster that the source member advertises.
+    pub(super) roster_ref: RosterRef,
+    /// The member from which the roster is fetched.
     from: NodeId,
-    /// The parts that have come, by their places.
+    /// The received parts, by index.
     parts: BTreeMap<usize, Vec<u8>>,
-    /// The first place that was asked for last.
-    asked: usize,
-    /// How often a member has not answered, or has sent another roster than it named.
+    /// The index of the first part in the latest request.
+    first_requested: usize,
+    /// The backoff exponent. It rises after a timeout, or when the received roster is not the advertised one.
     failures: u32,
 }
 
 impl Fetch {
-    const fn new(held: RosterRef, from: NodeId, failures: u32) -> Self {
-        Self { held, from, parts: BTreeMap::new(), asked: 0, failures }
+    const fn new(roster_ref: RosterRef, from: NodeId, failures: u32) -> Self {
+        Self { roster_ref, from, parts: BTreeMap::new(), first_requested: 0, failures }
     }
 
-    /// The place of the first part that has not come.
+    /// Returns the index of the first missing part.
     fn first_missing(&self) -> usize {
-        self.parts.keys().zip(0..).take_while(|(place, expected)| **place == *expected).count()
+        self.parts.keys().zip(0..).take_while(|(index, expected)| **index == *expected).count()
     }
 
-    /// Whether all parts that were asked for last are here.
-    fn is_answered(&self) -> bool {
-        self.first_missing() >= self.asked + PARTS
+    /// Whether all parts of the latest request have arrived.
+    fn has_requested_parts(&self) -> bool {
+        self.first_missing() >= self.first_requested + PARTS_PER_RESPONSE
     }
 
-    /// Takes a part. Returns the bytes of the roster if that was the last one.
-    fn take(&mut self, part: &RosterPart<'_>) -> Option<Vec<u8>> {
+    /// Stores a part. Returns the encoded roster once it is complete.
+    fn add_part(&mut self, part: &RosterPart<'_>) -> Option<Vec<u8>> {
         let version = RosterVersion(part.version);
-        // The member holds a later one by now.
-        if version > self.held.version && part.offset == 0 {
-            (self.held.version, self.parts, self.asked) = (version, BTreeMap::new(), 0);
+        // The source has adopted a newer roster, so the fetch restarts.
+        if version > self.roster_ref.version && part.offset == 0 {
+            self.roster_ref.version = version;
+            self.parts = BTreeMap::new();
+            self.first_requested = 0;
         }
-        let (len, offset) = (part.len as usize, part.offset as usize);
-        let is_part = len <= ROSTER_BYTES_MAX
+
+        let len = part.len as usize;
+        let offset = part.offset as usize;
+        let is_valid = len <= ROSTER_BYTES_MAX
             && offset < len
             && offset.is_multiple_of(FRAGMENT_BYTES)
             && part.bytes.len() == FRAGMENT_BYTES.min(len - offset);
-        if version != self.held.version || !is_part {
+        if version != self.roster_ref.version || !is_valid {
             return None;
         }
+
         self.parts.insert(offset / FRAGMENT_BYTES, part.bytes.to_vec());
         self.failures = 0;
-        let is_whole = self.first_missing() >= len.div_ceil(FRAGMENT_BYTES);
-        is_whole.then(|| core::mem::take(&mut self.parts).into_values().flatten().collect())
+        let is_complete = self.first_missing() >= len.div_ceil(FRAGMENT_BYTES);
+        is_complete.then(|| core::mem::take(&mut self.parts).into_values().flatten().collect())
     }
 }
 
 /// The number of roster bytes sent to each member since a given time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Served {
+pub(super) struct ResponseLimiter {
     since: Time,
     bytes: BTreeMap<NodeId, usize>,
 }
 
-impl Served {
-    /// Whether a member may be sent so much more: one roster a second, as questions may be forged (rule F6).
+impl ResponseLimiter {
+    /// Whether `len` more bytes may be sent to a member. The limit is one maximal roster per second, because
+    /// requests may be forged (rule F6).
     fn may_send(&mut self, to: NodeId, len: usize, now: Time) -> bool {
         if now.since(self.since) >= Duration::from_secs(1) {
-            (self.since, self.bytes) = (now, BTreeMap::new());
+            self.since = now;
+            self.bytes = BTreeMap::new();
         }
+
         let sent = self.bytes.entry(to).or_insert(0);
         *sent += len;
         *sent <= ROSTER_BYTES_MAX
@@ -95,104 +103,111 @@ impl Served {
 }
 
 impl Rosters {
-    /// Handles the news that a member holds another roster.
+    /// Handles a change of the roster that a member advertises.
     pub(crate) fn on_roster_seen(&mut self, id: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let (own, theirs) = (self.own.held, peers.held(id));
-        // It may be one of the voters that the local roster is waiting for.
+        let local = self.local.roster_ref;
+        let theirs = peers.held(id);
+        // The member may be one of the voters that an unverified roster is waiting for.
         self.has_changed = true;
-        if !theirs.supersedes(own) {
-            return self.note_duplicate(id, theirs, cx);
+        if !theirs.supersedes(local) {
+            return self.report_foreign_generation(id, theirs, cx);
         }
-        if !own.is_near(theirs.version) {
+        if !local.is_near(theirs.version) {
             return cx.stats.count_misbehavior(Misbehavior::Roster);
         }
-        if theirs.version == own.version {
-            self.leave_aside(theirs, id, cx);
-            self.own.held = own.replaced_by(theirs, &self.own.bytes);
-            self.news.get_or_insert(RosterEvent::Heard);
-        } else if self.fetch.as_ref().is_none_or(|fetch| theirs.supersedes(fetch.held)) {
+
+        if theirs.version == local.version {
+            self.archive_if_foreign(theirs, id, cx);
+            self.local.roster_ref = local.replaced_by(theirs, &self.local.bytes);
+            self.pending_event.get_or_insert(RosterEvent::External);
+        } else if self.fetch.as_ref().is_none_or(|fetch| theirs.supersedes(fetch.roster_ref)) {
             let failures = self.fetch.as_ref().map_or(0, |fetch| fetch.failures);
-            self.read(Fetch::new(theirs, id, failures), peers, cx);
+            self.start_fetch(Fetch::new(theirs, id, failures), peers, cx);
         }
     }
 
-    /// Tells the application once that members of another cluster have come, which will take this roster.
-    fn note_duplicate(&mut self, id: NodeId, theirs: RosterRef, cx: &mut Ctx<'_>) {
-        let life = theirs.known_life();
-        if theirs.conflicts_with(self.own.held) && life != self.met {
-            self.met = life;
-            cx.out.notify(Notice::LivesMet { id, life, version: theirs.version });
+    /// Notifies the application, once per generation, that members of another cluster will adopt this roster.
+    fn report_foreign_generation(&mut self, id: NodeId, theirs: RosterRef, cx: &mut Ctx<'_>) {
+        let generation = theirs.known_life();
+        if theirs.conflicts_with(self.local.roster_ref) && generation != self.reported_generation {
+            self.reported_generation = generation;
+            cx.out.notify(Notice::LivesMet { id, life: generation, version: theirs.version });
         }
     }
 
-    /// Asks any member that holds a later roster: this node has just joined, or the last one has not
-    /// answered. If none is alive, the roster is asked for when a member that holds one returns (rule E12).
-    pub(super) fn find_later(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    /// Fetches from a random member with a newer roster, after a join or a timeout. If no such member is
+    /// live, the fetch starts when one returns (rule E12).
+    pub(super) fn fetch_newer(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let before = self.fetch.take();
-        let holders = peers.live_held().filter(|(_, theirs)| self.own.held.gives_way_to(*theirs));
+        let holders = peers.live_held().filter(|(_, theirs)| self.local.roster_ref.gives_way_to(*theirs));
         let mut holders: Vec<(NodeId, RosterRef)> = holders.collect();
         if holders.iter().any(|(id, _)| peers.is_responsive(*id)) {
             holders.retain(|(id, _)| peers.is_responsive(*id));
         }
-        let Some((from, held)) = holders.get(self.rng.below(holders.len())).copied() else { return };
-        let mut fetch = Fetch::new(held, from, 0);
+        let Some((from, roster_ref)) = holders.get(self.rng.below(holders.len())).copied() else { return };
+
+        let mut fetch = Fetch::new(roster_ref, from, 0);
         if let Some(before) = before {
             fetch.failures = before.failures + 1;
-            // Another holder of the same one goes on where the last one has stopped.
-            if before.held.version == fetch.held.version {
+            // The received parts stay valid if the new source has the same version.
+            if before.roster_ref.version == fetch.roster_ref.version {
                 fetch.parts = before.parts;
             }
         }
-        self.read(fetch, peers, cx);
+        self.start_fetch(fetch, peers, cx);
     }
 
-    /// Begins to read the roster of another member.
-    fn read(&mut self, fetch: Fetch, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.is_newcomer |= self.own.roster.is_none() && !peers.is_settled();
+    /// Starts to fetch the roster of another member.
+    fn start_fetch(&mut self, fetch: Fetch, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.awaits_first_roster |= self.local.roster.is_none() && !peers.is_settled();
         self.fetch = Some(fetch);
-        self.ask(peers, cx);
+        self.request_parts(peers, cx);
     }
 
-    /// Whether this node has joined members that have a roster, and reads its first one.
-    pub(crate) const fn reads_first(&self) -> bool {
-        self.is_newcomer && self.fetch.is_some()
+    /// Whether this node has joined a cluster that has a roster, and is still fetching that roster.
+    pub(crate) const fn is_fetching_first_roster(&self) -> bool {
+        self.awaits_first_roster && self.fetch.is_some()
     }
 
-    /// Asks for the next parts of the roster that is being fetched.
-    fn ask(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    /// Requests the next parts of the roster that is being fetched.
+    fn request_parts(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Some(fetch) = &mut self.fetch else { return };
-        fetch.asked = fetch.first_missing();
-        let offset = u32::try_from(fetch.asked * FRAGMENT_BYTES).expect("a roster is short");
+        fetch.first_requested = fetch.first_missing();
+        let offset = u32::try_from(fetch.first_requested * FRAGMENT_BYTES).expect("roster size is bounded");
         let wait = cx.config.broadcast.request_timeout * (1 << fetch.failures.min(5));
         self.deadlines.arm(Timer::Fetch, cx.now + wait, cx.now);
+
         if let Some(addr) = peers.live_addr(fetch.from) {
-            let message = RosterAsk { version: fetch.held.version.0, offset }.into();
+            let message = RosterAsk { version: fetch.roster_ref.version.0, offset }.into();
             let attempt = Attempt::retry_if(fetch.failures > 0);
             peers.send(Partner { id: fetch.from, addr }, &message, attempt, &mut self.rng, cx);
         }
     }
 
     /// Sends the next parts of the local roster.
-    pub(crate) fn on_ask(&mut self, from: Partner, ask: RosterAsk, cx: &mut Ctx<'_>) {
-        let (own, version, bytes) = (self.own.held.version, RosterVersion(ask.version), &self.own.bytes);
-        // A question for an earlier one is answered with the present one, from its beginning.
-        let offset = if version == own { ask.offset as usize } else { 0 };
-        let rest = bytes.get(offset..).filter(|_| version <= own).unwrap_or_default();
-        for (place, part) in rest.chunks(FRAGMENT_BYTES).take(PARTS).enumerate() {
-            if !self.served.may_send(from.id, part.len(), cx.now) {
+    pub(crate) fn on_request(&mut self, from: Partner, request: RosterAsk, cx: &mut Ctx<'_>) {
+        let local_version = self.local.roster_ref.version;
+        let version = RosterVersion(request.version);
+        let bytes = &self.local.bytes;
+        // A request for an older version gets the current version, from its start.
+        let offset = if version == local_version { request.offset as usize } else { 0 };
+        let rest = if version <= local_version { bytes.get(offset..).unwrap_or_default() } else { &[] };
+
+        for (index, part) in rest.chunks(FRAGMENT_BYTES).take(PARTS_PER_RESPONSE).enumerate() {
+            if !self.response_limiter.may_send(from.id, part.len(), cx.now) {
                 return;
             }
             let part = RosterPart {
-                version: own.0,
-                len: u32::try_from(bytes.len()).expect("a roster is short"),
-                offset: u32::try_from(offset + place * FRAGMENT_BYTES).expect("a roster is short"),
+                version: local_version.0,
+                len: u32::try_from(bytes.len()).expect("roster size is bounded"),
+                offset: u32::try_from(offset + index * FRAGMENT_BYTES).expect("roster size is bounded"),
                 bytes: part,
             };
             cx.send(from.addr, from.id, &part.into());
         }
     }
 
-    // Rule E12.
+    /// Handles a received part, and adopts the roster once it is complete and valid (rule E12).
     pub(crate) fn on_part(
         &mut self,
         from: Partner,
@@ -201,39 +216,44 @@ impl Rosters {
         cx: &mut Ctx<'_>,
     ) {
         let version = RosterVersion(part.version);
-        let own = self.own.held;
-        let is_near = own.is_near(version);
+        let local = self.local.roster_ref;
+        let is_near = local.is_near(version);
         let Some(fetch) = self.fetch.as_mut().filter(|fetch| fetch.from == from.id && is_near) else {
             return;
         };
-        let Some(bytes) = fetch.take(part) else {
-            if fetch.is_answered() {
-                self.ask(peers, cx);
+
+        let Some(bytes) = fetch.add_part(part) else {
+            if fetch.has_requested_parts() {
+                self.request_parts(peers, cx);
             }
             return;
         };
-        let roster = Roster::read(&bytes).ok();
-        let Some(roster) = roster.filter(|_| RosterVersion::of(version.number(), &bytes) == version) else {
-            // Any member is asked when the time is over, after a longer one each time.
+
+        let matches_version = RosterVersion::of(version.number(), &bytes) == version;
+        let roster = if matches_version { Roster::read(&bytes).ok() } else { None };
+        let Some(roster) = roster else {
+            // The fetch timer retries with a random member and the maximum backoff.
             fetch.failures = 5;
             return cx.stats.count_misbehavior(Misbehavior::Roster);
         };
-        // Its record may have arrived meanwhile.
-        let theirs = Some(peers.held(from.id)).filter(|held| held.version == version);
-        let (from, theirs) = latest_life((from.id, theirs.unwrap_or(fetch.held)), peers);
+
+        // The sender's record for this version may have arrived during the fetch.
+        let theirs = Some(peers.held(from.id)).filter(|roster_ref| roster_ref.version == version);
+        let (from, theirs) = latest_generation((from.id, theirs.unwrap_or(fetch.roster_ref)), peers);
         self.fetch = None;
         self.deadlines.cancel(Timer::Fetch);
-        if own.gives_way_to(theirs) {
-            self.leave_aside(theirs, from, cx);
-            let held = own.replaced_by(theirs, &bytes);
-            self.adopt(roster, held, bytes, RosterEvent::Heard, cx);
+
+        if local.gives_way_to(theirs) {
+            self.archive_if_foreign(theirs, from, cx);
+            let roster_ref = local.replaced_by(theirs, &bytes);
+            self.adopt(roster, roster_ref, bytes, RosterEvent::External, cx);
         }
     }
 }
 
-/// Of all members that hold the version of this one, that with the latest life. The sender may know nothing
-/// of lives, and the records of the others need not change again.
-fn latest_life(sender: (NodeId, RosterRef), peers: Peers<'_>) -> (NodeId, RosterRef) {
-    let same = peers.live_held().filter(|(_, held)| held.version == sender.1.version);
-    same.fold(sender, |latest, other| if other.1.supersedes(latest.1) { other } else { latest })
+/// Returns the member with the latest generation among those that have the sender's roster version. The
+/// sender may run a release without generations, and the other members' records may never change again.
+fn latest_generation(sender: (NodeId, RosterRef), peers: Peers<'_>) -> (NodeId, RosterRef) {
+    let same_version = peers.live_held().filter(|(_, roster_ref)| roster_ref.version == sender.1.version);
+    same_version.fold(sender, |latest, other| if other.1.supersedes(latest.1) { other } else { latest })
 }

@@ -19,96 +19,119 @@ use crate::membership::Peers;
 impl Rosters {
     /// Handles the start of this node.
     pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if self.own.held.is_unverified() {
-            self.deadlines.arm(Timer::Asleep, cx.now + cx.config.quorum.timeout, cx.now);
+        if self.local.roster_ref.is_unverified() {
+            self.deadlines.arm(Timer::Unverified, cx.now + cx.config.quorum.timeout, cx.now);
         }
-        self.find_later(peers, cx);
+        self.fetch_newer(peers, cx);
     }
 
-    /// Wakes the roster once its voters are together, or somebody is awake in its life.
-    pub(super) fn wake_if_together(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let own = &self.own;
-        if !own.held.is_unverified() || peers.phase() != Phase::Running || peers.may_publish().is_err() {
+    /// Verifies the roster once a majority of its voters has reconnected, or a live member of the same
+    /// generation has a verified roster.
+    pub(super) fn try_verify(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let local = &self.local;
+        if !local.roster_ref.is_unverified()
+            || peers.phase() != Phase::Running
+            || peers.may_publish().is_err()
+        {
             return;
         }
-        let knows_all = self.knows_all(peers);
-        let is_woken =
-            || peers.live_held().any(|(_, held)| held.is_verified && held.is_same_generation(own.held));
-        let tally = own.together(peers);
-        let is_together = tally.has_quorum() || tally.voters == 0;
-        if knows_all && is_together && !own.is_stranger(peers) || is_woken() {
-            self.wake(peers);
-        } else if knows_all {
-            // Members that know nothing of lives do not wait for this roster.
-            self.find_later(peers, cx);
+
+        let knows_all_rosters = self.knows_all_rosters(peers);
+        let has_verified_peer = || {
+            peers.live_held().any(|(_, roster_ref)| {
+                roster_ref.is_verified && roster_ref.is_same_generation(local.roster_ref)
+            })
+        };
+        let tally = local.count_reconnected(peers);
+        let has_majority = tally.has_quorum() || tally.voters == 0;
+
+        if knows_all_rosters && has_majority && !local.has_foreign_non_voter(peers) || has_verified_peer() {
+            self.mark_verified(peers);
+        } else if knows_all_rosters {
+            // Members of releases without generations do not wait for verification, and may have a newer
+            // roster.
+            self.fetch_newer(peers, cx);
         }
     }
 
-    /// Whether this node has had the time to learn which rosters the others hold, and reads none of them.
-    fn knows_all(&self, peers: Peers<'_>) -> bool {
-        let has_met_all = peers.is_settled() || peers.others() == 0;
-        peers.may_publish().is_ok() && has_met_all && self.fetch.is_none()
+    /// Whether this node has had time to learn the other members' rosters, and no fetch is in progress.
+    fn knows_all_rosters(&self, peers: Peers<'_>) -> bool {
+        let knows_all_members = peers.is_settled() || peers.others() == 0;
+        peers.may_publish().is_ok() && knows_all_members && self.fetch.is_none()
     }
 
-    fn wake(&mut self, peers: Peers<'_>) {
-        let held = self.own.held;
-        self.own.held.is_verified = true;
-        self.news.get_or_insert(RosterEvent::Heard);
-        self.deadlines.cancel(Timer::Asleep);
-        if held.known_life().is_unknown() {
-            let same = peers.live_held().filter(|(_, other)| other.version == held.version);
-            let named = same.map(|(_, other)| other.known_life()).max().filter(|life| !life.is_unknown());
-            self.own.held.life = Some(named.unwrap_or_else(|| self.own.life()));
+    fn mark_verified(&mut self, peers: Peers<'_>) {
+        let roster_ref = self.local.roster_ref;
+        self.local.roster_ref.is_verified = true;
+        self.pending_event.get_or_insert(RosterEvent::External);
+        self.deadlines.cancel(Timer::Unverified);
+
+        // Prefer the generation that other members advertise for this version to a derived generation.
+        if roster_ref.known_life().is_unknown() {
+            let same_version = peers.live_held().filter(|(_, other)| other.version == roster_ref.version);
+            let advertised = same_version
+                .map(|(_, other)| other.known_life())
+                .max()
+                .filter(|generation| !generation.is_unknown());
+            self.local.roster_ref.life = Some(advertised.unwrap_or_else(|| self.local.generation()));
         }
     }
 
     /// Reports the voters that an unverified roster is still waiting for, and stops delaying writes to the
     /// member map. The map from disk is archived if most members have a roster of a different origin.
-    pub(super) fn on_long_sleep(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if !self.trusts_disk && self.own.is_outnumbered(peers) {
+    pub(super) fn on_verification_timeout(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if !self.trusts_disk && self.local.is_outnumbered(peers) {
             // Only the map is archived. The roster remains unverified.
-            let other = peers.live_held().find(|(_, held)| held.is_foreign_to(self.own.held));
+            let other =
+                peers.live_held().find(|(_, roster_ref)| roster_ref.is_foreign_to(self.local.roster_ref));
             if let Some((to, theirs)) = other {
-                self.leave_aside(theirs, to, cx);
+                self.archive_if_foreign(theirs, to, cx);
             }
         }
         self.trusts_disk = true;
-        let back = self.own.back(peers);
+
+        let has_reconnected = self.local.has_reconnected(peers);
         let name = |(id, seat): (NodeId, &Seat)| {
             if seat.name.is_empty() { id.to_string() } else { seat.name.clone() }
         };
-        let missing: Vec<String> = self.own.awaited().filter(|(id, _)| !back(*id)).map(name).collect();
-        cx.out.notify(Notice::RosterSleeps { tally: self.own.together(peers), missing });
+        let missing: Vec<String> =
+            self.local.awaited_nodes().filter(|(id, _)| !has_reconnected(*id)).map(name).collect();
+        cx.out.notify(Notice::RosterSleeps { tally: self.local.count_reconnected(peers), missing });
     }
 
-    /// Finds out whether the map of the disk may be shown. While the roster sleeps, most of those that hold
-    /// one must hold one of this origin.
-    pub(super) fn judge_disk(&mut self, peers: Peers<'_>) {
-        let is_judged = !self.trusts_disk && self.own.held.is_unverified() && self.knows_all(peers);
-        self.trusts_disk |= self.own.held.is_verified || is_judged && !self.own.is_outnumbered(peers);
+    /// Decides whether the member map from disk may be published. While the roster is unverified, rosters of
+    /// other origins must not outnumber those of the local origin.
+    pub(super) fn update_disk_trust(&mut self, peers: Peers<'_>) {
+        let can_decide =
+            !self.trusts_disk && self.local.roster_ref.is_unverified() && self.knows_all_rosters(peers);
+        self.trusts_disk |=
+            self.local.roster_ref.is_verified || can_decide && !self.local.is_outnumbered(peers);
     }
 
-    /// Leaves the present roster aside if `theirs`, which the member `to` holds, is of another cluster.
-    pub(super) fn leave_aside(&mut self, theirs: RosterRef, to: NodeId, cx: &mut Ctx<'_>) {
-        if theirs.is_foreign_to(self.own.held) {
-            self.left = Some((self.own.clone(), to));
+    /// Archives the local roster if `theirs`, the roster of the member `to`, belongs to a different cluster.
+    pub(super) fn archive_if_foreign(&mut self, theirs: RosterRef, to: NodeId, cx: &mut Ctx<'_>) {
+        if theirs.is_foreign_to(self.local.roster_ref) {
+            self.archived = Some((self.local.clone(), to));
             cx.signals.push(Signal::LifeLeft);
         }
     }
 
     /// Reports what was archived: the roster and, if it was unverified, `keys` keys of the map. Returns
     /// whether it was unverified.
-    pub(crate) fn tell_left(&mut self, keys: usize, cx: &mut Ctx<'_>) -> bool {
-        let Some((LocalRoster { roster: Some(roster), held, .. }, to)) = self.left.take() else {
+    pub(crate) fn report_archived(&mut self, keys: usize, cx: &mut Ctx<'_>) -> bool {
+        let Some((LocalRoster { roster: Some(roster), roster_ref, .. }, to)) = self.archived.take() else {
             return false;
         };
-        let keys = if held.is_unverified() { keys } else { 0 };
-        let stays = held == self.own.held;
-        if stays && keys == 0 {
+
+        let keys = if roster_ref.is_unverified() { keys } else { 0 };
+        let keeps_roster = roster_ref == self.local.roster_ref;
+        if keeps_roster && keys == 0 {
             return false;
         }
-        let (life, version) = (held.known_life(), held.version);
-        cx.out.notify(Notice::LeftAside { life, version, roster, keys, to });
-        held.is_unverified()
+
+        let generation = roster_ref.known_life();
+        let version = roster_ref.version;
+        cx.out.notify(Notice::LeftAside { life: generation, version, roster, keys, to });
+        roster_ref.is_unverified()
     }
 }

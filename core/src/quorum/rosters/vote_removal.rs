@@ -17,25 +17,30 @@ use crate::error::Rejected;
 use crate::membership::Peers;
 
 impl Rosters {
-    /// Begins to give up the vote of this node.
+    /// Requests the removal of this node's vote.
     pub(crate) fn give_up_vote(&self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if !self.own.votes() {
+        if !self.local.is_voter() {
             return if self.fetch.is_some() { Err(Rejected::RosterOutdated) } else { Ok(Answer::Done) };
         }
+
         peers.may_publish()?;
-        if self.own.is_last_voter() {
+        if self.local.is_last_voter() {
             return Err(Rejected::LastVoter);
         }
-        if self.own.held.is_unverified() {
-            return Err(Rejected::RosterSleeps(self.own.together(peers)));
+        if self.local.roster_ref.is_unverified() {
+            return Err(Rejected::RosterSleeps(self.local.count_reconnected(peers)));
         }
-        if let Some(roster) = self.own.roster.as_ref().filter(|_| self.is_leased(cx)) {
-            // No leader would do it.
-            self.own.must_have_majority(&roster.without_vote(self.own.me), peers)?;
-        } else if !self.own.voters().any(|(id, _)| id != self.own.me && peers.live_addr(id).is_some()) {
-            // Nobody would know of it.
+
+        if self.is_leased(cx)
+            && let Some(roster) = &self.local.roster
+        {
+            // The leader would reject a removal that leaves no working majority.
+            self.local.require_majority(&roster.without_vote(self.local.me), peers)?;
+        } else if !self.local.voters().any(|(id, _)| id != self.local.me && peers.live_addr(id).is_some()) {
+            // No other voter would learn of the change.
             return Err(Rejected::TooFewVoters);
         }
+
         cx.signals.push(Signal::GivesUpVote(true));
         Ok(Answer::Done)
     }
@@ -43,54 +48,61 @@ impl Rosters {
     /// Whether only the leader changes the roster.
     fn is_leased(&self, cx: &Ctx<'_>) -> bool {
         let is_leased = |roster: &Roster| roster.leased;
-        cx.config.election.mode == ElectionMode::Lease || self.own.roster.as_ref().is_some_and(is_leased)
+        cx.config.election.mode == ElectionMode::Lease || self.local.roster.as_ref().is_some_and(is_leased)
     }
 
-    /// Finds out whether a vote is given up. The next tick handles it: it knows who leads after this event.
-    pub(super) fn note_given_up(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
-        if peers.gives_up_vote(self.own.me) || self.own.voters().any(|(id, _)| peers.gives_up_vote(id)) {
+    /// Schedules the requested vote removals. They run in a later tick, when the leader after this event is
+    /// known.
+    pub(super) fn schedule_vote_removal(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        if peers.gives_up_vote(self.local.me) || self.local.voters().any(|(id, _)| peers.gives_up_vote(id)) {
             let soon = cx.now + cx.config.membership.gossip_interval;
-            self.deadlines.arm_by(Timer::GivenUp, soon, cx.now);
+            self.deadlines.arm_by(Timer::VoteRemoval, soon, cx.now);
         }
     }
 
     /// Removes the next flagged vote if this node may do so, and clears the local flag once this node's vote
     /// is gone.
-    pub(super) fn on_given_up(&mut self, token: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if peers.gives_up_vote(self.own.me) && self.has_given_up(peers) {
+    pub(super) fn remove_next_vote(&mut self, token: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if peers.gives_up_vote(self.local.me) && self.is_removal_complete(peers) {
             cx.signals.push(Signal::GivesUpVote(false));
         }
-        let Some(roster) = self.own.followed().filter(|_| self.fetch.is_none()) else { return };
-        let Some(next) = self.next_given_up(token, peers, cx) else { return };
+
+        let Some(roster) = self.local.followed() else { return };
+        if self.fetch.is_some() {
+            return;
+        }
+        let Some(next) = self.next_vote_to_remove(token, peers, cx) else { return };
         let change = RosterChange::Replace(roster.without_vote(next));
-        // If it is refused for another reason, the view must change first.
+
+        // Only an uncommitted previous change is retried on a timer. Other rejections need a view change.
         if let (Err(Rejected::RosterUnsettled), Some(since)) =
-            (self.change(change, token, peers, cx), self.settled)
+            (self.change(change, token, peers, cx), self.committed_at)
         {
-            self.deadlines.arm(Timer::GivenUp, since + cx.config.election.grant(), cx.now);
+            self.deadlines.arm(Timer::VoteRemoval, since + cx.config.election.grant(), cx.now);
         }
     }
 
     /// Returns whether the removal of this node's vote would survive the failure of this node and the leader.
     /// The last voter keeps its vote.
-    fn has_given_up(&self, peers: Peers<'_>) -> bool {
-        if self.own.votes() {
-            return self.own.is_last_voter();
+    fn is_removal_complete(&self, peers: Peers<'_>) -> bool {
+        if self.local.is_voter() {
+            return self.local.is_last_voter();
         }
-        self.own.voters().next().is_none() || self.is_held_by_majority(peers)
+        self.local.voters().next().is_none() || self.is_held_by_majority(peers)
     }
 
-    /// The voter whose vote this node takes away next. Those that do not run come first, as a majority needs
-    /// the others. The leader comes last: without a vote it leads no more.
-    fn next_given_up(&self, token: Option<u64>, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<NodeId> {
+    /// Returns the voter whose vote this node removes next. Stopped voters come first, because the majority
+    /// needs the running voters. The leader comes last, because it cannot lead without a vote.
+    fn next_vote_to_remove(&self, token: Option<u64>, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<NodeId> {
         let is_leased = self.is_leased(cx);
-        if self.own.is_last_voter() || is_leased && token.is_none() {
+        if self.local.is_last_voter() || is_leased && token.is_none() {
             return None;
         }
-        // Without leases each member changes the roster by itself.
-        let is_own_task = |id: &NodeId| is_leased || *id == self.own.me;
-        let given_up = self.own.voters().map(|(id, _)| id).filter(|id| peers.gives_up_vote(*id));
-        given_up.filter(is_own_task).min_by_key(|id| (*id == self.own.me, peers.live_addr(*id).is_some()))
+
+        // Without leases, each member removes its own vote.
+        let may_remove = |id: &NodeId| is_leased || *id == self.local.me;
+        let flagged = self.local.voters().map(|(id, _)| id).filter(|id| peers.gives_up_vote(*id));
+        flagged.filter(may_remove).min_by_key(|id| (*id == self.local.me, peers.live_addr(*id).is_some()))
     }
 }
 
@@ -108,8 +120,8 @@ mod tests {
     use crate::wire::Kind;
 
     const LEAVE: Command = Command::Leave { within: Duration::from_secs(1) };
-    /// Enough for a change that waits for the one before, and for the vote of a leader that must be replaced.
-    const SETTLED: u64 = 20_000;
+    /// Enough milliseconds for two consecutive roster changes and a leader failover.
+    const CONVERGENCE_MS: u64 = 20_000;
 
     fn config(mode: ElectionMode) -> Config {
         let mut config = Config::lan("test");
@@ -117,29 +129,32 @@ mod tests {
         config
     }
 
-    /// Voters among whom the first one leads, if there are leases.
-    fn group(n: u64, mode: ElectionMode) -> Lan {
+    /// Returns a cluster of `n` voters. In lease mode, node 1 leads.
+    fn cluster(n: u64, mode: ElectionMode) -> Lan {
         let mut config = config(mode);
         config.election.priority = 1;
         let mut lan = Lan::with(1, &config);
         config.election.priority = 0;
-        (2..=n).for_each(|id| lan.start(boot(id, 1), &config));
+        for id in 2..=n {
+            lan.start(boot(id, 1), &config);
+        }
         lan.run(4_000);
+
         lan.command(1, Command::ChangeRoster(RosterChange::Replace(voters(1..=n))));
         lan.run(12_000);
-        assert_eq!(lan.leading(), (mode == ElectionMode::Lease).then_some(1));
+        assert_eq!(lan.leader_id(), (mode == ElectionMode::Lease).then_some(1));
         lan
     }
 
     impl Lan {
-        fn leading(&self) -> Option<u64> {
+        fn leader_id(&self) -> Option<u64> {
             self.nodes.iter().find(|(_, node)| node.election().token(self.now).is_some()).map(|(id, _)| *id)
         }
 
-        /// The voters, on which all members that run agree.
+        /// Asserts that all running members have the same roster, and returns its voters.
         #[track_caller]
         fn voters(&self) -> Vec<u64> {
-            let roster = |node: &crate::Node| node.quorum().roster().cloned().expect("there is one");
+            let roster = |node: &crate::Node| node.quorum().roster().cloned().expect("a roster exists");
             let mut rosters =
                 self.nodes.values().filter(|node| node.phase() == crate::Phase::Running).map(roster);
             let roster = rosters.next().expect("a member runs");
@@ -147,84 +162,98 @@ mod tests {
             roster.voters().map(|(id, _)| id.0).collect()
         }
 
-        fn gives_up(&self, id: u64) -> bool {
+        fn is_removing_vote(&self, id: u64) -> bool {
             self.nodes[&id].quorum().gives_up_vote()
         }
     }
 
     // Rule E18.
     #[test]
-    fn the_leader_takes_votes_that_are_given_up_one_after_the_other() {
-        let mut lan = group(5, ElectionMode::Lease);
-        [2, 4].into_iter().for_each(|id| lan.command(id, Command::GiveUpVote));
-        assert!(lan.gives_up(2) && lan.gives_up(4));
-        let mut seen = Vec::new();
-        for _ in 0..SETTLED / 100 {
+    fn leader_removes_votes_one_at_a_time() {
+        let mut lan = cluster(5, ElectionMode::Lease);
+        for id in [2, 4] {
+            lan.command(id, Command::GiveUpVote);
+        }
+        assert!(lan.is_removing_vote(2) && lan.is_removing_vote(4));
+
+        let mut voter_counts = Vec::new();
+        for _ in 0..CONVERGENCE_MS / 100 {
             lan.run(100);
-            let count = lan.nodes[&1].quorum().roster().expect("there is one").voters().count();
-            if seen.last() != Some(&count) {
-                seen.push(count);
+            let count = lan.nodes[&1].quorum().roster().expect("a roster exists").voters().count();
+            if voter_counts.last() != Some(&count) {
+                voter_counts.push(count);
             }
         }
-        assert_eq!((seen, lan.voters()), (std::vec![5, 4, 3], std::vec![1, 3, 5]));
-        assert!(!lan.gives_up(2) && !lan.gives_up(4), "they may get a vote again");
-        assert_eq!(lan.leading(), Some(1));
+
+        assert_eq!((voter_counts, lan.voters()), (std::vec![5, 4, 3], std::vec![1, 3, 5]));
+        assert!(!lan.is_removing_vote(2) && !lan.is_removing_vote(4), "the flags are cleared");
+        assert_eq!(lan.leader_id(), Some(1));
     }
 
     // Rule E18.
     #[test]
-    fn a_vote_is_taken_also_after_its_member_has_left() {
-        let mut lan = group(3, ElectionMode::Lease);
+    fn vote_is_removed_after_member_has_left() {
+        let mut lan = cluster(3, ElectionMode::Lease);
         lan.command(3, Command::GiveUpVote);
         lan.run(1_000);
         lan.command(3, LEAVE);
         lan.run(1_000);
         assert_eq!(lan.voters(), [1, 2, 3]);
-        lan.run(SETTLED);
+
+        lan.run(CONVERGENCE_MS);
         assert_eq!(lan.voters(), [1, 2]);
-        let named = Command::ChangeRoster(RosterChange::Replace(voters(1..=3)));
-        assert_eq!(lan.refused(1, named.clone()), Rejected::GaveUpVote(NodeId(3)));
+
+        let restore_vote = Command::ChangeRoster(RosterChange::Replace(voters(1..=3)));
+        assert_eq!(lan.refused(1, restore_vote.clone()), Rejected::GaveUpVote(NodeId(3)));
+
         lan.start(boot(3, 2), &config(ElectionMode::Lease));
         lan.run(8_000);
-        lan.command(1, named);
-        lan.run(SETTLED);
+        lan.command(1, restore_vote);
+        lan.run(CONVERGENCE_MS);
         assert_eq!(lan.voters(), [1, 2, 3]);
     }
 
     // Rule E18.
     #[test]
-    fn a_leave_tells_of_the_vote_if_nobody_has_heard_of_it() {
+    fn leave_message_carries_vote_removal_flag() {
         for deaf in [Vec::new(), std::vec![1]] {
-            let mut lan = group(6, ElectionMode::Lease);
+            let mut lan = cluster(6, ElectionMode::Lease);
             lan.lost = std::vec![Kind::Alive];
             lan.command(5, Command::GiveUpVote);
             lan.run(400);
             lan.lost.clear();
-            // The leader may hear of the leave only from others.
+
+            // In the second case, the leader learns of the leave only from other members.
             lan.deaf = deaf;
             lan.command(5, LEAVE);
             lan.run(200);
             assert_eq!(lan.nodes[&5].phase(), crate::Phase::Left);
+
             lan.deaf.clear();
-            lan.run(SETTLED);
+            lan.run(CONVERGENCE_MS);
             assert_eq!(lan.voters(), [1, 2, 3, 4, 6]);
         }
     }
 
     #[test]
-    fn a_vote_without_which_nobody_could_lead_is_kept() {
-        let mut lan = group(3, ElectionMode::Lease);
+    fn vote_removal_is_rejected_without_remaining_majority() {
+        let mut lan = cluster(3, ElectionMode::Lease);
         lan.command(3, LEAVE);
         lan.run(1_000);
-        assert_eq!(lan.refused(2, Command::GiveUpVote), Rejected::TooFewVoters, "one of two would run");
+        assert_eq!(
+            lan.refused(2, Command::GiveUpVote),
+            Rejected::TooFewVoters,
+            "only 1 of 2 voters would run"
+        );
+
         lan.start(boot(3, 2), &config(ElectionMode::Lease));
         lan.run(3_000);
         lan.command(2, Command::GiveUpVote);
     }
 
     #[test]
-    fn a_vote_is_kept_if_no_other_voter_would_know_that_it_is_given_up() {
-        let mut lan = group(3, ElectionMode::Off);
+    fn vote_removal_is_rejected_without_another_live_voter() {
+        let mut lan = cluster(3, ElectionMode::Off);
         lan.command(3, LEAVE);
         lan.command(2, LEAVE);
         lan.run(1_000);
@@ -232,84 +261,93 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_leave_keeps_the_vote() {
-        let mut lan = group(3, ElectionMode::Lease);
+    fn plain_leave_keeps_vote() {
+        let mut lan = cluster(3, ElectionMode::Lease);
         lan.command(3, LEAVE);
-        lan.run(SETTLED);
+        lan.run(CONVERGENCE_MS);
         assert_eq!(lan.voters(), [1, 2, 3]);
     }
 
     // Rule E18.
     #[test]
-    fn a_leader_gives_up_its_own_vote_last() {
-        let mut lan = group(4, ElectionMode::Lease);
-        [1, 3].into_iter().for_each(|id| lan.command(id, Command::GiveUpVote));
+    fn leader_removes_own_vote_last() {
+        let mut lan = cluster(4, ElectionMode::Lease);
+        for id in [1, 3] {
+            lan.command(id, Command::GiveUpVote);
+        }
         while lan.nodes[&2].quorum().votes(NodeId(3)) {
             lan.run(100);
             assert!(lan.nodes[&2].quorum().votes(NodeId(1)));
         }
-        lan.run(SETTLED);
+
+        lan.run(CONVERGENCE_MS);
         assert_eq!(lan.voters(), [2, 4]);
-        assert!(!lan.gives_up(1) && matches!(lan.leading(), Some(2 | 4)));
+        assert!(!lan.is_removing_vote(1) && matches!(lan.leader_id(), Some(2 | 4)));
     }
 
     // Rule E18.
     #[test]
-    fn the_last_voter_keeps_its_vote() {
-        let mut lan = group(3, ElectionMode::Lease);
-        (1..=3).for_each(|id| lan.command(id, Command::GiveUpVote));
-        lan.run(SETTLED);
+    fn last_voter_keeps_its_vote() {
+        let mut lan = cluster(3, ElectionMode::Lease);
+        for id in 1..=3 {
+            lan.command(id, Command::GiveUpVote);
+        }
+        lan.run(CONVERGENCE_MS);
         assert_eq!(lan.voters(), [1]);
-        assert!(!lan.gives_up(1), "it need not wait");
+        assert!(!lan.is_removing_vote(1), "the last voter clears its flag");
         assert_eq!(lan.refused(1, Command::GiveUpVote), Rejected::LastVoter);
     }
 
     // Rule E18.
     #[test]
-    fn who_comes_back_keeps_the_vote_that_it_still_has() {
+    fn restart_or_rejoin_cancels_pending_vote_removal() {
         for restarts in [false, true] {
-            let mut lan = group(3, ElectionMode::Lease);
+            let mut lan = cluster(3, ElectionMode::Lease);
             lan.command(3, Command::GiveUpVote);
             lan.run(500);
             lan.command(3, LEAVE);
             lan.run(500);
+
             if restarts {
                 lan.start(boot(3, 2), &config(ElectionMode::Lease));
             } else {
                 lan.command(3, Command::Join { seeds: std::vec![crate::lan::addr(1)] });
             }
-            lan.run(SETTLED);
+
+            lan.run(CONVERGENCE_MS);
             assert_eq!(lan.voters(), [1, 2, 3]);
         }
     }
 
     #[test]
-    fn without_leases_each_member_takes_its_own_vote() {
-        let mut lan = group(4, ElectionMode::Off);
-        (1..=4).for_each(|id| lan.command(id, Command::GiveUpVote));
+    fn without_leases_each_member_removes_own_vote() {
+        let mut lan = cluster(4, ElectionMode::Off);
+        for id in 1..=4 {
+            lan.command(id, Command::GiveUpVote);
+        }
         lan.run(5_000);
         assert_eq!(lan.voters().len(), 1);
-        assert!((1..=4).all(|id| !lan.gives_up(id)));
+        assert!((1..=4).all(|id| !lan.is_removing_vote(id)));
     }
 
     #[test]
-    fn who_does_not_vote_has_nothing_to_give_up() {
-        let mut lan = group(3, ElectionMode::Lease);
+    fn vote_removal_is_no_op_for_non_voter() {
+        let mut lan = cluster(3, ElectionMode::Lease);
         lan.start(boot(4, 1), &config(ElectionMode::Lease));
         lan.run(3_000);
         lan.command(4, Command::GiveUpVote);
-        assert!(!lan.gives_up(4));
+        assert!(!lan.is_removing_vote(4));
     }
 
     #[test]
-    fn an_entry_that_still_has_a_meaning_stays_without_its_vote() {
+    fn closed_or_domain_roster_keeps_entry_after_vote_removal() {
         let open = voters(1..=2);
         let closed = Roster { closed: true, ..open.clone() };
         let domains = Roster { rule: Rule::ActiveDomains, ..open.clone() };
-        let left = [open, closed, domains].map(|roster| {
+        let remaining = [open, closed, domains].map(|roster| {
             let roster = roster.without_vote(NodeId(2));
             (roster.nodes.len(), roster.voters().count())
         });
-        assert_eq!(left, [(1, 1), (2, 1), (2, 1)]);
+        assert_eq!(remaining, [(1, 1), (2, 1), (2, 1)]);
     }
 }
