@@ -12,26 +12,30 @@ use crate::wire::{LockEntry, LockOp};
 /// This process's request for one named lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct LockRequest {
-    /// When the program has asked for the name.
+    /// The time at which the application requested the lock.
     requested_at: Time,
     pub(super) ttl: Duration,
     /// Whether a shard set has made the request. The application is then not notified of it.
     pub(super) is_internal: bool,
-    /// Whether the request waits for its turn to be sent.
+    /// Whether the request is queued in the pacer.
     pub(super) is_queued: bool,
-    /// `None` once it has given the name up, until the leader has confirmed that.
+    /// `None` after an unlock, until the leader has confirmed the unlock.
     pub(super) state: Option<LockState>,
-    /// Until when it holds the name, has time to stop its work, or repeats its unlock.
+    /// The end of the current state: the expiry of a held lock, of a grace period, or of the unlock retries.
     pub(super) until: Time,
-    /// When the request was last sent to the current leader, and when the latest one was sent that it answered.
-    pub(super) asked: Option<Time>,
-    pub(super) answered: Option<Time>,
-    /// The lock that the application has released. Until it is confirmed, the leader hears of nothing else.
+    /// The time of the latest transmission to the current leader.
+    pub(super) last_sent: Option<Time>,
+    /// The send time of the latest transmission that the leader has answered.
+    pub(super) last_answered: Option<Time>,
+    /// The lock that the application has released. Only its claim is sent until the leader confirms that
+    /// claim.
     pub(super) released: Option<Released>,
 }
 
-/// A released lock that the process still claims. If the leader has failed meanwhile, only this claim tells its
-/// successor that the name is free. A release cannot, because the old leader may have counted it (rule E24).
+/// A released lock that the process claims once more before it unlocks.
+///
+/// After a failover, only a claim lets the new leader decrement the inherited counter and free the name. An
+/// unlock cannot, because the previous leader may have counted it already (rule E24).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Released {
     requested_at: Time,
@@ -51,15 +55,15 @@ pub(super) enum Urgency {
 /// The effect of a response on a lock request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ResponseOutcome {
-    /// Nothing that the application must know.
+    /// No change needs to be reported.
     Nothing,
-    /// The application is told of this state.
-    News(LockState),
-    /// The lock is lost, and the process has nothing to do with the name any more.
+    /// The application must be notified of this new state.
+    Changed(LockState),
+    /// The lock is lost, and the request must be removed.
     Lost(LockState),
-    /// The leader knows that the name was given up.
-    Over,
-    /// The released lock is confirmed, and the release or the next request must be sent.
+    /// The leader has confirmed the unlock.
+    Unlocked,
+    /// The leader has confirmed the final claim, so the unlock or the next request must be sent.
     Confirmed,
 }
 
@@ -75,66 +79,69 @@ impl LockRequest {
             is_queued: false,
             state,
             until: Time::MAX,
-            asked: None,
-            answered: None,
+            last_sent: None,
+            last_answered: None,
             released: None,
         }
     }
 
     /// Returns the lock that must be confirmed if the application ends this request now.
-    pub(super) fn to_confirm(self, now: Time) -> Option<Released> {
+    pub(super) fn lock_to_confirm(self, now: Time) -> Option<Released> {
         let Self { requested_at, ttl, until, .. } = self;
         self.token(now).map(|token| Released { requested_at, ttl, token, until }).or(self.released)
     }
 
-    /// Gives the name up, and goes on saying so until this time.
-    pub(super) const fn give_up(&mut self, until: Time) {
-        (self.state, self.until) = (None, until);
-        self.ask_again();
+    /// Turns the request into an unlock, which is retransmitted until `until`.
+    pub(super) const fn unlock(&mut self, until: Time) {
+        self.state = None;
+        self.until = until;
+        self.mark_due();
     }
 
     /// Makes the request due immediately.
-    pub(super) const fn ask_again(&mut self) {
-        (self.asked, self.answered) = (None, None);
+    pub(super) const fn mark_due(&mut self) {
+        self.last_sent = None;
+        self.last_answered = None;
     }
 
-    /// The TTL of the lock that the next [`entry`](Self::entry) is about.
+    /// Returns the TTL of the lock that the next [`entry`](Self::entry) refers to.
     pub(super) fn entry_ttl(&self) -> Duration {
         self.released.map_or(self.ttl, |released| released.ttl)
     }
 
-    /// When the request must be sent next: a sixth of the TTL after a response, or sooner without one. With
-    /// `Urgency::Soon`, the time from which it may join other requests.
+    /// Returns the next transmission time: a sixth of the TTL after a response, or sooner without a response.
+    /// With `Urgency::Soon`, returns the time from which the request may be batched with others.
     pub(super) fn due(&self, urgency: Urgency) -> Time {
         let period = self.entry_ttl() / if urgency == Urgency::Soon { 2 } else { 1 };
         let after = |time: Option<Time>, wait| time.map_or(Time::ZERO, |time| time + wait);
         if self.is_stopping() || self.is_queued {
             Time::MAX
         } else {
-            after(self.answered, period / 6).max(after(self.asked, period / 15))
+            after(self.last_answered, period / 6).max(after(self.last_sent, period / 15))
         }
     }
 
-    /// Returns when the request was last sent, if the leader has not responded to that.
-    pub(super) fn unanswered(&self) -> Option<Time> {
-        if self.asked > self.answered { self.asked } else { None }
+    /// Returns the time of the latest transmission if the leader has not responded to it.
+    pub(super) fn unanswered_since(&self) -> Option<Time> {
+        if self.last_sent > self.last_answered { self.last_sent } else { None }
     }
 
-    /// When the state next changes without a response.
-    pub(super) fn ends(&self) -> Time {
+    /// Returns the time at which the state changes if no response arrives.
+    pub(super) fn deadline(&self) -> Time {
         self.released.map_or(self.until, |released| released.until.min(self.until))
     }
 
-    /// Stops holding the lock without releasing it, so that the work has until this time to stop.
+    /// Marks the lock as lost without releasing it, so that the application can stop its work by `until`.
     pub(super) const fn stop(&mut self, token: u64, until: Time) {
-        (self.state, self.until) = (Some(LockState::Lost { token }), until);
+        self.state = Some(LockState::Lost { token });
+        self.until = until;
     }
 
     pub(super) const fn is_stopping(&self) -> bool {
         matches!(self.state, Some(LockState::Lost { .. }))
     }
 
-    /// The token under which the process holds the name at this time.
+    /// Returns the fencing token if the process holds the lock at `now`.
     pub(super) fn token(&self, now: Time) -> Option<u64> {
         match self.state {
             Some(LockState::Held { token }) if now < self.until => Some(token),
@@ -142,7 +149,7 @@ impl LockRequest {
         }
     }
 
-    /// What the leader is told.
+    /// Returns the entry to send to the leader.
     pub(super) fn entry<'a>(&self, name: &'a str, now: Time) -> LockEntry<'a> {
         if let Some(Released { requested_at, token, .. }) =
             self.released.filter(|released| now < released.until)
@@ -155,12 +162,13 @@ impl LockRequest {
                 name,
             };
         }
-        let (says, number) = match (self.token(now), self.state) {
+
+        let (op, number) = match (self.token(now), self.state) {
             (Some(token), _) => (LockOp::Holds, token),
             (None, Some(LockState::Waiting { .. })) => (LockOp::Waits, 0),
             (None, _) => (LockOp::Nothing, 0),
         };
-        LockEntry { says, wish: self.requested_at.as_nanos(), number, age: 0, name }
+        LockEntry { says: op, wish: self.requested_at.as_nanos(), number, age: 0, name }
     }
 
     /// Handles the leader's response to a request sent at `sent`. It applies only to the current lock request
@@ -169,7 +177,7 @@ impl LockRequest {
         &mut self,
         entry: LockEntry<'_>,
         sent: Time,
-        lasts: Duration,
+        granted_ttl: Duration,
         now: Time,
     ) -> ResponseOutcome {
         if let Some(released) = self.released {
@@ -182,10 +190,14 @@ impl LockRequest {
         if self.requested_at.as_nanos() != entry.wish {
             return ResponseOutcome::Nothing;
         }
-        let is_first = self.answered.is_none();
-        self.answered = self.answered.max(Some(sent));
-        // A leader of an earlier release ignores the TTL, but its successor reserves the lock only for the TTL.
-        let (until, token) = (sent + lasts.min(self.ttl), entry.number);
+
+        let is_first = self.last_answered.is_none();
+        self.last_answered = self.last_answered.max(Some(sent));
+
+        // A leader of an earlier release ignores the TTL, but its successor reserves the lock only for the
+        // TTL.
+        let until = sent + granted_ttl.min(self.ttl);
+        let token = entry.number;
         let state = match (self.state, entry.says) {
             (Some(LockState::Waiting { .. }), LockOp::Waits) => {
                 LockState::Waiting { holder: Some(NodeId(token)).filter(|id| *id != NodeId::NOBODY) }
@@ -201,13 +213,14 @@ impl LockRequest {
             (Some(LockState::Held { token }), LockOp::Nothing) => {
                 return ResponseOutcome::Lost(LockState::Lost { token });
             }
-            (None, LockOp::Nothing) => return ResponseOutcome::Over,
+            (None, LockOp::Nothing) => return ResponseOutcome::Unlocked,
             _ => return ResponseOutcome::Nothing,
         };
+
         // A leader that names no holder is still waiting for the locks of its predecessor. Report that once.
-        let is_news = is_first && state == LockState::Waiting { holder: None };
-        if self.state.replace(state) != Some(state) || is_news {
-            ResponseOutcome::News(state)
+        let must_report = is_first && state == LockState::Waiting { holder: None };
+        if self.state.replace(state) != Some(state) || must_report {
+            ResponseOutcome::Changed(state)
         } else {
             ResponseOutcome::Nothing
         }

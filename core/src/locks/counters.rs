@@ -1,6 +1,7 @@
-//! The leader's counts of the locks that may be held, from which it makes the summary for the voters (rule E24).
+//! The leader's counts of the locks that may be held, from which it makes the summary for the voters (rule
+//! E24).
 //!
-//! Names are counted by their hash. A collision can delay a grant, but cannot cause a wrong one.
+//! Names are counted by their hash. A collision can delay a grant, but cannot cause a wrong grant.
 
 use alloc::borrow::ToOwned as _;
 use alloc::collections::BTreeMap;
@@ -20,19 +21,20 @@ const LEASES_MAX: u8 = 4;
 /// How long the leader reserves a lock after each request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Reservation {
-    /// The duration on the leader's clock. It covers the TTL and the time to stop, on the worst two clocks.
-    pub(super) lasts: Duration,
+    /// The duration on the leader's clock. It covers the TTL and the grace period under worst-case clock
+    /// drift.
+    pub(super) duration: Duration,
     /// The duration rounded up to whole leases, for the summary.
     pub(super) leases: u8,
 }
 
 impl Reservation {
-    /// Returns the reservation for a TTL. A TTL above the default is cut to it, as in the leader's response.
+    /// Returns the reservation for a TTL. The TTL is capped at the default, as in the leader's response.
     pub(super) fn for_ttl(ttl: Duration, settings: &ElectionConfig) -> Self {
         let ttl = ttl.min(settings.lock_ttl());
         let nominal = ttl + ttl / 3;
         let leases = (1..LEASES_MAX).find(|leases| nominal <= settings.lease * u32::from(*leases));
-        Self { lasts: with_drift(nominal, settings), leases: leases.unwrap_or(LEASES_MAX) }
+        Self { duration: with_drift(nominal, settings), leases: leases.unwrap_or(LEASES_MAX) }
     }
 
     /// The reservation of a lock with the default TTL. No lock is reserved for longer.
@@ -45,7 +47,7 @@ fn with_drift(nominal: Duration, settings: &ElectionConfig) -> Duration {
     ElectionConfig { lease: nominal, ..settings.clone() }.grant()
 }
 
-fn of_leases(leases: u8, settings: &ElectionConfig) -> Duration {
+fn duration_of_leases(leases: u8, settings: &ElectionConfig) -> Duration {
     with_drift(settings.lease * leases.into(), settings)
 }
 
@@ -56,7 +58,7 @@ struct Unclaimed {
     until: Time,
 }
 
-/// The counts of one lease.
+/// The lock counts of one leader lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Counters {
     /// Until this time any lock may be held, because the lease has inherited no summary.
@@ -66,7 +68,7 @@ pub(super) struct Counters {
     counted: BTreeMap<(u16, u8), u32>,
     /// The summary of `counted`. A change updates only its own counter.
     summary: LockSummary,
-    /// The locks that must be neither granted nor renewed before a majority has this version of the summary.
+    /// For each pending lock, the summary version that a majority must have before it is granted or renewed.
     pending: BTreeMap<String, u64>,
     /// Increases whenever a lock is counted, or counted for longer.
     version: u64,
@@ -76,12 +78,12 @@ pub(super) struct Counters {
 impl Counters {
     pub(super) fn inherit(summary: Option<&LockSummary>, settings: &ElectionConfig, now: Time) -> Self {
         let unclaimed = |(index, Counter { count, leases })| {
-            (index, Unclaimed { count, until: now + of_leases(leases, settings) })
+            (index, Unclaimed { count, until: now + duration_of_leases(leases, settings) })
         };
         let mut counters = Self { has_changed: true, ..Self::default() };
         match summary {
             Some(summary) => counters.unclaimed.extend(summary.counters().map(unclaimed)),
-            None => counters.unknown_until = Some(now + of_leases(LEASES_MAX, settings)),
+            None => counters.unknown_until = Some(now + duration_of_leases(LEASES_MAX, settings)),
         }
         counters
     }
@@ -97,7 +99,7 @@ impl Counters {
         self.unknown_until.is_some_and(|until| now < until)
     }
 
-    /// Whether a lock of an earlier leader may be held under a name of this counter.
+    /// Whether a lock that hashes to this counter may still be held under an earlier leader's grant.
     pub(super) fn may_be_held(&self, index: u16, now: Time) -> bool {
         self.is_unknown(now) || self.unclaimed.get(&index).is_some_and(|locks| now < locks.until)
     }
@@ -156,11 +158,13 @@ impl Counters {
         let names =
             self.pending.iter().filter(|(_, needed)| **needed <= version).map(|(name, _)| name.clone());
         let names: Vec<String> = names.collect();
-        names.iter().for_each(|name| _ = self.pending.remove(name));
+        for name in &names {
+            self.pending.remove(name);
+        }
         names
     }
 
-    /// Forgets inherited locks that have expired. The remaining times of the others change the summary.
+    /// Forgets expired inherited locks. The summary also changes as the remaining inherited locks age.
     pub(super) fn expire(&mut self, now: Time) {
         let has_ended = self.unknown_until.take_if(|until| *until <= now).is_some();
         self.has_changed |= has_ended || !self.unclaimed.is_empty();
@@ -179,11 +183,11 @@ impl Counters {
 
         // Inherited locks depend on the time, so they are added here. They exist only after a failover.
         let mut summary = self.summary.clone();
-        let ends = [1, 2, 3].map(|leases| now + of_leases(leases, settings));
+        let expiries = [1, 2, 3].map(|leases| now + duration_of_leases(leases, settings));
         for (index, Unclaimed { count, until }) in
             self.unclaimed.iter().filter(|(_, locks)| now < locks.until)
         {
-            let leases = (1..).zip(ends).find_map(|(leases, end)| (*until <= end).then_some(leases));
+            let leases = (1..).zip(expiries).find_map(|(leases, end)| (*until <= end).then_some(leases));
             summary.add(*index, (*count).into(), leases.unwrap_or(LEASES_MAX));
         }
         Some((self.version, summary))
@@ -208,7 +212,7 @@ mod tests {
 
     // Rule E24.
     #[test]
-    fn unlocks_lower_a_saturated_count_and_the_longest_reservation() {
+    fn unlock_updates_saturated_count_and_longest_reservation() {
         let mut counters = Counters::default();
         let mut change = |locks: usize, leases: [u8; 2]| {
             for _ in 0..locks {

@@ -1,7 +1,7 @@
 //! Locks during a leave (rule E19).
 //!
-//! A leave reports each held lock as lost, and releases it when the application unlocks it or its time to
-//! stop has passed. The leave is announced afterwards, because members ignore a member that has left.
+//! A leave reports each held lock as lost. The lock is released when the application unlocks it or its grace
+//! period has passed. The leave is announced afterwards, because members ignore a member that has left.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -13,7 +13,7 @@ use crate::context::Ctx;
 use crate::membership::Peers;
 
 impl Locks {
-    /// Starts to give up all locks. Returns whether the leave must wait until they are released.
+    /// Starts to release all locks. Returns whether the leave must wait until they are released.
     pub(crate) fn begin_leave(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
         if self.are_released() {
             return false;
@@ -29,14 +29,14 @@ impl Locks {
     }
 
     pub(crate) fn are_released(&self) -> bool {
-        self.own.is_empty()
+        self.requests.is_empty()
     }
 
     /// Forgets all locks because the node stops. A lock that may be in use is not released: its reservation
     /// at the leader expires.
     pub(crate) fn on_stopped(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.abandon_all(peers, cx);
-        self.own.clear();
+        self.requests.clear();
         self.is_leaving = false;
         self.deadlines.clear();
     }
@@ -44,28 +44,34 @@ impl Locks {
     /// Withdraws all waiting requests, and reports all held locks as lost.
     fn abandon_all(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.lose_all(cx);
-        let repeats_until = self.repeats_unlock_until(cx);
-        self.own.values_mut().filter(|own| !own.is_stopping()).for_each(|own| own.give_up(repeats_until));
-        let names: Vec<String> = self.own.keys().cloned().collect();
-        self.ask_now(&names, peers, cx);
+
+        let retry_deadline = self.unlock_retry_deadline(cx);
+        for request in self.requests.values_mut().filter(|request| !request.is_stopping()) {
+            request.unlock(retry_deadline);
+        }
+
+        let names: Vec<String> = self.requests.keys().cloned().collect();
+        self.send_now(&names, peers, cx);
     }
 
-    /// Reports all held locks as lost, and claims none of them again. A node that changes to a different cluster
-    /// of the same name needs this too, because that cluster's summary does not count its locks (rule E24).
+    /// Reports all held locks as lost, and claims none of them again. A node that changes to a different
+    /// cluster of the same name needs this too, because that cluster's summary does not count its locks (rule
+    /// E24).
     pub(crate) fn lose_all(&mut self, cx: &mut Ctx<'_>) {
-        for (name, own) in &mut self.own {
-            own.released = None;
-            if let Some(LockState::Held { token }) = own.state {
-                self.changes.report(name, own, LockState::Lost { token }, cx);
-                own.stop(token, cx.now + own.ttl / 3);
-                self.deadlines.arm_by(Timer::End, own.ends(), cx.now);
+        for (name, request) in &mut self.requests {
+            request.released = None;
+            if let Some(LockState::Held { token }) = request.state {
+                self.changes.report(name, request, LockState::Lost { token }, cx);
+                request.stop(token, cx.now + request.ttl / 3);
+                self.deadlines.arm_by(Timer::Expire, request.deadline(), cx.now);
             }
         }
     }
 
-    /// Until when an unlock that is sent now waits for its confirmation. A leave waits only briefly.
-    pub(super) fn repeats_unlock_until(&self, cx: &Ctx<'_>) -> Time {
+    /// Returns the time until which an unlock that is sent now is retransmitted. A leave retries only
+    /// briefly.
+    pub(super) fn unlock_retry_deadline(&self, cx: &Ctx<'_>) -> Time {
         let settings = &cx.config.election;
-        cx.now + if self.is_leaving() { settings.lease / 10 } else { Reservation::longest(settings).lasts }
+        cx.now + if self.is_leaving() { settings.lease / 10 } else { Reservation::longest(settings).duration }
     }
 }

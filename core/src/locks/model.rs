@@ -1,9 +1,10 @@
 //! An exhaustive check of [`LockRequest`] and [`LockTable`] across changes of the leader.
 //!
 //! - All names share one counter of the summary. Time advances by whole leases.
-//! - A few messages are delayed: they arrive at any later time, repeatedly, or never. The others arrive immediately.
-//! - A successor inherits no summary, the acknowledged one, the latest one, or its maximum with older ones. The
-//!   model in `election/summary_model.rs` checks that the voters never report less.
+//! - A few messages are delayed: they arrive at any later time, repeatedly, or never. The others arrive
+//!   immediately.
+//! - A successor inherits no summary, the acknowledged one, the latest one, or its maximum with older ones.
+//!   The model in `election/summary_model.rs` checks that the voters never report less.
 //! - An old leader, of a release without summaries, ignores TTLs and grants without an acknowledgement.
 
 use alloc::collections::BTreeSet;
@@ -24,13 +25,13 @@ use crate::wire::{LockEntry, LockOp, LockSummary};
 
 const LEASE: Duration = Duration::from_secs(12);
 /// The default TTL, and the longest one whose reservation is one lease.
-const LONG: Duration = Duration::from_secs(36);
-const SHORT: Duration = Duration::from_secs(9);
+const LONG_TTL: Duration = Duration::from_secs(36);
+const SHORT_TTL: Duration = Duration::from_secs(9);
 
 static SETTINGS: LazyLock<ElectionConfig> =
     LazyLock::new(|| ElectionConfig { lease: LEASE, ..crate::Config::lan("model").election });
 
-/// A process, which uses one name. It may hold the lock at the beginning.
+/// A process that uses one lock name, and may hold that lock initially.
 #[derive(Clone, Copy, Debug)]
 struct Member {
     name: &'static str,
@@ -38,7 +39,7 @@ struct Member {
     holds: bool,
 }
 
-/// How many steps of each kind are left.
+/// The remaining number of steps of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Budget {
     /// `Lock` and `Unlock` commands.
@@ -54,24 +55,24 @@ struct Budget {
 struct World {
     members: &'static [Member],
     budget: Budget,
-    has_old_leaders: bool,
+    has_legacy_leaders: bool,
     /// With 0, the leader stops confirming a grant at the first request that does not acknowledge it.
     confirmations: u8,
 }
 
-/// A request for the leader of `lease`, or a response if that is 0.
+/// A request to the leader of `lease`, or a response if `lease` is 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Message {
     member: usize,
     lease: u64,
     sent: Time,
     ttl: Duration,
-    /// The operation, the request time and the number.
+    /// The `says`, `wish` and `number` fields of a [`LockEntry`].
     entry: (u8, u64, u64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Seen {
+enum Observation {
     FallingToken,
     ShortReservation,
     /// A successor has granted a lock without the full wait.
@@ -84,32 +85,35 @@ enum Seen {
 struct State {
     now: Time,
     table: LockTable,
-    is_old: bool,
+    is_legacy: bool,
     leads_since: Time,
-    /// The summaries of this lease: the inherited one, the one that a majority has, and the latest with its version.
+    /// The summary that this lease inherited.
     inherited: Option<LockSummary>,
+    /// The summary that a majority has acknowledged.
     acknowledged: Option<LockSummary>,
+    /// The latest summary, with its version.
     latest: Option<(u64, LockSummary)>,
-    own: [Option<LockRequest>; 3],
+    requests: [Option<LockRequest>; 3],
     last_request: [Time; 3],
-    /// Until when each member may work, including its time to stop, and its latest token.
+    /// The time until which each member may work, including its grace period.
     works_until: [Time; 3],
+    /// The latest token of each member.
     tokens: [u64; 3],
     delayed: BTreeSet<Message>,
     /// How many messages of the current step arrive before one is delayed.
     delay_after: Option<u8>,
     budget: Budget,
-    seen: BTreeSet<Seen>,
+    observations: BTreeSet<Observation>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Inherits {
+enum Inheritance {
     Nothing,
     Acknowledged,
     Latest,
     Maximum,
     /// The successor is an old leader.
-    Old,
+    Legacy,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,7 +123,7 @@ enum Step {
     Repeat(usize),
     Deliver(Message),
     Acknowledge,
-    Succeed(Inherits),
+    FailOver(Inheritance),
     Tick,
 }
 
@@ -127,8 +131,8 @@ const fn fields(entry: LockEntry<'_>) -> (u8, u64, u64) {
     (entry.says as u8, entry.wish, entry.number)
 }
 
-fn member_of(asker: Requester) -> usize {
-    usize::try_from(asker.id.0 - 1).expect("a member")
+fn member_of(requester: Requester) -> usize {
+    usize::try_from(requester.id.0 - 1).expect("a member index is small")
 }
 
 impl World {
@@ -142,39 +146,47 @@ impl World {
         }
     }
 
-    fn ask(&self, state: &mut State, member: usize) {
-        let Some(own) = state.own[member] else { return };
-        let entry = fields(own.entry(self.members[member].name, state.now));
-        let (lease, sent, ttl) = (state.table.lease, state.now, own.entry_ttl());
+    fn send_request(&self, state: &mut State, member: usize) {
+        let Some(request) = state.requests[member] else { return };
+        let entry = fields(request.entry(self.members[member].name, state.now));
+        let lease = state.table.lease;
+        let sent = state.now;
+        let ttl = request.entry_ttl();
         self.send(state, Message { member, lease, sent, ttl, entry });
     }
 
-    /// The member counts its lock from the request, so the reservation must cover the TTL and the time to stop.
-    fn respond(&self, state: &mut State, asker: Requester, entry: LockEntry<'_>) {
-        let (member, sent) = (member_of(asker), Time::from_nanos(asker.sent));
-        let (entry, ttl) = (state.table.answer(asker, entry), self.members[member].ttl);
+    /// Sends a response, and checks that the reservation covers the TTL and the grace period. Both count from
+    /// the request's send time.
+    fn respond(&self, state: &mut State, requester: Requester, entry: LockEntry<'_>) {
+        let member = member_of(requester);
+        let sent = Time::from_nanos(requester.sent);
+        let entry = state.table.response(requester, entry);
+        let ttl = self.members[member].ttl;
+
         let is_covered =
             state.table.reserved_until(entry.name).is_some_and(|until| sent + ttl * 4 / 3 <= until);
         if entry.says == LockOp::Holds && !is_covered {
-            state.seen.insert(Seen::ShortReservation);
+            state.observations.insert(Observation::ShortReservation);
         }
-        self.send(state, Message { member, lease: 0, sent, ttl: LONG, entry: fields(entry) });
+
+        self.send(state, Message { member, lease: 0, sent, ttl: LONG_TTL, entry: fields(entry) });
     }
 
-    fn respond_to_queued(&self, state: &mut State, name: &str, (asker, wish): (Requester, u64)) {
-        self.respond(state, asker, LockEntry { says: LockOp::Waits, wish, number: 0, age: 0, name });
+    fn respond_to_queued(&self, state: &mut State, name: &str, (requester, wish): (Requester, u64)) {
+        self.respond(state, requester, LockEntry { says: LockOp::Waits, wish, number: 0, age: 0, name });
     }
 
     fn grant(&self, state: &mut State, name: &str) {
         let mut winner = state.table.grant(name, |_| true, state.now);
-        if state.is_old && !state.table.counters.take_pending(u64::MAX).is_empty() {
+        if state.is_legacy && !state.table.counters.take_pending(u64::MAX).is_empty() {
             winner = winner.or_else(|| state.table.grant(name, |_| true, state.now));
         }
+
         if let Some(winner) = winner {
             if state.table.lease > LOCK_TOKENS && state.now == state.leads_since {
-                state.seen.insert(Seen::EarlyGrant);
+                state.observations.insert(Observation::EarlyGrant);
             }
-            self.respond_to_queued(state, name, (winner.asker, winner.requested_at));
+            self.respond_to_queued(state, name, (winner.requester, winner.requested_at));
         }
     }
 
@@ -185,53 +197,62 @@ impl World {
         if lease == 0 {
             return self.on_response(state, message, entry);
         }
-        let asker = Requester { id: NodeId(member as u64 + 1), boot: 7, sent: sent.as_nanos() };
-        let reservation = Reservation::for_ttl(if state.is_old { LONG } else { ttl }, &SETTINGS);
-        if state.table.on_request(asker, entry, reservation, state.now).is_some() {
+
+        let requester = Requester { id: NodeId(member as u64 + 1), boot: 7, sent: sent.as_nanos() };
+        let reservation = Reservation::for_ttl(if state.is_legacy { LONG_TTL } else { ttl }, &SETTINGS);
+        if state.table.on_request(requester, entry, reservation, state.now).is_some() {
             self.grant(state, entry.name);
             if says == LockOp::Nothing || !state.table.counters.is_pending(entry.name) {
-                self.respond(state, asker, entry);
+                self.respond(state, requester, entry);
             }
         }
     }
 
     fn on_response(&self, state: &mut State, message: Message, entry: LockEntry<'_>) {
-        let Message { member, sent, ttl: lasts, .. } = message;
-        let Some(own) = &mut state.own[member] else { return };
-        let outcome = own.on_response(entry, sent, lasts, state.now);
-        if let Some(token) = own.token(state.now) {
-            (state.works_until[member], state.tokens[member]) = (own.until + own.ttl / 3, token);
+        let Message { member, sent, ttl, .. } = message;
+        let Some(request) = &mut state.requests[member] else { return };
+        let outcome = request.on_response(entry, sent, ttl, state.now);
+
+        if let Some(token) = request.token(state.now) {
+            state.works_until[member] = request.until + request.ttl / 3;
+            state.tokens[member] = token;
             let mut all = self.members.iter().zip(state.tokens);
             if all.any(|(other, latest)| other.name == entry.name && latest > token) {
-                state.seen.insert(Seen::FallingToken);
+                state.observations.insert(Observation::FallingToken);
             }
         }
+
         match outcome {
-            ResponseOutcome::Lost(_) | ResponseOutcome::Over => state.own[member] = None,
+            ResponseOutcome::Lost(_) | ResponseOutcome::Unlocked => state.requests[member] = None,
             ResponseOutcome::Confirmed => {
                 if (1..state.table.lease).contains(&entry.number) {
-                    state.seen.insert(Seen::Confirmation);
+                    state.observations.insert(Observation::Confirmation);
                 }
-                self.ask(state, member);
+                self.send_request(state, member);
             }
-            ResponseOutcome::Nothing | ResponseOutcome::News(_) => {}
+            ResponseOutcome::Nothing | ResponseOutcome::Changed(_) => {}
         }
     }
 
     /// Handles `Lock` or `Unlock`. Both end the work under the previous lock.
     fn command(&self, state: &mut State, member: usize, step: Step) {
-        let before = state.own[member];
-        let mut released = before.and_then(|own| own.to_confirm(state.now));
+        let before = state.requests[member];
+        let mut released = before.and_then(|request| request.lock_to_confirm(state.now));
         if step == Step::Lock(member) {
             let ttl = self.members[member].ttl;
-            state.own[member] = Some(LockRequest::new(&mut state.last_request[member], ttl, state.now));
-        } else if let Some(own) = &mut state.own[member] {
-            released = released.filter(|_| own.state.is_some());
-            own.give_up(Time::MAX);
+            state.requests[member] = Some(LockRequest::new(&mut state.last_request[member], ttl, state.now));
+        } else if let Some(request) = &mut state.requests[member] {
+            if request.state.is_none() {
+                released = None;
+            }
+            request.unlock(Time::MAX);
         }
-        state.own[member].iter_mut().for_each(|own| own.released = released);
+        if let Some(request) = &mut state.requests[member] {
+            request.released = released;
+        }
+
         state.works_until[member] = Time::ZERO;
-        self.ask(state, member);
+        self.send_request(state, member);
     }
 
     fn acknowledge(&self, state: &mut State) {
@@ -239,55 +260,70 @@ impl World {
         state.acknowledged = Some(summary);
         for name in state.table.counters.take_pending(version) {
             self.grant(state, &name);
-            let queued: Vec<_> = state.table.queued(&name).collect();
-            queued.into_iter().for_each(|queued| self.respond_to_queued(state, &name, queued));
+            let queue: Vec<_> = state.table.queued(&name).collect();
+            for queued in queue {
+                self.respond_to_queued(state, &name, queued);
+            }
         }
     }
 
     fn tick(&self, state: &mut State) {
         state.now = state.now + LEASE;
-        for own in &mut state.own {
-            own.take_if(|own| own.until <= state.now);
-            own.iter_mut().for_each(|own| _ = own.released.take_if(|released| released.until <= state.now));
+        for request in &mut state.requests {
+            request.take_if(|request| request.until <= state.now);
+            if let Some(request) = request {
+                request.released.take_if(|released| released.until <= state.now);
+            }
         }
+
         state.table.forget_withdrawals(state.now);
         state.table.counters.expire(state.now);
-        state.table.names_to_sweep(state.now).iter().for_each(|name| self.grant(state, name));
+        for name in state.table.names_to_sweep(state.now) {
+            self.grant(state, &name);
+        }
     }
 
     fn apply(&self, state: &mut State, step: Step) {
         match step {
             Step::Lock(member) | Step::Unlock(member) => self.command(state, member, step),
-            Step::Repeat(member) => self.ask(state, member),
+            Step::Repeat(member) => self.send_request(state, member),
             Step::Deliver(message) => self.deliver(state, message),
             Step::Acknowledge => self.acknowledge(state),
-            Step::Succeed(inherits) => state.succeed(inherits),
+            Step::FailOver(inheritance) => state.fail_over(inheritance),
             Step::Tick => self.tick(state),
         }
+
         if let Some(latest) = state.table.counters.take_summary(&SETTINGS, state.now) {
-            state.latest = Some(latest).filter(|_| !state.is_old);
+            state.latest = if state.is_legacy { None } else { Some(latest) };
         }
-        // The times of requests and responses only schedule repetitions.
-        state.own.iter_mut().flatten().for_each(LockRequest::ask_again);
-        state.table.has_freed = false;
+
+        // Request and response times only schedule retransmissions, so they are cleared to merge states.
+        for request in state.requests.iter_mut().flatten() {
+            request.mark_due();
+        }
+        state.table.needs_sweep = false;
         state.table.check();
     }
 }
 
 impl State {
-    fn succeed(&mut self, inherits: Inherits) {
-        let (acknowledged, latest) =
-            (self.acknowledged.take(), self.latest.take().map(|(_, summary)| summary));
-        self.inherited = match inherits {
-            Inherits::Nothing | Inherits::Old => None,
-            Inherits::Acknowledged => acknowledged,
-            Inherits::Latest => latest,
-            Inherits::Maximum => latest.map(|mut latest| {
-                self.inherited.iter().chain(&acknowledged).for_each(|older| latest.merge(older));
+    fn fail_over(&mut self, inheritance: Inheritance) {
+        let acknowledged = self.acknowledged.take();
+        let latest = self.latest.take().map(|(_, summary)| summary);
+        self.inherited = match inheritance {
+            Inheritance::Nothing | Inheritance::Legacy => None,
+            Inheritance::Acknowledged => acknowledged,
+            Inheritance::Latest => latest,
+            Inheritance::Maximum => latest.map(|mut latest| {
+                for older in self.inherited.iter().chain(&acknowledged) {
+                    latest.merge(older);
+                }
                 latest
             }),
         };
-        (self.is_old, self.leads_since) = (inherits == Inherits::Old, self.now);
+
+        self.is_legacy = inheritance == Inheritance::Legacy;
+        self.leads_since = self.now;
         self.table.begin(self.table.lease + LOCK_TOKENS, self.inherited.as_ref(), &SETTINGS, self.now);
         self.delayed.retain(|message| message.lease == 0);
     }
@@ -299,25 +335,28 @@ impl Model for World {
 
     fn init_states(&self) -> Vec<State> {
         let mut table = LockTable::default();
-        (table.limits.confirmations, table.limits.counters) = (self.confirmations, 1);
+        table.limits.confirmations = self.confirmations;
+        table.limits.counters = 1;
         table.begin(LOCK_TOKENS, Some(&LockSummary::default()), &SETTINGS, Time::ZERO);
+
         let mut state = State {
             now: Time::ZERO + LEASE,
             table,
-            is_old: self.has_old_leaders,
+            is_legacy: self.has_legacy_leaders,
             leads_since: Time::ZERO,
             inherited: None,
             acknowledged: None,
             latest: None,
-            own: [None; 3],
+            requests: [None; 3],
             last_request: [Time::ZERO; 3],
             works_until: [Time::ZERO; 3],
             tokens: [0; 3],
             delayed: BTreeSet::new(),
             delay_after: None,
             budget: self.budget,
-            seen: BTreeSet::new(),
+            observations: BTreeSet::new(),
         };
+
         self.apply(&mut state, Step::Tick);
         self.apply(&mut state, Step::Acknowledge);
         for member in (0..self.members.len()).filter(|member| self.members[*member].holds) {
@@ -332,36 +371,49 @@ impl Model for World {
         let Budget { commands, repeats, delays, successors, ticks } = state.budget;
         let mut steps = vec![Step::Acknowledge];
         for member in 0..self.members.len() {
-            let is_active = state.own[member].is_some();
-            steps.extend((commands > 0).then_some(Step::Lock(member)));
-            steps.extend((commands > 0 && is_active).then_some(Step::Unlock(member)));
-            steps.extend((repeats > 0 && is_active).then_some(Step::Repeat(member)));
+            let is_active = state.requests[member].is_some();
+            if commands > 0 {
+                steps.push(Step::Lock(member));
+            }
+            if commands > 0 && is_active {
+                steps.push(Step::Unlock(member));
+            }
+            if repeats > 0 && is_active {
+                steps.push(Step::Repeat(member));
+            }
         }
         steps.extend(state.delayed.iter().copied().map(Step::Deliver));
-        steps.extend((ticks > 0).then_some(Step::Tick));
+        if ticks > 0 {
+            steps.push(Step::Tick);
+        }
+
         let delays = &[None, Some(0), Some(1), Some(2)][..if delays > 0 { 4 } else { 1 }];
         actions.extend(steps.into_iter().flat_map(|step| delays.iter().map(move |delay| (step, *delay))));
+
         if successors > 0 {
-            let all = [Inherits::Nothing, Inherits::Acknowledged, Inherits::Latest, Inherits::Maximum];
-            let all = all.into_iter().chain(self.has_old_leaders.then_some(Inherits::Old));
-            actions.extend(all.map(|inherits| (Step::Succeed(inherits), None)));
+            let all =
+                [Inheritance::Nothing, Inheritance::Acknowledged, Inheritance::Latest, Inheritance::Maximum];
+            let all = all.into_iter().chain(self.has_legacy_leaders.then_some(Inheritance::Legacy));
+            actions.extend(all.map(|inheritance| (Step::FailOver(inheritance), None)));
         }
     }
 
     fn next_state(&self, last: &State, (step, delay_after): Self::Action) -> Option<State> {
         let mut state = State { delay_after, ..last.clone() };
-        state.seen.clear();
+        state.observations.clear();
         state.budget.delays -= u8::from(delay_after.is_some());
         match step {
             Step::Lock(_) | Step::Unlock(_) => state.budget.commands -= 1,
             Step::Repeat(_) => state.budget.repeats -= 1,
-            Step::Succeed(_) => state.budget.successors -= 1,
+            Step::FailOver(_) => state.budget.successors -= 1,
             Step::Tick => state.budget.ticks -= 1,
             Step::Deliver(_) | Step::Acknowledge => {}
         }
+
         self.apply(&mut state, step);
         if state.budget.successors == 0 {
-            (state.inherited, state.acknowledged) = (None, None);
+            state.inherited = None;
+            state.acknowledged = None;
         }
         state.delay_after.is_none().then_some(state)
     }
@@ -373,15 +425,17 @@ impl Model for World {
                 let working = all.filter(|(_, until)| state.now < *until).map(|(member, _)| member.name);
                 ["x", "y"].iter().all(|name| working.clone().filter(|other| other == name).count() <= 1)
             }),
-            Property::always("tokens rise", |_, state: &State| !state.seen.contains(&Seen::FallingToken)),
+            Property::always("tokens rise", |_, state: &State| {
+                !state.observations.contains(&Observation::FallingToken)
+            }),
             Property::always("reservations cover locks", |_, state: &State| {
-                !state.seen.contains(&Seen::ShortReservation)
+                !state.observations.contains(&Observation::ShortReservation)
             }),
             Property::sometimes("a successor grants early", |_, state: &State| {
-                state.seen.contains(&Seen::EarlyGrant)
+                state.observations.contains(&Observation::EarlyGrant)
             }),
             Property::sometimes("a successor confirms an unlock", |_, state: &State| {
-                state.seen.contains(&Seen::Confirmation)
+                state.observations.contains(&Observation::Confirmation)
             }),
             Property::sometimes("the last leader grants", |_, state: &State| {
                 state.budget.successors == 0 && state.tokens.iter().any(|token| *token > state.table.lease)
@@ -391,10 +445,10 @@ impl Model for World {
 }
 
 /// Searches a world with this budget of commands, repeats, delays, successors and ticks.
-fn check(members: &'static [Member], budget: [u8; 5], has_old_leaders: bool, confirmations: u8) {
+fn check(members: &'static [Member], budget: [u8; 5], has_legacy_leaders: bool, confirmations: u8) {
     let [commands, repeats, delays, successors, ticks] = budget;
     let budget = Budget { commands, repeats, delays, successors, ticks };
-    let checker = World { members, budget, has_old_leaders, confirmations }.checker();
+    let checker = World { members, budget, has_legacy_leaders, confirmations }.checker();
     let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     std::eprintln!("{budget:?}: {} states", checker.unique_state_count());
     checker.assert_properties();
@@ -411,8 +465,8 @@ const fn waiter(name: &'static str, ttl: Duration) -> Member {
 // Rules E19 to E23.
 #[test]
 #[ignore = "long"]
-fn one_member_at_a_time_holds_a_name_under_tokens_that_rise() {
-    const MEMBERS: &[Member] = &[waiter("x", LONG), waiter("x", LONG)];
+fn lock_is_exclusive_and_tokens_rise() {
+    const MEMBERS: &[Member] = &[waiter("x", LONG_TTL), waiter("x", LONG_TTL)];
     check(MEMBERS, [3, 0, 2, 1, 0], false, 8);
     check(MEMBERS, [2, 1, 1, 1, 5], false, 0);
 }
@@ -421,7 +475,7 @@ fn one_member_at_a_time_holds_a_name_under_tokens_that_rise() {
 #[test]
 #[ignore = "long"]
 fn inherited_counts_protect_colliding_names_across_three_leaders() {
-    const MEMBERS: &[Member] = &[holder("x", LONG), holder("y", LONG), waiter("y", SHORT)];
+    const MEMBERS: &[Member] = &[holder("x", LONG_TTL), holder("y", LONG_TTL), waiter("y", SHORT_TTL)];
     check(MEMBERS, [3, 1, 1, 2, 0], false, 8);
     check(MEMBERS, [2, 1, 0, 2, 3], false, 8);
 }
@@ -429,7 +483,7 @@ fn inherited_counts_protect_colliding_names_across_three_leaders() {
 // Rule E19.
 #[test]
 #[ignore = "long"]
-fn locks_with_different_ttls_exclude_each_other_under_old_and_new_leaders() {
-    const MEMBERS: &[Member] = &[holder("x", SHORT), waiter("x", LONG)];
+fn lock_is_exclusive_with_mixed_ttls_and_legacy_leaders() {
+    const MEMBERS: &[Member] = &[holder("x", SHORT_TTL), waiter("x", LONG_TTL)];
     check(MEMBERS, [2, 1, 1, 2, 2], true, 8);
 }

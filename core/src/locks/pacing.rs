@@ -1,7 +1,7 @@
 //! Paces lock requests by the leader's responses (rule E31).
 //!
-//! Only a few datagrams are unanswered at a time. When the leader or its link is slow, requests wait here, so
-//! datagrams become fuller and renewals rarer.
+//! Only a few datagrams are in flight at a time. When the leader or its link is slow, requests are queued,
+//! which makes datagrams fuller and renewals less frequent.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -10,17 +10,18 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Lists, Locks, Timer};
+use super::{Batches, Locks, Timer};
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::membership::Peers;
 
-/// The number of unanswered datagrams while the leader responds slowly, and while it responds promptly.
+/// The maximum number of datagrams in flight while the leader responds slowly.
 const WINDOW_SLOW: usize = 2;
-const WINDOW_PROMPT: usize = 4;
-const PROMPT: Duration = Duration::from_millis(20);
+/// The maximum number of datagrams in flight while the round trip is below [`FAST_ROUND_TRIP`].
+const WINDOW_FAST: usize = 4;
+const FAST_ROUND_TRIP: Duration = Duration::from_millis(20);
 
-/// A member with many locks may have one datagram in flight for each this many.
+/// The window of a member with many locks is its number of locks divided by this value.
 const LOCKS_PER_DATAGRAM: usize = 300;
 
 /// A datagram that the leader has not responded to.
@@ -30,23 +31,23 @@ struct InFlight {
     lost_at: Time,
 }
 
-/// The requests that wait for their turn, and the datagrams that they wait for.
+/// The queued requests and the datagrams in flight.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Pacer {
-    /// The names of the application's locks, and those of shards. The two queues take turns.
+    /// The names of the queued application locks and shard locks. The two queues are served alternately.
     queues: [VecDeque<String>; 2],
     last_queue: usize,
     /// Lost datagrams stay for a while: they lengthen the timeout, and a late response still counts.
     in_flight: VecDeque<InFlight>,
-    /// The shortest TTL that was queued under this leader. No datagram may block the window for longer than
-    /// such a lock can wait.
+    /// The shortest TTL that was queued under this leader. It bounds the datagram timeout, so that a full
+    /// window cannot make such a lock expire.
     shortest_ttl: Option<Duration>,
     /// How long the latest response took.
     pub(super) round_trip: Duration,
 }
 
 impl Pacer {
-    /// Handles a response. Earlier datagrams have left the network too.
+    /// Handles a response. Datagrams sent before the answered datagram no longer count as in flight.
     pub(super) fn on_response(&mut self, sent: Time, now: Time) {
         if let Some(index) = self.in_flight.iter().position(|datagram| datagram.sent == sent) {
             self.in_flight.drain(..=index);
@@ -56,7 +57,8 @@ impl Pacer {
 
     fn window(&self, locks: usize, now: Time) -> usize {
         let has_timed_out = self.in_flight.front().is_some_and(|oldest| oldest.lost_at <= now);
-        let minimum = if self.round_trip < PROMPT && !has_timed_out { WINDOW_PROMPT } else { WINDOW_SLOW };
+        let minimum =
+            if self.round_trip < FAST_ROUND_TRIP && !has_timed_out { WINDOW_FAST } else { WINDOW_SLOW };
         minimum.max(locks / LOCKS_PER_DATAGRAM)
     }
 
@@ -66,7 +68,7 @@ impl Pacer {
         if awaited.clone().count() >= window { awaited.min() } else { None }
     }
 
-    /// Notes a datagram. Its timeout is a share of `ttl`, and doubles with each unanswered window.
+    /// Records a sent datagram. Its timeout is a fraction of `ttl`, and doubles with each unanswered window.
     fn on_sent(&mut self, ttl: Duration, window: usize, now: Time) {
         self.in_flight.drain(..self.in_flight.len().saturating_sub(4 * window));
 
@@ -82,16 +84,16 @@ impl Pacer {
 
 impl Locks {
     /// Sends the state of these requests to the leader, as soon as the pace allows.
-    pub(super) fn ask(&mut self, names: &[impl AsRef<str>], peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn send_paced(&mut self, names: &[impl AsRef<str>], peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let is_paced = self.leader.is_some_and(|(id, _)| id != self.me) && !self.is_leaving();
         if !is_paced {
-            return self.ask_now(names, peers, cx);
+            return self.send_now(names, peers, cx);
         }
 
         let mut urgent = Vec::new();
         for name in names.iter().map(AsRef::as_ref) {
-            let Some(request) = self.own.get_mut(name) else { continue };
-            self.deadlines.arm_by(Timer::End, request.ends(), cx.now);
+            let Some(request) = self.requests.get_mut(name) else { continue };
+            self.deadlines.arm_by(Timer::Expire, request.deadline(), cx.now);
 
             // The renewal of an application's lock never waits.
             if !request.is_internal && request.token(cx.now).is_some() {
@@ -103,12 +105,12 @@ impl Locks {
             }
         }
 
-        self.ask_now(&urgent, peers, cx);
+        self.send_now(&urgent, peers, cx);
         self.send_queued(peers, cx);
     }
 
     pub(super) fn send_queued(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let window = self.pacer.window(self.own.len(), cx.now);
+        let window = self.pacer.window(self.requests.len(), cx.now);
         while let Some(queue) = self.pacer.next_queue() {
             if let Some(until) = self.pacer.blocked_until(window, cx.now) {
                 return self.deadlines.arm(Timer::Pace, until, cx.now);
@@ -116,9 +118,11 @@ impl Locks {
 
             self.pacer.last_queue = queue;
             let names = self.take_datagram(queue, cx);
-            if let Some(ttl) = self.pacer.shortest_ttl.filter(|_| !names.is_empty()) {
+            if !names.is_empty()
+                && let Some(ttl) = self.pacer.shortest_ttl
+            {
                 self.pacer.on_sent(ttl, window, cx.now);
-                self.ask_now(&names, peers, cx);
+                self.send_now(&names, peers, cx);
             }
         }
     }
@@ -126,13 +130,15 @@ impl Locks {
     /// Removes as many names from a queue as fit into one datagram.
     fn take_datagram(&mut self, queue: usize, cx: &Ctx<'_>) -> Vec<String> {
         let queue = &mut self.pacer.queues[queue];
-        let mut lists = Lists::new(cx.config);
+        let mut batches = Batches::new(cx.config);
         let mut names = Vec::new();
 
         while let Some(name) = queue.pop_front() {
-            let Some(request) = self.own.get_mut(&name).filter(|request| request.is_queued) else { continue };
-            lists.add(request.entry(&name, cx.now));
-            if lists.all.len() > 1 {
+            let Some(request) = self.requests.get_mut(&name).filter(|request| request.is_queued) else {
+                continue;
+            };
+            batches.add(request.entry(&name, cx.now));
+            if batches.encoded.len() > 1 {
                 queue.push_front(name);
                 break;
             }
@@ -146,7 +152,7 @@ impl Locks {
     /// Forgets the queues and the datagrams in flight, because the leader has changed.
     pub(super) fn reset_pace(&mut self) {
         self.pacer = Pacer { round_trip: self.pacer.round_trip, ..Pacer::default() };
-        for request in self.own.values_mut() {
+        for request in self.requests.values_mut() {
             request.is_queued = false;
         }
     }

@@ -1,4 +1,4 @@
-//! Reading the locks.
+//! The read-only view of the locks.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,28 +19,29 @@ impl<'a> View<'a> {
     #[doc(hidden)]
     #[must_use]
     pub const fn has_tiny_limits(self) -> bool {
-        self.locks.places.limits.names < crate::base::limits::LOCKS_MAX
+        self.locks.table.limits.names < crate::base::limits::LOCKS_MAX
     }
 
-    /// Returns whether the node behaves like [`Node::without_lock_summaries`](crate::Node::without_lock_summaries).
+    /// Returns whether the node behaves like
+    /// [`Node::without_lock_summaries`](crate::Node::without_lock_summaries).
     #[doc(hidden)]
     #[must_use]
     pub const fn imitates_earlier_release(self) -> bool {
-        !self.locks.reads_ttls
+        !self.locks.supports_ttls
     }
 
     /// Returns whether this node is the leader and has no room for another waiter.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_table_full(self) -> bool {
-        self.locks.places.is_full()
+        self.locks.table.is_full()
     }
 
     /// Returns the name and the member of each entry in this leader's lock table.
     #[doc(hidden)]
     #[must_use]
     pub fn table_entries(self) -> Vec<(String, NodeId)> {
-        let table = &self.locks.places;
+        let table = &self.locks.table;
         let mut entries = Vec::new();
         for name in table.names() {
             entries.extend(table.queued(&name).map(|(requester, _)| (name.clone(), requester.id)));
@@ -52,7 +53,7 @@ impl<'a> View<'a> {
     #[doc(hidden)]
     #[must_use]
     pub fn collide(self, one: &str, other: &str) -> bool {
-        self.locks.places.limits.counter(one) == self.locks.places.limits.counter(other)
+        self.locks.table.limits.counter(one) == self.locks.table.limits.counter(other)
     }
 
     /// Returns the fencing token if this node holds the lock at `now`.
@@ -62,47 +63,50 @@ impl<'a> View<'a> {
     #[doc(alias = "fencing token")]
     #[must_use]
     pub fn token(self, name: &str, now: Time) -> Option<u64> {
-        self.locks.own.get(name)?.token(now)
+        self.locks.requests.get(name)?.token(now)
     }
 
     /// Returns how much longer this node holds the lock unless the leader renews it.
     #[must_use]
     pub fn left(self, name: &str, now: Time) -> Option<Duration> {
         self.token(name, now)?;
-        Some(self.locks.own.get(name)?.until.since(now))
+        Some(self.locks.requests.get(name)?.until.since(now))
     }
 
     /// Returns this node's state for a lock, or `None` if it neither holds nor wants the lock.
     #[must_use]
     pub fn state(self, name: &str) -> Option<LockState> {
-        self.locks.own.get(name).filter(|own| !own.is_stopping())?.state
+        self.locks.requests.get(name).filter(|request| !request.is_stopping())?.state
     }
 
     /// Returns whether the current leader has responded to the request for a lock. A leader that runs a
     /// release without lock support never responds.
     #[must_use]
     pub fn is_answered(self, name: &str) -> bool {
-        self.locks.own.get(name).is_some_and(|own| own.answered.is_some())
+        self.locks.requests.get(name).is_some_and(|request| request.last_answered.is_some())
     }
 
     /// Returns the time to live (TTL) of this node's request for a lock.
     #[must_use]
     pub fn ttl(self, name: &str) -> Option<Duration> {
-        self.locks.own.get(name).map(|own| own.ttl)
+        self.locks.requests.get(name).map(|request| request.ttl)
     }
 
-    /// Returns the longest time for which the leader may still hold back a free lock, because an earlier leader may
-    /// have granted it. This is the reason if the leader has [responded](Self::is_answered) without a holder.
+    /// Returns the longest time for which the leader may still hold back a free lock, because an earlier
+    /// leader may have granted it. This is the reason if the leader has [responded](Self::is_answered)
+    /// without a holder.
     #[must_use]
     pub fn failover_wait(self, now: Time) -> Duration {
         self.locks.inherited_until.since(now)
     }
 
-    /// Returns the locks that the application has released, and that the node is still confirming with the leader.
-    /// See [`Command::Unlock`](crate::Command::Unlock).
+    /// Returns the locks that the application has released, and that the node is still confirming with the
+    /// leader. See [`Command::Unlock`](crate::Command::Unlock).
     pub fn releasing(self) -> impl Iterator<Item = &'a str> {
-        let releasing = self.locks.own.iter().filter(|(_, own)| {
-            (own.released.is_some() || own.is_queued) && own.state.is_none() && !own.is_internal
+        let releasing = self.locks.requests.iter().filter(|(_, request)| {
+            (request.released.is_some() || request.is_queued)
+                && request.state.is_none()
+                && !request.is_internal
         });
         releasing.map(|(name, _)| name.as_str())
     }
@@ -110,9 +114,9 @@ impl<'a> View<'a> {
     /// Returns the locks that this node holds or is waiting for, except those of its shard sets.
     pub fn own(self) -> impl Iterator<Item = (&'a str, LockState)> {
         self.locks
-            .own
+            .requests
             .iter()
-            .filter(|(_, own)| !own.is_stopping() && !own.is_internal)
-            .filter_map(|(name, own)| Some((name.as_str(), own.state?)))
+            .filter(|(_, request)| !request.is_stopping() && !request.is_internal)
+            .filter_map(|(name, request)| Some((name.as_str(), request.state?)))
     }
 }

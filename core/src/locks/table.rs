@@ -1,5 +1,5 @@
-//! The leader's table: the holder and the waiters of each lock. It is kept only in memory. A new leader rebuilds it
-//! from the claims of the holders, and learns from the voters' summary which claims to wait for.
+//! The leader's table: the holder and the waiters of each lock. It is kept only in memory. A new leader
+//! rebuilds it from the claims of the holders, and learns from the voters' summary which claims to wait for.
 
 use alloc::borrow::ToOwned as _;
 use alloc::collections::BTreeMap;
@@ -28,30 +28,34 @@ pub(super) struct Requester {
 /// One process's entry in the queue for a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct QueueEntry {
-    pub(super) asker: Requester,
+    pub(super) requester: Requester,
     pub(super) requested_at: u64,
-    /// 0 if it waits.
+    /// The fencing token, or 0 while the process is waiting.
     pub(super) token: u64,
-    /// Since when it has wanted the name, and until when the place is reserved.
+    /// The time of the lock request, converted to the leader's clock.
     since: Time,
+    /// The time at which the entry expires.
     until: Time,
-    /// The part of the reservation that forwarded requests have made. A leave does not shorten it.
+    /// A leave does not shorten the reservation below this time, which forwarded requests set.
     protected_until: Time,
     /// The reservation for the TTL of the request.
     reservation: Reservation,
-    /// How often the process has said that it waits since it was granted the lock.
+    /// The number of requests since the grant in which the process was still waiting.
     unacknowledged: u8,
-    /// How many grants it has missed, and the time before which it gets no other one (rule E23).
+    /// The number of grants that the process has missed (rule E23).
     missed: u8,
+    /// The process gets no further grant before this time.
     skipped_until: Time,
 }
 
 /// Capacity limits for locks. Simulations and the model checker use smaller values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Limits {
-    /// The names of one member, the entries of one leader, and the tokens of one lease.
+    /// The maximum number of locks per member.
     pub(super) names: usize,
+    /// The maximum number of queue entries in the leader's table.
     pub(super) entries: usize,
+    /// The number of lock tokens per lease.
     pub(super) tokens: u64,
     /// How often a grant is confirmed again to a process that does not acknowledge it.
     pub(super) confirmations: u8,
@@ -62,9 +66,9 @@ pub(super) struct Limits {
 impl Limits {
     pub(super) const TINY: Self = Self { names: 3, entries: 6, tokens: 100, confirmations: 3, counters: 2 };
 
-    /// The index of the counter of a name.
+    /// Returns the index of the counter to which a name hashes.
     pub(super) fn counter(self, name: &str) -> u16 {
-        u16::try_from(hash64(name.as_bytes()) % u64::from(self.counters)).expect("it is below a u16")
+        u16::try_from(hash64(name.as_bytes()) % u64::from(self.counters)).expect("the modulus is a u16")
     }
 }
 
@@ -80,19 +84,20 @@ impl Default for Limits {
     }
 }
 
-/// A process that misses grants is skipped for one reservation, and each time for twice as long, up to this
-/// many doublings.
+/// The maximum number of times that the skip period doubles. A process that misses a grant is skipped for one
+/// reservation, and for twice as long after each further miss.
 const SKIP_DOUBLINGS_MAX: u8 = 4;
 
 /// The holder and the waiters of one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct LockQueue {
-    /// Whether a holder has claimed the name from this leader, so that nobody else holds it unknown to it.
-    is_known: bool,
-    /// The counter of the name, and the reservation in leases with which it is counted there, or 0.
+    /// Whether a holder has claimed the lock from this leader, which rules out an unknown holder.
+    is_claimed: bool,
+    /// The index of the lock's counter in the summary.
     counter: u16,
+    /// The reservation with which the summary counts the lock, in leases. 0 if the lock is not counted.
     leases: u8,
-    places: Vec<QueueEntry>,
+    entries: Vec<QueueEntry>,
 }
 
 /// All lock queues for one leader lease.
@@ -101,17 +106,17 @@ pub(super) struct LockTable {
     /// The token of the lease; 0 if this node does not lead.
     pub(super) lease: u64,
     pub(super) limits: Limits,
-    /// The greatest token of a lock.
+    /// The latest lock token that was issued.
     token: u64,
     pub(super) counters: Counters,
     /// Whether a claim has freed other names, so that all queues must be checked.
-    pub(super) has_freed: bool,
-    /// For how long an unlock is remembered: the longest reservation.
-    remembers: Duration,
-    lines: BTreeMap<String, LockQueue>,
+    pub(super) needs_sweep: bool,
+    /// How long an unlock is remembered. Equal to the longest reservation.
+    unlock_retention: Duration,
+    queues: BTreeMap<String, LockQueue>,
     len: usize,
-    /// Recent unlocks by the hash of the name, the member and its boot: the time of the withdrawn request,
-    /// and until when the unlock is remembered. A request that its unlock has overtaken is ignored (rule E20).
+    /// Recent unlocks, so that a request that arrives after its unlock is ignored (rule E20). Maps `(name
+    /// hash, member, boot)` to `(request time, expiry)`.
     withdrawn: BTreeMap<(u64, NodeId, u64), (u64, Time)>,
 }
 
@@ -124,50 +129,57 @@ impl LockQueue {
     /// nothing to do.
     fn is_steady(&self, now: Time) -> bool {
         let is_current = |entry: &QueueEntry| now < entry.until && entry.reservation.leases <= self.leases;
-        self.places.iter().any(|entry| entry.token != 0) && self.places.iter().all(is_current)
+        self.entries.iter().any(|entry| entry.token != 0) && self.entries.iter().all(is_current)
     }
 
-    /// Counts the name in the summary if `is_used`. The reservation never shrinks while the name is counted, so
-    /// that waiters which come and go cannot keep the holder's renewals pending.
+    /// Counts the name in the summary if `is_used`. The reservation never shrinks while the name is counted,
+    /// so that waiters which come and go cannot keep the holder's renewals pending.
     fn count(&mut self, name: &str, is_used: bool, counters: &mut Counters, now: Time) {
-        let longest = self.places.iter().map(|place| place.reservation.leases).fold(self.leases, u8::max);
+        let longest = self.entries.iter().map(|queued| queued.reservation.leases).fold(self.leases, u8::max);
         let leases = if is_used { longest } else { 0 };
         counters.recount(name, self.counter, [core::mem::replace(&mut self.leases, leases), leases], now);
     }
 }
 
 impl QueueEntry {
-    fn is_of(&self, asker: Requester) -> bool {
-        (self.asker.id, self.asker.boot) == (asker.id, asker.boot)
+    fn belongs_to(&self, requester: Requester) -> bool {
+        (self.requester.id, self.requester.boot) == (requester.id, requester.boot)
     }
 
-    /// Whether the process was granted the lock but does not seem to receive responses. It is then not told
-    /// that it holds the lock, because its reservation is left to expire.
+    /// Whether the process was granted the lock but does not seem to receive responses. The leader then stops
+    /// confirming the grant, and lets the reservation expire.
     const fn is_unconfirmed(&self, limits: Limits) -> bool {
         self.unacknowledged > limits.confirmations
     }
 
     /// Handles a repeated request, which was sent at `sent` and claims the lock if `token` is not 0.
     fn renew(&mut self, sent: u64, token: u64, limits: Limits, now: Time) {
-        let reserve = self.reservation.lasts;
+        let duration = self.reservation.duration;
         if token != 0 {
-            (self.unacknowledged, self.missed, self.skipped_until) = (0, 0, Time::ZERO);
-        } else if self.token != 0 && sent > self.asker.sent && !self.is_unconfirmed(limits) {
+            self.unacknowledged = 0;
+            self.missed = 0;
+            self.skipped_until = Time::ZERO;
+        } else if self.token != 0 && sent > self.requester.sent && !self.is_unconfirmed(limits) {
             self.unacknowledged += 1;
             if self.is_unconfirmed(limits) {
-                self.skipped_until = self.until + reserve * (1 << self.missed);
+                self.skipped_until = self.until + duration * (1 << self.missed);
                 self.missed = SKIP_DOUBLINGS_MAX.min(self.missed + 1);
             }
         }
+
         if !self.is_unconfirmed(limits) {
-            (self.asker.sent, self.until) = (self.asker.sent.max(sent), now + reserve);
+            self.requester.sent = self.requester.sent.max(sent);
+            self.until = now + duration;
         }
     }
 
-    /// Returns whether the entry stays. An unconfirmed grant that expires becomes a waiting request again.
-    fn survives(&mut self, limits: Limits, now: Time) -> bool {
+    /// Returns whether the entry is still valid. An expired unconfirmed grant becomes a waiting request
+    /// again.
+    fn refresh(&mut self, limits: Limits, now: Time) -> bool {
         if self.until <= now && self.is_unconfirmed(limits) {
-            (self.token, self.unacknowledged, self.until) = (0, 0, self.skipped_until);
+            self.token = 0;
+            self.unacknowledged = 0;
+            self.until = self.skipped_until;
         }
         now < self.until
     }
@@ -182,9 +194,10 @@ impl LockTable {
         settings: &ElectionConfig,
         now: Time,
     ) {
-        let (counters, remembers) =
-            (Counters::inherit(inherited, settings, now), Reservation::longest(settings).lasts);
-        *self = Self { lease, token: lease, counters, remembers, limits: self.limits, ..Self::default() };
+        let counters = Counters::inherit(inherited, settings, now);
+        let unlock_retention = Reservation::longest(settings).duration;
+        *self =
+            Self { lease, token: lease, counters, unlock_retention, limits: self.limits, ..Self::default() };
     }
 
     /// Empties the table, because the lease has ended.
@@ -192,61 +205,69 @@ impl LockTable {
         *self = Self { limits: self.limits, ..Self::default() };
     }
 
-    /// Whether there is no room for one more that waits. Claims have as much room again: who is refused one loses its lock.
+    /// Whether the table has no room for another waiter. Claims may use twice the limit, because a refused
+    /// claim loses its lock.
     pub(super) const fn is_full(&self) -> bool {
         self.len >= self.limits.entries
     }
 
-    /// Whether all tokens between this lease and the next one are given out (rule E21).
-    pub(super) const fn has_used_lease(&self) -> bool {
+    /// Whether all tokens between this lease's round and the next round are used (rule E21).
+    pub(super) const fn is_out_of_tokens(&self) -> bool {
         self.lease != 0 && self.token + 1 >= self.lease + self.limits.tokens
     }
 
-    /// Takes what a process says of a name. Returns what is to be answered, or `None` if the process has said something later before
-    /// (rule E20), or there is no room.
+    /// Applies one entry of a request. Returns the entry to respond to, or `None` if a later request has
+    /// superseded it (rule E20) or the table is full.
     pub(super) fn on_request<'a>(
         &mut self,
-        asker: Requester,
+        requester: Requester,
         entry: LockEntry<'a>,
         reservation: Reservation,
         now: Time,
     ) -> Option<LockEntry<'a>> {
-        if self.is_withdrawn(asker, entry, now + self.remembers) {
+        if self.is_withdrawn(requester, entry, now + self.unlock_retention) {
             return None;
         }
+
         let is_full = self.is_full();
         let has_room = !is_full || entry.says == LockOp::Holds && self.len < 2 * self.limits.entries;
-        if !self.lines.contains_key(entry.name) && !has_room {
+        if !self.queues.contains_key(entry.name) && !has_room {
             return None;
         }
-        let line = self
-            .lines
+
+        let queue = self
+            .queues
             .entry(entry.name.to_owned())
             .or_insert_with(|| LockQueue::new(entry.name, self.limits));
-        let before = line.places.len();
-        if let Some(at) = line.places.iter().position(|place| place.is_of(asker)) {
-            let requested_at = line.places[at].requested_at;
+        let len_before = queue.entries.len();
+
+        // A newer request or an unlock replaces the process's previous entry.
+        if let Some(index) = queue.entries.iter().position(|queued| queued.belongs_to(requester)) {
+            let requested_at = queue.entries[index].requested_at;
             if entry.wish < requested_at {
                 return None;
             }
             if entry.wish > requested_at || entry.says == LockOp::Nothing {
-                line.places.remove(at);
+                queue.entries.remove(index);
             }
         }
-        let since = now - Duration::from_nanos(asker.sent.saturating_sub(entry.wish));
-        let (is_held, until) = (line.places.iter().any(|place| place.token != 0), now + reservation.lasts);
+
+        let since = now - Duration::from_nanos(requester.sent.saturating_sub(entry.wish));
+        let is_held = queue.entries.iter().any(|queued| queued.token != 0);
+        let until = now + reservation.duration;
         let token = if entry.says == LockOp::Holds { entry.number } else { 0 };
-        match line.places.iter_mut().find(|place| place.is_of(asker)) {
+        match queue.entries.iter_mut().find(|queued| queued.belongs_to(requester)) {
             _ if entry.says == LockOp::Nothing => {}
-            Some(own) if token == 0 || own.token == token => own.renew(asker.sent, token, self.limits, now),
-            // Somebody else has it, or there is no room.
+            Some(existing) if token == 0 || existing.token == token => {
+                existing.renew(requester.sent, token, self.limits, now)
+            }
+            // Another process holds the lock, or the table is full.
             _ if token != 0 && is_held || !has_room => {}
             _ => {
-                line.places.retain(|place| !place.is_of(asker));
-                let (requested_at, skipped_until) = (entry.wish, Time::ZERO);
-                line.places.push(QueueEntry {
-                    asker,
-                    requested_at,
+                queue.entries.retain(|queued| !queued.belongs_to(requester));
+                queue.entries.push(QueueEntry {
+                    requester,
+                    requested_at: entry.wish,
                     token,
                     since,
                     until,
@@ -254,25 +275,27 @@ impl LockTable {
                     reservation,
                     unacknowledged: 0,
                     missed: 0,
-                    skipped_until,
+                    skipped_until: Time::ZERO,
                 });
-                if token != 0 && !core::mem::replace(&mut line.is_known, true) {
-                    self.has_freed |= self.counters.on_first_claim(line.counter);
+                if token != 0 && !core::mem::replace(&mut queue.is_claimed, true) {
+                    self.needs_sweep |= self.counters.on_first_claim(queue.counter);
                 }
             }
         }
-        self.len = self.len + line.places.len() - before;
+
+        self.len = self.len + queue.entries.len() - len_before;
         Some(entry)
     }
 
     /// Returns whether an entry belongs to a request that was already withdrawn. If the entry is an unlock,
     /// it is remembered until `until`.
-    fn is_withdrawn(&mut self, asker: Requester, entry: LockEntry<'_>, until: Time) -> bool {
-        let key = (hash64(entry.name.as_bytes()), asker.id, asker.boot);
+    fn is_withdrawn(&mut self, requester: Requester, entry: LockEntry<'_>, until: Time) -> bool {
+        let key = (hash64(entry.name.as_bytes()), requester.id, requester.boot);
         let latest = self.withdrawn.get(&key).map(|(requested_at, _)| *requested_at);
         if entry.says != LockOp::Nothing {
             return latest.is_some_and(|latest| entry.wish <= latest);
         }
+
         if latest.map_or(self.withdrawn.len() < LOCK_PLACES_MAX, |latest| latest < entry.wish) {
             self.withdrawn.insert(key, (entry.wish, until));
         }
@@ -283,108 +306,129 @@ impl LockTable {
         self.withdrawn.retain(|_, (_, until)| now < *until);
     }
 
-    /// What a process is told of a name.
-    pub(super) fn answer<'a>(&self, asker: Requester, entry: LockEntry<'a>) -> LockEntry<'a> {
-        let places = self.lines.get(entry.name).map_or(&[][..], |line| &line.places);
-        let holder = places.iter().find(|place| place.token != 0);
-        let (says, number) = match places.iter().find(|place| place.is_of(asker)) {
-            Some(own) if own.token != 0 && !own.is_unconfirmed(self.limits) => (LockOp::Holds, own.token),
+    /// Returns the response to one entry of a request.
+    pub(super) fn response<'a>(&self, requester: Requester, entry: LockEntry<'a>) -> LockEntry<'a> {
+        let entries = self.queues.get(entry.name).map_or(&[][..], |queue| &queue.entries);
+        let holder = entries.iter().find(|queued| queued.token != 0);
+        let (op, number) = match entries.iter().find(|queued| queued.belongs_to(requester)) {
+            Some(existing) if existing.token != 0 && !existing.is_unconfirmed(self.limits) => {
+                (LockOp::Holds, existing.token)
+            }
             None if entry.says != LockOp::Waits => (LockOp::Nothing, 0),
-            Some(_) | None => (LockOp::Waits, holder.map_or(0, |place| place.asker.id.0)),
+            Some(_) | None => (LockOp::Waits, holder.map_or(0, |queued| queued.requester.id.0)),
         };
-        LockEntry { says, number, ..entry }
+        LockEntry { says: op, number, ..entry }
     }
 
-    /// Forgets expired entries of a name, and counts the name if it is held or can be granted. Once the voters
-    /// have that count, it grants a free name to the running process that has waited longest (rules E19 and E24).
+    /// Removes a lock's expired entries, and counts the lock in the summary if it is held or can be granted.
+    /// Once the voters have that count, grants a free lock to the running process that has waited longest
+    /// (rules E19 and E24).
     pub(super) fn grant(
         &mut self,
         name: &str,
         is_running: impl Fn(Requester) -> bool,
         now: Time,
     ) -> Option<QueueEntry> {
-        let has_used_lease = self.has_used_lease();
-        let line = self.lines.get_mut(name)?;
-        let is_settled = !self.counters.may_be_held(line.counter, now);
-        let before = line.places.len();
-        line.places.retain_mut(|place| place.survives(self.limits, now));
-        self.len -= before - line.places.len();
-        let is_held = line.places.iter().any(|place| place.token != 0);
-        let is_free = (is_settled || line.is_known) && !is_held && !has_used_lease;
-        let may_win = |(_, place): &(usize, &QueueEntry)| {
-            is_free && place.skipped_until <= now && is_running(place.asker)
+        let is_out_of_tokens = self.is_out_of_tokens();
+        let queue = self.queues.get_mut(name)?;
+        let has_no_inherited = !self.counters.may_be_held(queue.counter, now);
+
+        let len_before = queue.entries.len();
+        queue.entries.retain_mut(|queued| queued.refresh(self.limits, now));
+        self.len -= len_before - queue.entries.len();
+
+        let is_held = queue.entries.iter().any(|queued| queued.token != 0);
+        let is_free = (has_no_inherited || queue.is_claimed) && !is_held && !is_out_of_tokens;
+        let may_win = |(_, queued): &(usize, &QueueEntry)| {
+            is_free && queued.skipped_until <= now && is_running(queued.requester)
         };
-        let next = line.places.iter().enumerate().filter(may_win).min_by_key(|(_, place)| place.since);
-        let next = next.map(|(at, _)| at);
-        line.count(name, is_held || next.is_some(), &mut self.counters, now);
-        if line.places.is_empty() && (is_settled || !line.is_known) {
-            self.lines.remove(name);
+        let next = queue.entries.iter().enumerate().filter(may_win).min_by_key(|(_, queued)| queued.since);
+        let next = next.map(|(index, _)| index);
+        queue.count(name, is_held || next.is_some(), &mut self.counters, now);
+
+        // An empty queue is kept while its claim is the only proof that the lock is free.
+        if queue.entries.is_empty() && (has_no_inherited || !queue.is_claimed) {
+            self.queues.remove(name);
             return None;
         }
-        let next = &mut line.places[next.filter(|_| !self.counters.is_pending(name))?];
+        let index = next?;
+        if self.counters.is_pending(name) {
+            return None;
+        }
+
+        let next = &mut queue.entries[index];
         self.token += 1;
         next.token = self.token;
         Some(*next)
     }
 
-    /// The processes in the queue of a name, each with the time of its lock request.
+    /// Returns the processes that are queued for a lock, each with its request time.
     pub(super) fn queued(&self, name: &str) -> impl Iterator<Item = (Requester, u64)> {
-        self.lines
+        self.queues
             .get(name)
             .into_iter()
-            .flat_map(|line| &line.places)
-            .map(|place| (place.asker, place.requested_at))
+            .flat_map(|queue| &queue.entries)
+            .map(|queued| (queued.requester, queued.requested_at))
     }
 
-    /// Stops counting the names that wait for the voters and have no holder. The lease must end afterwards.
+    /// Removes the locks without a holder from the summary. The caller must end the lease afterwards.
     pub(super) fn cancel_pending_grants(&mut self, now: Time) {
-        for (name, line) in &mut self.lines {
-            if line.places.iter().all(|place| place.token == 0) {
-                line.count(name, false, &mut self.counters, now);
+        for (name, queue) in &mut self.queues {
+            if queue.entries.iter().all(|queued| queued.token == 0) {
+                queue.count(name, false, &mut self.counters, now);
             }
         }
     }
 
-    /// Until when a name is reserved for its holder.
+    /// Returns the end of the holder's reservation.
     #[cfg(test)]
     pub(super) fn reserved_until(&self, name: &str) -> Option<Time> {
-        self.lines.get(name)?.places.iter().find(|place| place.token != 0).map(|place| place.until)
+        self.queues.get(name)?.entries.iter().find(|queued| queued.token != 0).map(|queued| queued.until)
     }
 
     pub(super) fn names(&self) -> Vec<String> {
-        self.lines.keys().cloned().collect()
+        self.queues.keys().cloned().collect()
     }
 
     /// Returns the names for which [`grant`](Self::grant) may change something.
     pub(super) fn names_to_sweep(&self, now: Time) -> Vec<String> {
-        self.lines.iter().filter(|(_, queue)| !queue.is_steady(now)).map(|(name, _)| name.clone()).collect()
+        self.queues.iter().filter(|(_, queue)| !queue.is_steady(now)).map(|(name, _)| name.clone()).collect()
     }
 
-    /// The lines from a name on, without the first places of that name: as many as have room in a datagram.
+    /// Encodes up to `room` bytes of queue entries, starting at the name `from` after `skip` of its entries.
     pub(super) fn list(&self, from: &str, mut skip: usize, room: usize, now: Time) -> Vec<u8> {
-        let mut words = Vec::new();
-        for (name, line) in self.lines.range::<str, _>((Bound::Included(from), Bound::Unbounded)) {
-            let mut places: Vec<(usize, &QueueEntry)> = line.places.iter().enumerate().collect();
-            places.sort_unstable_by_key(|(nth, place)| (place.token == 0, place.since, *nth));
-            for (_, place) in places.into_iter().skip(core::mem::take(&mut skip)) {
-                let before = words.len();
-                let (requested_at, number) = (place.asker.id.0, place.token);
-                let age = u32::try_from(now.since(place.since).as_secs()).unwrap_or(u32::MAX);
-                LockEntry { says: LockOp::Lists, wish: requested_at, number, age, name }.put(&mut words);
-                if words.len() > room {
-                    words.truncate(before);
-                    return words;
+        let mut page = Vec::new();
+        for (name, queue) in self.queues.range::<str, _>((Bound::Included(from), Bound::Unbounded)) {
+            let mut entries: Vec<(usize, &QueueEntry)> = queue.entries.iter().enumerate().collect();
+            entries.sort_unstable_by_key(|(index, queued)| (queued.token == 0, queued.since, *index));
+
+            for (_, queued) in entries.into_iter().skip(core::mem::take(&mut skip)) {
+                let len_before = page.len();
+                let age = u32::try_from(now.since(queued.since).as_secs()).unwrap_or(u32::MAX);
+
+                // In a list entry, the `wish` field carries the member id.
+                LockEntry {
+                    says: LockOp::Lists,
+                    wish: queued.requester.id.0,
+                    number: queued.token,
+                    age,
+                    name,
+                }
+                .put(&mut page);
+                if page.len() > room {
+                    page.truncate(len_before);
+                    return page;
                 }
             }
         }
-        words
+        page
     }
 
     /// Notes that the latest request for a name was forwarded. An envelope has no incarnation, so the request
     /// may follow a leave and a rejoin that this leader has not learned of yet (rule E28).
     pub(super) fn protect_from_leave(&mut self, name: &str, requester: Requester) {
-        let Some(queue) = self.lines.get_mut(name) else { return };
-        if let Some(entry) = queue.places.iter_mut().find(|entry| entry.is_of(requester)) {
+        let Some(queue) = self.queues.get_mut(name) else { return };
+        if let Some(entry) = queue.entries.iter_mut().find(|entry| entry.belongs_to(requester)) {
             entry.protected_until = entry.until;
         }
     }
@@ -392,22 +436,23 @@ impl LockTable {
     /// Ends the entries of a process that has left. A lock that it did not release may still be in use, and
     /// stays reserved until `stopped`. The member's next process may already hold locks of its own.
     pub(super) fn on_left(&mut self, id: NodeId, boot: u64, stopped: Time) {
-        let places = self.lines.values_mut().flat_map(|line| &mut line.places);
-        for place in places.filter(|place| (place.asker.id, place.asker.boot) == (id, boot)) {
-            let end = if place.token == 0 { Time::ZERO } else { stopped.max(place.protected_until) };
-            place.until = place.until.min(end);
+        let entries = self.queues.values_mut().flat_map(|queue| &mut queue.entries);
+        for queued in entries.filter(|queued| (queued.requester.id, queued.requester.boot) == (id, boot)) {
+            let end = if queued.token == 0 { Time::ZERO } else { stopped.max(queued.protected_until) };
+            queued.until = queued.until.min(end);
         }
     }
 
     pub(super) fn check(&self) {
         self.counters.check();
-        let len: usize = self.lines.values().map(|line| line.places.len()).sum();
-        assert_eq!(self.len, len, "places are counted");
-        let counted = self.lines.values().filter(|line| line.leases != 0).count();
+        let len: usize = self.queues.values().map(|queue| queue.entries.len()).sum();
+        assert_eq!(self.len, len, "`len` counts all queue entries");
+
+        let counted = self.queues.values().filter(|queue| queue.leases != 0).count();
         assert_eq!(self.counters.counted(), counted, "the summary counts each name once");
         let is_counted =
-            |line: &LockQueue| line.leases != 0 || line.places.iter().all(|place| place.token == 0);
-        assert!(self.lines.values().all(is_counted), "the summary counts every held lock");
-        assert!(self.lease != 0 || self.lines.is_empty(), "only a leader has places");
+            |queue: &LockQueue| queue.leases != 0 || queue.entries.iter().all(|queued| queued.token == 0);
+        assert!(self.queues.values().all(is_counted), "the summary counts every held lock");
+        assert!(self.lease != 0 || self.queues.is_empty(), "only a leader has lock queues");
     }
 }

@@ -1,11 +1,11 @@
-//! How long a lock waits after a change of the leader, a crash of its holder, and a start.
+//! Tests of the time to acquire a lock after a failover, a holder crash or a start.
 
 use core::time::Duration;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use super::{group, leased};
+use super::{cluster, lease_config};
 use crate::api::boot::Boot;
 use crate::api::command::Command;
 use crate::api::event::Event;
@@ -43,7 +43,7 @@ impl Lan {
     }
 
     /// Starts a process that names the voters `1..=voters`. Node 1 is the seed of the others.
-    fn start_named(&mut self, boot: Boot, config: &Config, voters: u64, first: Option<Command>) {
+    fn start_with_voters(&mut self, boot: Boot, config: &Config, voters: u64, first: Option<Command>) {
         let id = boot.id.0;
         self.nodes.insert(id, Node::new(boot, config.clone(), self.now).expect("a valid configuration"));
         let voters = Voters::with_ids((1..=voters).map(|id| (NodeId(id), format!("node-{id}"))));
@@ -55,7 +55,7 @@ impl Lan {
 }
 
 /// Returns another name that shares the counter of `name`.
-fn colliding(name: &str) -> String {
+fn colliding_name(name: &str) -> String {
     let counter = |name: &str| hash64(name.as_bytes()) % u64::from(LockSummary::COUNTERS);
     (0..100_000)
         .map(|number| format!("{number}"))
@@ -65,52 +65,55 @@ fn colliding(name: &str) -> String {
 
 // Rule E24.
 #[test]
-fn a_free_name_is_granted_as_soon_as_there_is_a_new_leader() {
+fn free_lock_is_granted_immediately_after_failover() {
     for (command, limit) in [(Some(Command::Resign), 1_000), (Some(LEAVE), 1_000), (None, 8_000)] {
-        let mut lan = group();
+        let mut lan = cluster();
         let leader = lan.lease_owner();
         lan.lock(4, "held");
+
         match command.clone() {
             Some(command) => lan.command(leader, command),
             None => drop(lan.nodes.remove(&leader)),
         }
-        let took = lan.millis_to_lock(4, "free");
-        assert!(took < limit, "{took} ms after {command:?}");
+
+        let elapsed = lan.millis_to_lock(4, "free");
+        assert!(elapsed < limit, "{elapsed} ms after {command:?}");
         assert_ne!(lan.lease_owner(), leader);
     }
 }
 
 // Rule E24.
 #[test]
-fn an_unclaimed_lock_blocks_its_name_and_colliding_names() {
-    for name in ["x".into(), colliding("x")] {
-        let mut lan = group();
+fn unclaimed_lock_blocks_its_name_and_colliding_names() {
+    for name in ["x".into(), colliding_name("x")] {
+        let mut lan = cluster();
         lan.lock(4, "x");
         lan.nodes.remove(&4);
         lan.command(lan.lease_owner(), Command::Resign);
-        let took = lan.millis_to_lock(1, &name);
-        assert!((FULL_WAIT..FULL_WAIT + 2_000).contains(&took), "{took} ms for {name}");
+        let elapsed = lan.millis_to_lock(1, &name);
+        assert!((FULL_WAIT..FULL_WAIT + 2_000).contains(&elapsed), "{elapsed} ms for {name}");
     }
 }
 
 // Rule E24.
 #[test]
-fn a_claim_frees_the_colliding_names() {
-    let mut lan = group();
+fn claim_unblocks_names_with_colliding_hash() {
+    let mut lan = cluster();
     lan.lock(4, "x");
     lan.command(lan.lease_owner(), Command::Resign);
-    assert!(lan.millis_to_lock(1, &colliding("x")) < 1_000);
+    assert!(lan.millis_to_lock(1, &colliding_name("x")) < 1_000);
     assert_eq!(lan.holder("x").map(|(id, _)| id), Some(4));
 }
 
 // Rule E19.
 #[test]
-fn a_lock_is_not_granted_to_the_former_process_of_a_restarted_waiter() {
-    let mut lan = group();
+fn lock_is_not_granted_to_former_process_of_restarted_waiter() {
+    let mut lan = cluster();
     lan.millis_to_lock(1, "x");
     lan.lock(4, "x");
-    lan.start_with_seeds(4, boot(4, lan.now.as_nanos()), &leased(), &[2]);
+    lan.start_with_seeds(4, boot(4, lan.now.as_nanos()), &lease_config(), &[2]);
     lan.run(3_000);
+
     lan.lock(4, "x");
     lan.command(1, Command::Unlock("x".into()));
     assert!(lan.millis_until_held(4, "x") < 500);
@@ -118,9 +121,11 @@ fn a_lock_is_not_granted_to_the_former_process_of_a_restarted_waiter() {
 
 // Rule E3.
 #[test]
-fn a_restarted_voter_is_not_ready_until_it_votes_again() {
-    let mut lan = group();
-    [1, 4].into_iter().for_each(|id| lan.start_with_seeds(id, boot(id, lan.now.as_nanos()), &leased(), &[2]));
+fn restarted_voter_is_not_ready_until_it_votes_again() {
+    let mut lan = cluster();
+    for id in [1, 4] {
+        lan.start_with_seeds(id, boot(id, lan.now.as_nanos()), &lease_config(), &[2]);
+    }
     lan.run(4_000);
     let readiness = |lan: &Lan| [1, 4].map(|id| lan.nodes[&id].readiness(lan.now));
     assert_eq!(readiness(&lan), [Readiness::Abstaining, Readiness::Ready]);
@@ -130,39 +135,42 @@ fn a_restarted_voter_is_not_ready_until_it_votes_again() {
 
 // Rule E24.
 #[test]
-fn a_restarted_voter_causes_the_full_wait_unless_it_has_heard_the_leader() {
-    for (heard_for, wait) in [(0, FULL_WAIT..30_000), (4_000, 0..8_000)] {
-        let mut lan = group();
+fn restarted_voter_without_summary_causes_full_failover_wait() {
+    for (uptime, wait) in [(0, FULL_WAIT..30_000), (4_000, 0..8_000)] {
+        let mut lan = cluster();
         let leader = lan.lease_owner();
-        lan.start_with_seeds(1, boot(1, lan.now.as_nanos()), &leased(), &[2]);
-        lan.run(heard_for);
+        lan.start_with_seeds(1, boot(1, lan.now.as_nanos()), &lease_config(), &[2]);
+        lan.run(uptime);
+
         lan.nodes.remove(&leader);
-        let took = lan.millis_to_lock(4, "free");
-        assert!(wait.contains(&took), "{took} ms after {heard_for} ms");
+        let elapsed = lan.millis_to_lock(4, "free");
+        assert!(wait.contains(&elapsed), "{elapsed} ms after {uptime} ms");
     }
 }
 
 // Rule E24.
 #[test]
-fn a_lock_that_is_released_during_an_election_is_free_after_it() {
-    let mut lan = group();
+fn lock_released_during_election_is_free_after_failover() {
+    let mut lan = cluster();
     lan.lock(4, "x");
     lan.nodes.remove(&lan.lease_owner());
     lan.unlock(4, "x");
     assert_eq!(lan.nodes[&4].locks().releasing().collect::<Vec<_>>(), ["x"]);
-    let took = lan.millis_to_lock(1, "x");
-    assert!(took < 8_000, "{took} ms");
+
+    let elapsed = lan.millis_to_lock(1, "x");
+    assert!(elapsed < 8_000, "{elapsed} ms");
     assert_eq!(lan.nodes[&4].locks().releasing().count(), 0);
 }
 
 // Rule E24.
 #[test]
-fn a_lock_is_not_granted_before_a_majority_counts_it() {
-    let mut lan = group();
+fn lock_is_granted_only_after_majority_stores_summary() {
+    let mut lan = cluster();
     lan.lost.extend([Kind::LeaseVote, Kind::Forwarded]);
     lan.lock(4, "x");
     lan.run(500);
     assert_eq!(lan.holder("x"), None);
+
     lan.lost.clear();
     assert!(lan.millis_until_held(4, "x") < 1_000);
 }
@@ -170,67 +178,77 @@ fn a_lock_is_not_granted_before_a_majority_counts_it() {
 // Rule E24.
 #[test]
 fn lease_messages_grow_by_at_most_ten_bytes_while_no_lock_is_held() {
-    let mut lan = group();
+    let mut lan = cluster();
     lan.lock(4, "x");
     lan.unlock(4, "x");
+
     let mut longest = [0; 2];
     for _ in 0..4_000 {
         lan.run(1);
         for (.., bytes) in lan.wires.values() {
             // The first message follows the header, and starts with its tag and its length.
             let first = describe(bytes).expect("a valid datagram").kinds().next();
-            if let Some(at) = [Kind::LeaseAsk, Kind::LeaseVote].iter().position(|kind| Some(*kind) == first) {
-                longest[at] = longest[at].max(u16::from_le_bytes([bytes[61], bytes[62]]));
+            if let Some(index) =
+                [Kind::LeaseAsk, Kind::LeaseVote].iter().position(|kind| Some(*kind) == first)
+            {
+                longest[index] = longest[index].max(u16::from_le_bytes([bytes[61], bytes[62]]));
             }
         }
     }
+
     assert_eq!(longest, [49 + 9, 21 + 8]);
 }
 
 // Rule E19.
 #[test]
-fn a_ttl_outside_its_range_is_refused() {
-    let mut lan = group();
-    let (min, max) = (leased().membership.probe_timeout * 4, leased().election.lock_ttl());
+fn ttl_outside_its_range_is_refused() {
+    let mut lan = cluster();
+    let min = lease_config().membership.probe_timeout * 4;
+    let max = lease_config().election.lock_ttl();
     let lock = |ttl| Command::LockFor { name: "x".into(), ttl };
     for ttl in [Duration::ZERO, min * 99 / 100, max * 101 / 100, Duration::MAX] {
         assert_eq!(lan.refused(4, lock(ttl)), Rejected::LockTtl { ttl, min, max });
     }
-    [min, max].into_iter().for_each(|ttl| lan.command(4, lock(ttl)));
+    for ttl in [min, max] {
+        lan.command(4, lock(ttl));
+    }
 }
 
 // Rule E19.
 #[test]
-fn a_lock_with_a_ttl_is_renewed_and_fails_over_after_four_thirds_of_it() {
-    let (mut lan, ttl) = (group(), Duration::from_secs(3));
+fn lock_with_custom_ttl_is_renewed_and_fails_over_after_reservation() {
+    let mut lan = cluster();
+    let ttl = Duration::from_secs(3);
     lan.command(4, Command::LockFor { name: "x".into(), ttl });
     lan.run(20);
     lan.lock(1, "x");
     lan.run(8_000);
     let left = lan.nodes[&4].locks().left("x", lan.now).expect("the lock is held");
     assert!(left <= ttl, "{left:?}");
+
     lan.nodes.remove(&4);
-    let took = Duration::from_millis(lan.millis_until_held(1, "x"));
-    assert!(left + ttl / 3 <= took && took <= Duration::from_secs(5), "{took:?}");
+    let elapsed = Duration::from_millis(lan.millis_until_held(1, "x"));
+    assert!(left + ttl / 3 <= elapsed && elapsed <= Duration::from_secs(5), "{elapsed:?}");
 }
 
 // Rule E25.
 #[test]
-fn a_new_cluster_grants_a_lock_and_completes_its_kv_store_within_a_second() {
+fn new_cluster_grants_lock_and_syncs_kv_within_one_second() {
     for voters in [1, 3] {
         let mut lan = Lan::new(0);
-        (1..=voters)
-            .for_each(|id| lan.start_named(boot(id, 1), &leased(), voters, Some(Command::NewCluster)));
-        let took = lan.millis_to_lock(1, "x");
-        assert!(took < 1_000, "{took} ms with {voters} voters");
-        lan.run(1_000 - took);
+        for id in 1..=voters {
+            lan.start_with_voters(boot(id, 1), &lease_config(), voters, Some(Command::NewCluster));
+        }
+        let elapsed = lan.millis_to_lock(1, "x");
+        assert!(elapsed < 1_000, "{elapsed} ms with {voters} voters");
+        lan.run(1_000 - elapsed);
         assert!(lan.nodes.values().all(|node| node.kv().is_complete()));
     }
 }
 
 // Rule E25.
 #[test]
-fn a_node_that_has_joined_or_restored_a_roster_or_a_ballot_is_not_new() {
+fn new_cluster_is_rejected_after_join_or_restored_state() {
     let mut lan = sole_voter();
     assert_eq!(lan.refused(1, Command::NewCluster), Rejected::NotNew);
     for slot in [Slot::Roster, Slot::Ballot] {
@@ -242,16 +260,16 @@ fn a_node_that_has_joined_or_restored_a_roster_or_a_ballot_is_not_new() {
 }
 
 fn durable() -> Config {
-    let mut config = leased();
+    let mut config = lease_config();
     config.election.durable = true;
     config
 }
 
-/// A sole voter with a disk, which has granted and released a lock.
+/// Returns a durable sole voter that has granted and released a lock.
 fn sole_voter() -> Lan {
     let mut lan = Lan::new(0);
     lan.confirms_ballots = true;
-    lan.start_named(boot(1, 1), &durable(), 1, Some(Command::NewCluster));
+    lan.start_with_voters(boot(1, 1), &durable(), 1, Some(Command::NewCluster));
     lan.millis_to_lock(1, "x");
     lan.unlock(1, "x");
     lan
@@ -263,32 +281,34 @@ fn leave(lan: &mut Lan) {
 }
 
 fn restart(lan: &mut Lan) {
-    lan.start_named(lan.boot_from_disk(1), &durable(), 1, None);
+    lan.start_with_voters(lan.boot_from_disk(1), &durable(), 1, None);
 }
 
 // Rule E25.
 #[test]
-fn a_sole_voter_skips_its_wait_once_after_each_graceful_stop() {
+fn sole_voter_skips_startup_wait_only_after_graceful_stop() {
     let mut lan = sole_voter();
     for _ in 0..2 {
         leave(&mut lan);
         restart(&mut lan);
-        let took = lan.millis_to_lock(1, "x");
-        assert!(took < 1_000, "{took} ms");
+        let elapsed = lan.millis_to_lock(1, "x");
+        assert!(elapsed < 1_000, "{elapsed} ms");
         lan.unlock(1, "x");
     }
+
     restart(&mut lan);
     assert!(lan.millis_to_lock(1, "x") > FULL_WAIT, "the last process has crashed");
 }
 
 // Rule E25.
 #[test]
-fn a_saved_summary_keeps_the_held_locks_reserved() {
+fn saved_summary_keeps_held_locks_reserved() {
     let mut lan = sole_voter();
-    lan.start(boot(2, 1), &leased());
+    lan.start(boot(2, 1), &lease_config());
     lan.run(2_000);
     lan.millis_to_lock(2, "held");
     lan.nodes.remove(&2);
+
     leave(&mut lan);
     restart(&mut lan);
     assert!(lan.millis_to_lock(1, "held") >= FULL_WAIT);
@@ -296,7 +316,7 @@ fn a_saved_summary_keeps_the_held_locks_reserved() {
 
 // Rule E25.
 #[test]
-fn a_saved_summary_is_invalid_after_a_rejoin_or_with_another_epoch_or_ballot() {
+fn saved_summary_is_invalid_after_rejoin_or_with_another_epoch_or_ballot() {
     let mut lan = sole_voter();
     leave(&mut lan);
     lan.command(1, Command::Join { seeds: Vec::new() });
@@ -308,7 +328,7 @@ fn a_saved_summary_is_invalid_after_a_rejoin_or_with_another_epoch_or_ballot() {
         let mut lan = sole_voter();
         leave(&mut lan);
         let (.., bytes) =
-            lan.stored.iter_mut().rfind(|(_, slot, ..)| *slot == changed).expect("it was stored");
+            lan.stored.iter_mut().rfind(|(_, slot, ..)| *slot == changed).expect("the slot was written");
         bytes[4] += 1;
         restart(&mut lan);
         assert!(lan.millis_to_lock(1, "x") > FULL_WAIT, "{changed:?}");
@@ -317,7 +337,7 @@ fn a_saved_summary_is_invalid_after_a_rejoin_or_with_another_epoch_or_ballot() {
 
 // Rule E25.
 #[test]
-fn a_clone_of_a_sole_voter_does_not_use_the_saved_summary() {
+fn clone_of_sole_voter_does_not_use_saved_summary() {
     let mut lan = sole_voter();
     leave(&mut lan);
     restart(&mut lan);
@@ -327,7 +347,7 @@ fn a_clone_of_a_sole_voter_does_not_use_the_saved_summary() {
 
 // Rule E25.
 #[test]
-fn a_saved_summary_is_valid_for_a_stop_of_zero_to_five_leases() {
+fn saved_summary_is_valid_only_within_five_leases_of_stop() {
     for (clock_step, is_valid) in [(-2, false), (22, true), (24, false)] {
         let mut lan = sole_voter();
         lan.run(2_000);
@@ -335,19 +355,20 @@ fn a_saved_summary_is_valid_for_a_stop_of_zero_to_five_leases() {
 
         let mut boot = lan.boot_from_disk(1);
         boot.epoch = boot.epoch.saturating_add_signed(clock_step * 1_000_000_000);
-        lan.start_named(boot, &durable(), 1, None);
+        lan.start_with_voters(boot, &durable(), 1, None);
         assert_eq!(lan.millis_to_lock(1, "x") < FULL_WAIT, is_valid, "{clock_step} s");
     }
 }
 
 // Rule E25.
 #[test]
-fn a_saved_summary_without_a_time_causes_the_full_wait() {
+fn saved_summary_without_timestamp_causes_full_wait() {
     let mut lan = sole_voter();
     leave(&mut lan);
 
     // Version 0.1.2 wrote neither the format nor the time.
-    let (.., bytes) = lan.stored.iter_mut().rfind(|write| write.1 == Slot::Locks).expect("it was stored");
+    let (.., bytes) =
+        lan.stored.iter_mut().rfind(|write| write.1 == Slot::Locks).expect("the slot was written");
     bytes.drain(32..40);
     bytes.drain(..8);
     restart(&mut lan);
@@ -356,24 +377,24 @@ fn a_saved_summary_without_a_time_causes_the_full_wait() {
 
 // Rule E28.
 #[test]
-fn a_leave_shortens_a_reservation_unless_a_forwarded_request_has_made_it() {
+fn leave_shortens_reservation_unless_request_was_forwarded() {
     for (is_forwarded, wait) in [(false, 5_000..7_000), (true, 19_000..22_000)] {
-        let mut lan = group();
+        let mut lan = cluster();
         if is_forwarded {
             lan.broken.push((4, lan.lease_owner()));
         }
         lan.millis_to_lock(4, "x");
 
         lan.command(4, Command::Leave { within: Duration::ZERO });
-        let took = lan.millis_to_lock(1, "x");
-        assert!(wait.contains(&took), "{took} ms");
+        let elapsed = lan.millis_to_lock(1, "x");
+        assert!(wait.contains(&elapsed), "{elapsed} ms");
     }
 }
 
 // Rule E28.
 #[test]
-fn a_rejoin_takes_a_new_boot_in_the_same_epoch() {
-    let mut lan = group();
+fn rejoin_changes_boot_number_but_not_epoch() {
+    let mut lan = cluster();
     let before = lan.nodes[&4].clone();
     lan.command(4, LEAVE);
     lan.run(1_000);
@@ -387,7 +408,7 @@ fn a_rejoin_takes_a_new_boot_in_the_same_epoch() {
 
 // Rule E25.
 #[test]
-fn a_sole_voter_that_rejoins_after_five_leases_does_not_trust_its_summary() {
+fn sole_voter_that_rejoins_after_five_leases_does_not_trust_its_summary() {
     let mut lan = sole_voter();
     leave(&mut lan);
     lan.run(25_000);
