@@ -9,8 +9,8 @@ use crate::base::id::{NodeId, hash64};
 
 /// Chooses members for keys, for example the servers of a cache or the replicas of a record.
 ///
-/// Placement needs no voters and sends no messages. Members with the same view compute the same owners, in every
-/// release. When a member joins or leaves, only the keys that it gains or loses move.
+/// Placement needs no voters and sends no messages. Members with the same view compute the same owners, in
+/// every release. When a member joins or leaves, only the keys that it gains or loses move.
 ///
 /// Placement is not exclusive: members with different views can choose different owners. For that, use
 /// [shards](crate::shards).
@@ -27,7 +27,7 @@ use crate::base::id::{NodeId, hash64};
 pub struct Placement {
     candidates: Vec<Candidate>,
     zones: usize,
-    /// With equal weights, the scores alone give the order.
+    /// Whether the weights differ. With equal weights, the scores alone determine the order.
     is_weighted: bool,
 }
 
@@ -41,23 +41,25 @@ struct Candidate {
 impl Placement {
     /// Creates a placement over members, each given as its id, its zone and its weight.
     ///
-    /// A member's share of the keys is proportional to its weight, and weight 0 excludes it. The empty zone counts
-    /// as one zone. The order of the members does not matter.
+    /// A member's share of the keys is proportional to its weight, and weight 0 excludes it. The empty zone
+    /// counts as one zone. The order of the members does not matter.
     #[must_use]
     pub fn new<Z: Ord>(members: impl IntoIterator<Item = (NodeId, Z, u16)>) -> Self {
-        let (mut zones, mut candidates) = (BTreeMap::new(), Vec::new());
+        let mut zones = BTreeMap::new();
+        let mut candidates = Vec::new();
         for (id, zone, weight) in members.into_iter().filter(|(_, _, weight)| *weight > 0) {
             let next = zones.len();
             candidates.push(Candidate { id, zone: *zones.entry(zone).or_insert(next), weight });
         }
+
         let is_weighted = candidates.windows(2).any(|pair| pair[0].weight != pair[1].weight);
         Self { candidates, zones: zones.len(), is_weighted }
     }
 
     /// Returns the first `n` owners of a key, or all members if there are fewer.
     ///
-    /// The list contains the best member of each zone, then the second best of each, and so on. The result for `n`
-    /// is therefore a prefix of the result for `n + 1`.
+    /// The list contains the best member of each zone, then the second best of each, and so on. The result
+    /// for `n` is therefore a prefix of the result for `n + 1`.
     #[must_use]
     pub fn owners(&self, key: impl AsRef<[u8]>, n: usize) -> Vec<NodeId> {
         self.owners_of_hash(hash64(key.as_ref()), n)
@@ -69,14 +71,19 @@ impl Placement {
             let score = mix(key ^ mix(candidate.id.0));
             (if self.is_weighted { distance(score) } else { 0 }, score, *candidate)
         });
+
+        // The lowest distance per weight wins. Cross-multiplying compares the quotients exactly.
         let order = |a: &Scored, b: &Scored| {
             (a.0 * u64::from(b.2.weight)).cmp(&(b.0 * u64::from(a.2.weight))).then(b.1.cmp(&a.1))
         };
         if n == 1 {
             return scored.min_by(order).map(|(_, _, best)| best.id).into_iter().collect();
         }
+
         let mut ranked: Vec<Scored> = scored.collect();
         ranked.sort_unstable_by(order);
+
+        // Each round takes the best remaining member of every zone.
         let mut chosen_in_zone = alloc::vec![0; self.zones];
         let mut rounds = Vec::with_capacity(ranked.len());
         for (rank, (_, _, Candidate { id, zone, .. })) in ranked.into_iter().enumerate() {
@@ -88,9 +95,9 @@ impl Placement {
     }
 }
 
-/// The shard of a key. Each shard is one range of hashes.
+/// Returns the shard of a key. Each shard is one range of hashes.
 pub(crate) fn shard_of(key: &[u8], count: u16) -> u16 {
-    u16::try_from((u128::from(hash64(key)) * u128::from(count)) >> 64).expect("it is below `count`")
+    u16::try_from((u128::from(hash64(key)) * u128::from(count)) >> 64).expect("the shard is below `count`")
 }
 
 /// The finalizer of `SplitMix64`.
@@ -124,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_results_never_change() {
+    fn placement_matches_golden_values() {
         assert_eq!(placement(10).owners("apple", 4), [9, 5, 10, 2].map(NodeId));
         assert_eq!(placement(10).owners("beech", 4), [3, 5, 1, 6].map(NodeId));
         assert_eq!([shard_of(b"apple", 4_096), shard_of(b"beech", 4_096)], [154, 2_532]);
@@ -132,9 +139,12 @@ mod tests {
 
     #[test]
     fn shares_follow_the_weights_and_keys_move_only_to_a_new_member() {
-        let (before, after, mut shares) = (placement(4), placement(5), [0_u32; 5]);
+        let before = placement(4);
+        let after = placement(5);
+        let mut shares = [0_u32; 5];
         for key in (0..15_000_u32).map(u32::to_le_bytes) {
-            let (former, owner) = (before.owners(key, 1)[0], after.owners(key, 1)[0]);
+            let former = before.owners(key, 1)[0];
+            let owner = after.owners(key, 1)[0];
             assert!(owner == former || owner == NodeId(5));
             shares[usize::try_from(owner.0 - 1).expect("five members")] += 1;
         }
@@ -142,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shorter_list_is_a_prefix_and_weight_zero_excludes() {
+    fn fewer_owners_are_prefix_of_more_owners_and_zero_weight_is_excluded() {
         let all = placement(7).owners("key", usize::MAX);
         assert!(all.len() == 7 && (0..7).all(|n| placement(7).owners("key", n) == all[..n]));
         assert_eq!(Placement::new([(NodeId(1), "", 0)]).owners("key", 1), []);

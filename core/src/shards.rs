@@ -1,17 +1,19 @@
 //! Shard sets: work that is spread over the members, with at most one owner for each shard.
 //!
 //! Open a set with [`Command::OpenShards`](crate::Command::OpenShards), react to
-//! [`Notice::Shard`](crate::Notice::Shard), and check the fencing token with [`Node::shards`](crate::Node::shards).
-//! Shard sets need voters that grant leases, as [locks](crate::locks) do.
+//! [`Notice::Shard`](crate::Notice::Shard), and check the fencing token with
+//! [`Node::shards`](crate::Node::shards). Shard sets need voters that grant leases, as [locks](crate::locks)
+//! do.
 //!
 //! ```text
-//! member maps ─► who owns what ─► assignment ─► request or release locks ─► Gained, Release, Lost
+//! member maps ─► shard owners ──► assignment ─► request or release locks ─► Gained, Release, Lost
 //!      ▲                                                                            │
 //!      └──────────────────────────── this member's record ◄─────────────────────────┘
 //! ```
 //!
-//! Each shard is one lock, and only that lock grants a token. Everything else decides which locks a member requests
-//! and releases, so members with different views lose time or balance, but never safety (rules H1 to H9).
+//! Each shard is one lock, and only that lock grants a token. Everything else decides which locks a member
+//! requests and releases, so members with different views lose time or balance, but never safety (rules H1 to
+//! H9).
 
 mod assignment;
 mod backoff;
@@ -47,7 +49,7 @@ pub use read::View;
 pub use record::Participant;
 pub(crate) use record::{participants, set_names};
 
-/// What a shard set reads and changes in the other subsystems.
+/// The other subsystems that a shard set uses.
 #[derive(Debug)]
 pub(crate) struct Services<'a> {
     pub(crate) membership: &'a Membership,
@@ -74,31 +76,34 @@ impl Shards {
         self.sets.values().filter_map(|set| set.next_review).min()
     }
 
-    /// Opens a set, or changes the settings of an open one.
+    /// Opens a set, or changes its settings if it is already open.
     pub(crate) fn open(
         &mut self,
         options: ShardSet,
-        with: &Services<'_>,
+        services: &Services<'_>,
         cx: &Ctx<'_>,
     ) -> Result<Answer, Rejected> {
-        with.membership.peers().may_write()?;
-        let (name, count) = (&options.name, usize::from(options.count));
+        services.membership.peers().may_write()?;
+        let name = &options.name;
+        let count = usize::from(options.count);
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
             return Err(Rejected::Oversized { what: Field::Name, len: name.len(), max: NAME_BYTES_MAX });
         }
-        options.ttl.map_or(Ok(()), |ttl| Locks::must_be_ttl(ttl, cx.config))?;
+        options.ttl.map_or(Ok(()), |ttl| Locks::validate_ttl(ttl, cx.config))?;
+
         match self.sets.get_mut(name) {
             Some(set) if set.options.count == options.count => set.change(options, cx),
             Some(set) => return Err(Rejected::ShardsOpen { name: options.name, count: set.options.count }),
             None if count == 0 => return Err(Rejected::NoShards),
             None => {
-                let in_all =
+                let total =
                     count + self.sets.values().map(|set| usize::from(set.options.count)).sum::<usize>();
                 at_most(Field::Shards, count, SHARDS_MAX)?;
-                at_most(Field::Shards, in_all, SHARDS_IN_ALL_MAX)?;
+                at_most(Field::Shards, total, SHARDS_IN_ALL_MAX)?;
                 at_most(Field::ShardSets, self.sets.len() + 1, SHARD_SETS_MAX)?;
+
                 if let Some(lock) =
-                    with.locks.requested().find(|lock| record::set_of_lock(lock) == Some(name))
+                    services.locks.requested().find(|lock| record::set_of_lock(lock) == Some(name))
                 {
                     return Err(Rejected::ReservedName(lock.into()));
                 }
@@ -109,23 +114,25 @@ impl Shards {
     }
 
     /// Sets all weights to 0 for a leave. The review is immediate, so that no waiting request is granted.
-    pub(crate) fn drain(&mut self, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn drain(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
         for set in self.sets.values_mut() {
             set.options.weight = 0;
             set.is_router = false;
             set.next_review = Some(cx.now);
         }
-        self.on_tick(with, cx);
+        self.on_tick(services, cx);
     }
 
-    /// Whether this member can leave without causing a gap in any set.
+    /// Whether all sets are drained, so that a leave causes no gap in ownership.
     pub(crate) fn are_drained(&self) -> bool {
         self.sets.values().all(|set| set.state == Some(ShardsState::Drained))
     }
 
     /// Drains a set, and closes it afterwards.
     pub(crate) fn close(&mut self, name: &str, cx: &Ctx<'_>) -> Answer {
-        self.sets.get_mut(name).into_iter().for_each(|set| set.close(cx));
+        if let Some(set) = self.sets.get_mut(name) {
+            set.close(cx);
+        }
         Answer::Done
     }
 
@@ -134,24 +141,26 @@ impl Shards {
         name: &str,
         shard: u16,
         token: u64,
-        with: &mut Services<'_>,
+        services: &mut Services<'_>,
         cx: &mut Ctx<'_>,
     ) -> Answer {
-        self.sets.get_mut(name).into_iter().for_each(|set| set.release(shard, token, with, cx));
+        if let Some(set) = self.sets.get_mut(name) {
+            set.release(shard, token, services, cx);
+        }
         Answer::Done
     }
 
-    /// Refuses a lock command of the application about a shard of an open set.
-    pub(crate) fn must_not_own_lock(&self, lock: &str) -> Result<(), Rejected> {
-        self.must_not_be_open(record::set_of_lock(lock), lock)
+    /// Rejects an application's lock command if the name belongs to a shard of an open set.
+    pub(crate) fn reject_reserved_lock(&self, lock: &str) -> Result<(), Rejected> {
+        self.reject_if_open(record::set_of_lock(lock), lock)
     }
 
-    /// Refuses a write of the application to the record of an open set.
-    pub(crate) fn must_not_own_keys(&self, writes: &[Write]) -> Result<(), Rejected> {
-        writes.iter().try_for_each(|write| self.must_not_be_open(record::set_of_key(&write.key), &write.key))
+    /// Rejects an application's writes if a key is the record of an open set.
+    pub(crate) fn reject_reserved_keys(&self, writes: &[Write]) -> Result<(), Rejected> {
+        writes.iter().try_for_each(|write| self.reject_if_open(record::set_of_key(&write.key), &write.key))
     }
 
-    fn must_not_be_open(&self, set: Option<&str>, name: &str) -> Result<(), Rejected> {
+    fn reject_if_open(&self, set: Option<&str>, name: &str) -> Result<(), Rejected> {
         if set.is_some_and(|set| self.sets.contains_key(set)) {
             Err(Rejected::ReservedName(name.into()))
         } else {
@@ -160,28 +169,36 @@ impl Shards {
     }
 
     /// Reports the changes of the shards' locks, and schedules the reviews. Called at the end of each event.
-    pub(crate) fn follow(&mut self, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
-        for (lock, state) in with.locks.take_internal_changes() {
+    pub(crate) fn follow(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
+        for (lock, state) in services.locks.take_internal_changes() {
             let Some((name, shard)) = record::parse_lock(&lock) else { continue };
-            self.sets.get_mut(name).into_iter().for_each(|set| set.on_lock(shard, state, cx));
+            if let Some(set) = self.sets.get_mut(name) {
+                set.on_lock(shard, state, cx);
+            }
         }
-        let peers = with.membership.peers();
-        let inputs = (peers.version(), with.has_leader);
-        let has_new_records = with.store.has_changes_under(record::KEY_PREFIX);
+
+        let peers = services.membership.peers();
+        let inputs = (peers.version(), services.has_leader);
+        let has_new_records = services.store.has_changes_under(record::KEY_PREFIX);
         if core::mem::replace(&mut self.inputs, inputs) != inputs || has_new_records {
-            self.sets.values_mut().for_each(|set| set.review_soon(cx));
+            for set in self.sets.values_mut() {
+                set.review_soon(cx);
+            }
         }
+
         if matches!(peers.phase(), Phase::Left | Phase::Ended) && !peers.is_dormant() {
-            core::mem::take(&mut self.sets).values_mut().for_each(|set| set.report(ShardsState::Closed, cx));
+            for set in core::mem::take(&mut self.sets).values_mut() {
+                set.report(ShardsState::Closed, cx);
+            }
         }
     }
 
-    pub(crate) fn on_tick(&mut self, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn on_tick(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
         // A lock may have expired at the start of this event.
-        self.follow(with, cx);
+        self.follow(services, cx);
         self.sets.retain(|_, set| {
             if set.next_review.is_some_and(|at| at <= cx.now) {
-                set.review(with, cx);
+                set.review(services, cx);
             }
             set.state != Some(ShardsState::Closed)
         });

@@ -1,4 +1,4 @@
-//! The assignment: a pure function from the weights and the present owners to the target owners.
+//! The assignment: a pure function from the weights and the current owners to the target owners.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -11,8 +11,8 @@ use crate::placement::mix;
 
 /// The rules that all live participants of a set implement (rule H9). Their results must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Rules {
-    /// Those of version 0.1.2: remainders stay with their owners, and no member backs off.
+pub(super) enum AssignmentRules {
+    /// The rules of version 0.1.2: remainders stay with their owners, and no member backs off.
     Legacy,
     Current,
 }
@@ -30,7 +30,7 @@ pub(super) struct Candidate {
 /// Every participant gets its quota, with as few moves as possible. Carrying out any part of the moves does
 /// not change the result, so members that see different progress agree (rule H7).
 pub(super) fn targets(
-    rules: Rules,
+    rules: AssignmentRules,
     set: &str,
     members: &[Candidate],
     owners: &[Option<usize>],
@@ -39,25 +39,28 @@ pub(super) fn targets(
     for owner in owners.iter().flatten() {
         owned[*owner] += 1;
     }
-    let mut room = match rules {
-        Rules::Legacy => legacy_quotas(members, &owned, owners.len()),
-        Rules::Current => quotas(set, members, &owned, owners.len()),
+    let mut spare_quota = match rules {
+        AssignmentRules::Legacy => legacy_quotas(members, &owned, owners.len()),
+        AssignmentRules::Current => quotas(set, members, &owned, owners.len()),
     };
 
+    // Owners keep their shards, up to their quota.
     let mut targets = vec![None; owners.len()];
     for (target, owner) in targets.iter_mut().zip(owners) {
-        if let Some(owner) = owner.filter(|owner| room[*owner] > 0) {
-            room[owner] -= 1;
+        if let Some(owner) = owner.filter(|owner| spare_quota[*owner] > 0) {
+            spare_quota[owner] -= 1;
             *target = Some(owner);
         }
     }
 
-    let takers = room.iter().enumerate().flat_map(|(member, room)| core::iter::repeat_n(member, *room));
-    targets
-        .iter_mut()
-        .filter(|target| target.is_none())
-        .zip(takers)
-        .for_each(|(target, to)| *target = Some(to));
+    // The remaining shards go to the members that are below their quota.
+    let recipients = spare_quota
+        .iter()
+        .enumerate()
+        .flat_map(|(member, spare_quota)| core::iter::repeat_n(member, *spare_quota));
+    for (target, to) in targets.iter_mut().filter(|target| target.is_none()).zip(recipients) {
+        *target = Some(to);
+    }
     targets
 }
 
@@ -126,34 +129,35 @@ mod tests {
 
     // Rule H7.
     #[test]
-    fn the_largest_remainder_wins_even_against_the_owner() {
-        assert_eq!(targets(Rules::Current, "s", &members(&[1, 1_000]), &[Some(0)]), [Some(1)]);
+    fn largest_remainder_takes_precedence_over_current_owner() {
+        assert_eq!(targets(AssignmentRules::Current, "s", &members(&[1, 1_000]), &[Some(0)]), [Some(1)]);
         assert_eq!(apportion("s", &members(&[1, 1_000, 1_000]), 8), [0, 4, 4]);
     }
 
     // Rule H7.
     #[test]
-    fn ties_are_broken_like_the_placement_of_the_name() {
+    fn ties_follow_rendezvous_placement_of_set_name() {
         let members = members(&[1; 6]);
         let placement = Placement::new(members.iter().map(|member| (member.id, "", 1)));
         for set in (0..12).map(|number| format!("job-{number}")) {
-            let target = targets(Rules::Current, &set, &members, &[Some(0)])[0].expect("it has a target");
+            let target =
+                targets(AssignmentRules::Current, &set, &members, &[Some(0)])[0].expect("a target exists");
             assert_eq!(placement.owners(&set, 1), [members[target].id]);
         }
     }
 
     // Rule H9.
     #[test]
-    fn the_legacy_rules_prefer_the_owner_and_then_the_lowest_id() {
+    fn legacy_rules_prefer_owner_and_then_lowest_id() {
         let members = members(&[1, 5, 5, 1]);
-        assert_eq!(targets(Rules::Legacy, "s", &members, &[Some(3), None]), [Some(3), Some(0)]);
+        assert_eq!(targets(AssignmentRules::Legacy, "s", &members, &[Some(3), None]), [Some(3), Some(0)]);
     }
 
     proptest! {
         // Rule H7.
         #[test]
-        fn shares_are_exact_and_any_part_of_the_moves_keeps_the_targets(
-            rules in prop::sample::select(&[Rules::Legacy, Rules::Current][..]),
+        fn shares_match_weights_and_partial_moves_keep_targets(
+            rules in prop::sample::select(&[AssignmentRules::Legacy, AssignmentRules::Current][..]),
             weights in prop::collection::vec(0..4_u16, 1..8),
             backing_off in prop_oneof![Just(0), any::<u8>()],
             shards in prop::collection::vec((0..9_usize, any::<bool>()), 1..60),
@@ -162,25 +166,29 @@ mod tests {
             for (bit, member) in members.iter_mut().enumerate() {
                 member.is_backing_off = backing_off >> bit & 1 == 1;
             }
-            let owners: Vec<_> = shards.iter().map(|(owner, _)| Some(*owner).filter(|it| *it < weights.len())).collect();
+            let owners: Vec<_> =
+                shards.iter().map(|(owner, _)| (*owner < weights.len()).then_some(*owner)).collect();
             let wanted = targets(rules, "s", &members, &owners);
 
             let total = weights.iter().copied().map(usize::from).sum::<usize>();
             let has_healthy = members.iter().any(|member| member.weight > 0 && !member.is_backing_off);
             prop_assert_eq!(wanted.iter().flatten().count(), if total == 0 { 0 } else { owners.len() });
             for (member, weight) in weights.iter().enumerate() {
-                let count = |list: &[Option<usize>]| list.iter().filter(|it| **it == Some(member)).count();
-                let (share, exact) = (count(&wanted), owners.len() * usize::from(*weight));
-                if rules == Rules::Legacy || backing_off == 0 || !has_healthy {
+                let count =
+                    |list: &[Option<usize>]| list.iter().filter(|owner| **owner == Some(member)).count();
+                let share = count(&wanted); let exact = owners.len() * usize::from(*weight);
+                if rules == AssignmentRules::Legacy || backing_off == 0 || !has_healthy {
                     prop_assert!((exact / total.max(1)..=exact.div_ceil(total.max(1))).contains(&share));
                 } else if members[member].is_backing_off {
-                    prop_assert!(share <= count(&owners), "it gains nothing");
+                    prop_assert!(share <= count(&owners), "a member in backoff gains no shard");
                 }
                 let kept = owners.iter().zip(&wanted).filter(|(a, b)| a == b && **a == Some(member)).count();
                 prop_assert_eq!(kept, share.min(count(&owners)), "no more shards move than must");
             }
 
-            let moved = |(at, (_, has_moved)): (usize, &(usize, bool))| if *has_moved { wanted[at] } else { owners[at] };
+            let moved = |(index, (_, has_moved)): (usize, &(usize, bool))| {
+                if *has_moved { wanted[index] } else { owners[index] }
+            };
             let later: Vec<_> = shards.iter().enumerate().map(moved).collect();
             prop_assert_eq!(targets(rules, "s", &members, &later), wanted);
         }

@@ -1,4 +1,4 @@
-//! The backoff of a member whose work fails: of each shard that it drops, and of the member (rule H8).
+//! Backoff after failed work, both for each dropped shard and for the member as a whole (rule H8).
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
@@ -10,19 +10,20 @@ use crate::base::time::Time;
 
 /// A member gives a shard up when the application has dropped it this many times in a row.
 const DROPS_MAX: u8 = 3;
-/// Work on a shard that lasts this many leases ends a series of drops.
+/// A shard's drop count resets after this many leases of uninterrupted work.
 const WORKING_LEASES: u32 = 2;
 /// The longest delay before a member requests a dropped shard again, in leases.
 const RETRY_LEASES_MAX: u32 = 2;
-/// The first backoff of a member, in leases, and how often further failures double it.
+/// The initial backoff of a member, in leases.
 const BACKOFF_LEASES: u32 = 2;
+/// The maximum number of times that further failures double a backoff.
 const DOUBLINGS_MAX: u8 = 5;
-/// A member that works for this many leases ends its series of failures.
+/// A member's failure count resets after this many leases of work.
 pub(super) const STABLE_LEASES: u32 = 12;
 /// A drop or a crash is remembered for twice the longest backoff.
 pub(super) const MEMORY_LEASES: u32 = 2 * (BACKOFF_LEASES << DOUBLINGS_MAX);
 
-/// What becomes of a shard that the application has dropped although it did not have to move.
+/// The action to take when the application drops a shard that did not have to move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AfterDrop {
     /// The member keeps the lock until this time, and then requests it again.
@@ -45,7 +46,7 @@ pub(super) struct Backoff {
     attempts: BTreeMap<u16, Attempts>,
     /// The number of consecutive failures, including those of the processes that this one replaces.
     pub(super) failures: u8,
-    /// The boot of the crashed process that this one replaces.
+    /// The boot number of the crashed process that this process replaces.
     pub(super) inherited: Option<u64>,
     until: Time,
 }
@@ -59,12 +60,12 @@ impl Backoff {
         self.attempts.get(&shard).is_none_or(|attempts| attempts.retry_at <= now)
     }
 
-    /// A process replaces at most one other process, and none once it has gained a shard.
+    /// Whether this process may inherit a crash. It inherits at most one, and only before it gains a shard.
     pub(super) fn may_inherit(&self) -> bool {
         self.inherited.is_none() && self.attempts.is_empty()
     }
 
-    /// Continues the failures of a crashed process, whose shards have new owners by `recovered_at`.
+    /// Inherits the failure count of a crashed process, whose shards have new owners by `recovered_at`.
     pub(super) fn inherit(&mut self, crash: Crash, recovered_at: Time, lease: Duration) {
         self.inherited = Some(crash.boot);
         self.failures = crash.failures;
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_backoff_doubles_up_to_its_limit_and_stable_work_resets_it() {
+    fn backoff_doubles_up_to_its_limit_and_stable_work_resets_it() {
         let mut backoff = Backoff::default();
         for seconds in [10, 20, 40, 80, 160, 320, 320] {
             let now = backoff.until;
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drop_after_long_work_or_long_after_the_last_one_is_a_single_drop() {
+    fn drop_count_resets_after_long_work_or_long_idle_time() {
         for (idle, work) in [(1, WORKING_LEASES), (MEMORY_LEASES + 1, 0)] {
             let mut backoff = Backoff::default();
             fail(&mut backoff, Time::ZERO);

@@ -1,14 +1,14 @@
-//! The census of a shard set: the present and the target owner of each shard, according to the records.
+//! The census of a shard set: the current and target owner of each shard, according to the records.
 
 use alloc::vec;
 use alloc::vec::Vec;
 
 use super::ShardSet;
-use super::assignment::{self, Candidate, Rules};
+use super::assignment::{self, AssignmentRules, Candidate};
 use super::record::Record;
 use crate::base::id::NodeId;
 
-/// What the records of the live participants amount to. Members are indexes into `members`.
+/// The state of a set, computed from the live participants' records. Members are indexes into `members`.
 #[derive(Debug)]
 pub(super) struct Census {
     pub(super) members: Vec<Candidate>,
@@ -17,13 +17,13 @@ pub(super) struct Census {
     pub(super) targets: Vec<Option<usize>>,
     /// The shards for which another participant is queued.
     pub(super) awaited: Vec<bool>,
-    /// The number of shards that is in use and a member that uses it, if this member's number differs.
+    /// The shard count in use and a member that uses it, if this member's count differs.
     pub(super) other_count: Option<(u16, NodeId)>,
 }
 
 impl Census {
     /// `live` is ordered by id, and includes the record of this member.
-    pub(super) fn new(set: &ShardSet, rules: Rules, live: &[Record], me: NodeId) -> Self {
+    pub(super) fn new(set: &ShardSet, rules: AssignmentRules, live: &[Record], me: NodeId) -> Self {
         let me = live.partition_point(|record| record.participant.id < me);
         let mut owners = vec![None; set.count.into()];
         let mut awaited = vec![false; set.count.into()];
@@ -41,7 +41,7 @@ impl Census {
         let candidate = |record: &Record| Candidate {
             id: record.participant.id,
             weight: record.participant.weight,
-            is_backing_off: rules == Rules::Current
+            is_backing_off: rules == AssignmentRules::Current
                 && record.extension.as_ref().is_some_and(|extension| extension.is_backing_off),
         };
         let members: Vec<_> = live.iter().map(candidate).collect();
@@ -53,13 +53,13 @@ impl Census {
         self.members[self.me].is_backing_off
     }
 
-    /// Returns the members that have a weight.
-    pub(super) fn takers(&self) -> impl Iterator<Item = usize> {
+    /// Returns the members with a non-zero weight.
+    pub(super) fn weighted_members(&self) -> impl Iterator<Item = usize> {
         (0..self.members.len()).filter(|member| self.members[*member].weight > 0)
     }
 
     /// Whether other members have published their ownership of all shards that can have an owner.
-    pub(super) fn is_passed_on(&self) -> bool {
+    pub(super) fn is_handed_over(&self) -> bool {
         let is_elsewhere = |owner: &Option<usize>| owner.is_some_and(|owner| owner != self.me);
         self.owners.iter().zip(&self.targets).all(|(owner, target)| target.is_none() || is_elsewhere(owner))
     }
@@ -67,7 +67,7 @@ impl Census {
     /// Returns the member to which requests for each shard should be sent, or [`NodeId::NOBODY`].
     pub(super) fn routes(&self, down: &[Record]) -> Vec<NodeId> {
         let mut routes = vec![NodeId::NOBODY; self.owners.len()];
-        // With another count, this member maps keys to the wrong shards.
+        // With a different shard count, this member would map keys to the wrong shards.
         if self.other_count.is_some() {
             return routes;
         }

@@ -15,20 +15,20 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::Membership;
 
-/// A live process with a weight, as the previous review saw it.
+/// A live process with a non-zero weight, as of the previous review.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Worker {
     id: NodeId,
     boot: u64,
     failures: u8,
-    /// Since when it has owned shards or has been eligible for them.
+    /// The time since which the process has owned shards or has been eligible for them.
     working_since: Option<Time>,
 }
 
 impl Worker {
     fn crash(self, lease: Duration, now: Time) -> Crash {
         let failures = match self.working_since {
-            // It crashed during its backoff, which has interrupted no work.
+            // The process crashed during its backoff, so no work was interrupted.
             None => self.failures,
             Some(since) if now.since(since) >= lease * STABLE_LEASES => 1,
             Some(_) => self.failures.saturating_add(1),
@@ -39,7 +39,7 @@ impl Worker {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct CrashLog {
-    /// Ordered by id.
+    /// The workers of the previous review, ordered by id.
     workers: Vec<Worker>,
     /// Each crash with the time at which it is forgotten, the oldest first.
     crashes: Vec<(Crash, Time)>,
@@ -71,8 +71,8 @@ impl CrashLog {
         });
     }
 
-    /// Takes the crash that this process should inherit: that of an earlier process with its id, or else
-    /// that of a member that has not returned.
+    /// Takes the crash that this process should inherit. A crash under this member's id takes precedence over
+    /// the crash of a member that has not returned.
     pub(super) fn take_predecessor(&mut self, others: &[Record], membership: &Membership) -> Option<Crash> {
         let members = &membership.members;
         let is_predecessor = |crash: &Crash| {
@@ -84,7 +84,8 @@ impl CrashLog {
         };
 
         let survivors = others.iter().filter(|record| record.is_live);
-        let published = survivors.flat_map(|record| &record.extension).flat_map(|it| &it.crashes);
+        let published =
+            survivors.flat_map(|record| &record.extension).flat_map(|extension| &extension.crashes);
         let candidates = published.copied().chain(self.crashes()).filter(is_predecessor);
         let crash = candidates.max_by_key(|crash| (crash.id == members.id(), crash.failures))?;
 
@@ -94,10 +95,13 @@ impl CrashLog {
 
     fn worker(&self, record: &Record, now: Time) -> Option<Worker> {
         let Record { participant, boot, .. } = record;
-        let extension = record.extension.as_ref().filter(|_| record.is_live && participant.weight > 0)?;
+        let extension = record.extension.as_ref()?;
+        if !record.is_live || participant.weight == 0 {
+            return None;
+        }
 
         let position = self.workers.binary_search_by_key(&participant.id, |worker| worker.id).ok();
-        let before = position.map(|at| self.workers[at]).filter(|worker| worker.boot == *boot);
+        let before = position.map(|index| self.workers[index]).filter(|worker| worker.boot == *boot);
         let is_working = !extension.is_backing_off || !participant.owned.is_empty();
         let working_since = is_working.then(|| before.and_then(|worker| worker.working_since).unwrap_or(now));
         Some(Worker { id: participant.id, boot: *boot, failures: extension.failures, working_since })
@@ -105,8 +109,8 @@ impl CrashLog {
 
     fn remember(&mut self, mut crash: Crash, until: Time) {
         // The process may have crashed before it could inherit the previous crash of its member.
-        if let Some(at) = self.crashes.iter().position(|(earlier, _)| earlier.id == crash.id) {
-            let (earlier, _) = self.crashes.remove(at);
+        if let Some(index) = self.crashes.iter().position(|(earlier, _)| earlier.id == crash.id) {
+            let (earlier, _) = self.crashes.remove(index);
             crash.failures = crash.failures.max(earlier.failures);
         }
 
@@ -118,7 +122,10 @@ impl CrashLog {
 }
 
 fn is_inherited(crash: Crash, records: &[Record]) -> bool {
-    records.iter().flat_map(|record| &record.extension).any(|it| it.inherited == Some(crash.boot))
+    records
+        .iter()
+        .flat_map(|record| &record.extension)
+        .any(|extension| extension.inherited == Some(crash.boot))
 }
 
 #[cfg(test)]
@@ -135,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_crash_soon_after_the_start_of_the_work_lengthens_the_backoff() {
+    fn only_crash_soon_after_starting_work_increases_backoff() {
         let lease = Duration::from_secs(5);
         let now = Time::ZERO + lease * STABLE_LEASES;
         for (working_since, failures) in [(Some(now), 4), (None, 3), (Some(Time::ZERO), 1)] {

@@ -28,7 +28,7 @@ pub(super) struct Crash {
     pub(super) failures: u8,
 }
 
-/// What a participant publishes about its own failures and those of others (rule H8).
+/// The failure history that a participant publishes about itself and other members (rule H8).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Extension {
     pub(super) is_backing_off: bool,
@@ -81,12 +81,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_extension_has_fixed_bytes_and_can_grow() {
+    fn extension_encoding_is_stable_and_ignores_trailing_bytes() {
         let crashes = vec![Crash { id: NodeId(5), boot: 6, failures: 7 }];
         let extension = Extension { is_backing_off: true, failures: 2, inherited: Some(4), crashes };
         let bytes = extension.encode();
-        let long = u64::to_be_bytes;
-        assert_eq!(bytes, [&[3, 2][..], &long(4), &[1], &long(5), &long(6), &[7]].concat());
+        let be_bytes = u64::to_be_bytes;
+        assert_eq!(bytes, [&[3, 2][..], &be_bytes(4), &[1], &be_bytes(5), &be_bytes(6), &[7]].concat());
 
         assert!((0..bytes.len()).all(|len| Extension::decode(bytes[..len].iter().copied()).is_none()));
         assert_eq!(Extension::decode(bytes.into_iter().chain([9])), Some(extension));

@@ -1,4 +1,4 @@
-//! Reading a shard set.
+//! The read-only view of a shard set.
 
 use core::time::Duration;
 
@@ -22,7 +22,8 @@ impl Shards {
 }
 
 impl ShardSet {
-    /// Returns the shard of a key. The result depends only on the key and the number of shards, in every release.
+    /// Returns the shard of a key. The result depends only on the key and the number of shards, in every
+    /// release.
     #[must_use]
     pub fn shard_of(&self, key: impl AsRef<[u8]>) -> u16 {
         placement::shard_of(key.as_ref(), self.count)
@@ -50,7 +51,8 @@ impl<'a> View<'a> {
             || self.state() == ShardsState::Drained
     }
 
-    /// Returns the shard of a key. The result depends only on the key and the number of shards, in every release.
+    /// Returns the shard of a key. The result depends only on the key and the number of shards, in every
+    /// release.
     #[must_use]
     pub fn shard_of(self, key: impl AsRef<[u8]>) -> u16 {
         self.set.options.shard_of(key)
@@ -70,8 +72,8 @@ impl<'a> View<'a> {
         self.set.routes.get(usize::from(shard)).copied().filter(|id| *id != NodeId::NOBODY)
     }
 
-    /// Returns the shards that this member has gained and has neither released nor lost, with their tokens. It
-    /// includes the shards that must move.
+    /// Returns the shards that this member has gained and has neither released nor lost, with their tokens.
+    /// It includes the shards that must move.
     pub fn owned(self) -> impl Iterator<Item = (u16, u64)> + 'a {
         self.set.shards.iter().filter_map(|(number, shard)| match shard {
             Shard::Owned { token } | Shard::Releasing { token, .. } => Some((*number, *token)),
@@ -81,17 +83,17 @@ impl<'a> View<'a> {
 
     /// Returns the fencing token if the application should work on the shard at `now`.
     ///
-    /// Call this before each step of the work. The result is `None` once the shard must move or is lost, even after
-    /// a pause in which the node handled no events.
+    /// Call this before each step of the work. The result is `None` once the shard must move or is lost, even
+    /// after a pause in which the node handled no events.
     #[doc(alias = "fencing token")]
     #[must_use]
     pub fn token(self, shard: u16, now: Time) -> Option<u64> {
-        self.final_token(shard, now)
-            .filter(|_| matches!(self.set.shards.get(&shard), Some(Shard::Owned { .. })))
+        let is_owned = matches!(self.set.shards.get(&shard), Some(Shard::Owned { .. }));
+        if is_owned { self.final_token(shard, now) } else { None }
     }
 
-    /// Returns the fencing token like [`token`](Self::token), but also while the shard must move. Use it for the last
-    /// writes before the release.
+    /// Returns the fencing token like [`token`](Self::token), but also while the shard must move. Use it for
+    /// the last writes before the release.
     #[must_use]
     pub fn final_token(self, shard: u16, now: Time) -> Option<u64> {
         match *self.set.shards.get(&shard)? {

@@ -1,11 +1,12 @@
-//! The record that each participant of a shard set publishes in its member map, and the names of keys and locks.
+//! The record that each participant of a shard set publishes in its member map, and the names of keys and
+//! locks.
 //!
 //! ```text
 //! format u8  boot u64  count u16  weight u16  (shard u16)…  (0x7f  extension u8)…      (big-endian)
 //! ```
 //!
-//! The top bit of a shard marks a wait. Each byte of the [`Extension`] looks like a shard beyond the count,
-//! which version 0.1.2 ignores (rule H9).
+//! The top bit of a shard number is set if the member is waiting for that shard. Each byte of the
+//! [`Extension`] is encoded as an out-of-range shard number, which version 0.1.2 ignores (rule H9).
 
 use alloc::format;
 use alloc::string::String;
@@ -19,9 +20,9 @@ use crate::base::limits::SHARDS_MAX;
 use crate::membership::Membership;
 use crate::store::Maps;
 
-/// A record with another format is ignored.
+/// The format version. Records with a different version are ignored.
 const FORMAT: u8 = 1;
-const WAITS: u16 = 0x8000;
+const WAITING_BIT: u16 = 0x8000;
 const HEADER_BYTES: usize = 13;
 const EXTENSION_MARK: u8 = 0x7f;
 pub(super) const KEY_PREFIX: &str = "bruit.shards/";
@@ -54,7 +55,8 @@ pub(super) fn set_of_lock(lock: &str) -> Option<&str> {
 pub struct Participant {
     /// The id of the member.
     pub id: NodeId,
-    /// The state of the member in the local view. A member that is Down may still hold the locks of its shards.
+    /// The state of the member in the local view. A member that is Down may still hold the locks of its
+    /// shards.
     pub state: MemberState,
     /// The number of shards with which the member has opened the set.
     pub count: u16,
@@ -75,23 +77,25 @@ impl Participant {
 
     fn encode(&self, boot: u64) -> Vec<u8> {
         let mut entries: Vec<(u16, u16)> = self.owned.iter().map(|shard| (*shard, 0)).collect();
-        entries.extend(self.awaited.iter().map(|shard| (*shard, WAITS)));
+        entries.extend(self.awaited.iter().map(|shard| (*shard, WAITING_BIT)));
         entries.sort_unstable();
+
         let numbers =
             [self.count, self.weight].into_iter().chain(entries.iter().map(|(shard, flag)| shard | flag));
         [FORMAT].into_iter().chain(boot.to_be_bytes()).chain(numbers.flat_map(u16::to_be_bytes)).collect()
     }
 
-    /// Returns `None` for a record of another format or of another process than `boot`.
+    /// Decodes a record. Returns `None` if its format is unknown or it was not written by the process `boot`.
     fn decode(id: NodeId, state: MemberState, boot: u64, bytes: &[u8]) -> Option<Self> {
         let rest = bytes.strip_prefix(&[FORMAT])?.strip_prefix(&boot.to_be_bytes())?;
         let mut numbers = rest.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
         let count = numbers.next().filter(|count| (1..=SHARDS_MAX).contains(&usize::from(*count)))?;
+
         let mut record =
             Self { id, state, count, weight: numbers.next()?, owned: Vec::new(), awaited: Vec::new() };
-        for entry in numbers.take(count.into()).filter(|entry| entry & !WAITS < count) {
-            let list = if entry & WAITS == 0 { &mut record.owned } else { &mut record.awaited };
-            list.push(entry & !WAITS);
+        for entry in numbers.take(count.into()).filter(|entry| entry & !WAITING_BIT < count) {
+            let list = if entry & WAITING_BIT == 0 { &mut record.owned } else { &mut record.awaited };
+            list.push(entry & !WAITING_BIT);
         }
         Some(record)
     }
@@ -122,7 +126,7 @@ fn decode_extension(record: &[u8]) -> Option<Extension> {
     Extension::decode(entries.filter(|pair| pair[0] == EXTENSION_MARK).map(|pair| pair[1]))
 }
 
-/// The records of the current processes of all members that have not left, ordered by id.
+/// Returns the records of the current processes of all members that have not left, ordered by id.
 pub(super) fn records(set: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Record> {
     let key = key(set);
     let members = membership.members.members().filter(|member| member.state != MemberState::Left);
@@ -138,12 +142,12 @@ pub(super) fn records(set: &str, maps: Maps<'_>, membership: &Membership) -> Vec
     records.collect()
 }
 
-/// The public part of the [`records`].
+/// Returns the public part of the [`records`].
 pub(crate) fn participants(set: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Participant> {
     records(set, maps, membership).into_iter().map(|record| record.participant).collect()
 }
 
-/// The names of the sets that have a participant, in ascending order.
+/// Returns the names of the sets that have a participant, in ascending order.
 pub(crate) fn set_names<'a>(maps: Maps<'a>, membership: &Membership) -> Vec<&'a str> {
     let names = maps.keys(KEY_PREFIX).into_iter().filter_map(set_of_key);
     names.filter(|name| !participants(name, maps, membership).is_empty()).collect()
@@ -154,11 +158,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_has_fixed_bytes_and_belongs_to_one_process() {
-        let (id, state) = (NodeId(1), MemberState::Alive);
+    fn record_encoding_is_stable_and_bound_to_boot_number() {
+        let id = NodeId(1);
+        let state = MemberState::Alive;
         let record = Participant { id, state, count: 64, weight: 2, owned: vec![1, 9], awaited: vec![3] };
         let bytes = record.encode(7);
         assert_eq!(bytes, [1, 0, 0, 0, 0, 0, 0, 0, 7, 0, 64, 0, 2, 0, 1, 0x80, 3, 0, 9]);
+
         assert_eq!(Participant::decode(id, state, 8, &bytes), None);
         let beyond_the_count = [&bytes[..], &[0, 64]].concat();
         assert_eq!(Participant::decode(id, state, 7, &beyond_the_count), Some(record));
@@ -166,8 +172,9 @@ mod tests {
 
     // Rule H9.
     #[test]
-    fn the_extension_does_not_change_the_released_part_of_a_record() {
-        let (id, state) = (NodeId(1), MemberState::Alive);
+    fn record_extension_is_backward_compatible() {
+        let id = NodeId(1);
+        let state = MemberState::Alive;
         for count in [1, 4_096] {
             let participant =
                 Participant { id, state, count, weight: 0x7f00, owned: vec![0], awaited: vec![] };
@@ -183,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_name_may_contain_a_slash() {
+    fn set_name_may_contain_slash() {
         assert_eq!(parse_lock(&lock("a/1", 2)), Some(("a/1", 2)));
     }
 }

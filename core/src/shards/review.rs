@@ -1,10 +1,10 @@
-//! The review of a shard set: it compares the owners with the targets, requests and releases locks, and publishes
-//! this member's record.
+//! The review of a shard set: it compares the owners with the targets, requests and releases locks, and
+//! publishes this member's record.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::assignment::Rules;
+use super::assignment::AssignmentRules;
 use super::census::Census;
 use super::extension::Extension;
 use super::record::Record;
@@ -20,27 +20,38 @@ use crate::placement::mix;
 /// A process can inherit a crash for this many leases after it first knew a leader. Under a new name, it may
 /// start before its predecessor is marked down.
 const NEWCOMER_LEASES: u32 = 4;
-/// A shard that has had no owner for this many leases is not just waiting for a failover.
+/// The number of leases after which a failover no longer explains why a shard has no owner.
 const FAILOVER_LEASES: u64 = 6;
 
 impl OpenSet {
-    pub(super) fn review(&mut self, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
-        (self.last_review, self.next_review) = (cx.now, None);
+    pub(super) fn review(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
+        self.last_review = cx.now;
+        self.next_review = None;
         self.draining_since = (self.options.weight == 0).then(|| self.draining_since.unwrap_or(cx.now));
-        let census = self.take_census(with, cx);
-        let waits_for = self.start_if_ready(&census, with, cx);
-        self.hand_over(&census, with, cx);
-        let takes = waits_for.is_none() && self.options.weight > 0 && census.other_count.is_none();
-        let wanted =
-            if takes && !with.locks.is_leaving() { self.wanted(&census, cx) } else { BTreeMap::new() };
-        self.unowned_since.retain(|_, _| takes);
-        self.request(&wanted, with, cx);
 
-        // A leader that left right after its last release could leave that lock unknown to its successor (rule H5).
+        let census = self.take_census(services, cx);
+        let blocked_state = self.start_if_ready(&census, services, cx);
+        self.hand_over(&census, services, cx);
+
+        let accepts_shards =
+            blocked_state.is_none() && self.options.weight > 0 && census.other_count.is_none();
+        let wanted = if accepts_shards && !services.locks.is_leaving() {
+            self.wanted(&census, cx)
+        } else {
+            BTreeMap::new()
+        };
+        if !accepts_shards {
+            self.unowned_since.clear();
+        }
+        self.request(&wanted, services, cx);
+
+        // Draining waits for the new owners. If a leader left right after its last release, its successor
+        // might not know that the lock is free (rule H5).
         let is_drained = self.shards.is_empty()
-            && (!self.has_started || census.is_passed_on() || self.has_drained_long(cx));
+            && (!self.has_started || census.is_handed_over() || self.is_drain_overdue(cx));
         let is_closed = self.is_closing && is_drained;
-        let is_published = self.publish(is_closed, with, cx);
+        let is_published = self.publish(is_closed, services, cx);
+
         let state = match census.other_count {
             _ if is_closed => ShardsState::Closed,
             Some((count, member)) if self.is_router => ShardsState::OtherCount { count, member },
@@ -48,15 +59,18 @@ impl OpenSet {
             _ if self.options.weight == 0 => ShardsState::Drained,
             Some((count, member)) => ShardsState::OtherCount { count, member },
             None if !is_published => ShardsState::OverQuota,
-            None if !with.has_leader => ShardsState::NoLeader,
-            None if census.is_backing_off() && waits_for.is_none() => {
+            None if !services.has_leader => ShardsState::NoLeader,
+            None if census.is_backing_off() && blocked_state.is_none() => {
                 ShardsState::BackingOff { failures: self.backoff.failures }
             }
             // A new leader may still be waiting for earlier locks to expire.
-            None if census.owners.iter().all(Option::is_none) => waits_for.unwrap_or(ShardsState::Starting),
-            None => waits_for.unwrap_or(ShardsState::Active),
+            None if census.owners.iter().all(Option::is_none) => {
+                blocked_state.unwrap_or(ShardsState::Starting)
+            }
+            None => blocked_state.unwrap_or(ShardsState::Active),
         };
         self.report(state, cx);
+
         let is_converged = matches!(state, ShardsState::Active | ShardsState::Drained)
             && !self.backoff.is_active(cx.now)
             && census.targets == census.owners
@@ -66,11 +80,11 @@ impl OpenSet {
         }
     }
 
-    fn has_drained_long(&self, cx: &Ctx<'_>) -> bool {
+    fn is_drain_overdue(&self, cx: &Ctx<'_>) -> bool {
         self.draining_since.is_some_and(|since| cx.now.since(since) >= cx.config.election.lease)
     }
 
-    fn own_record(&self, with: &Services<'_>, cx: &Ctx<'_>) -> Record {
+    fn local_record(&self, services: &Services<'_>, cx: &Ctx<'_>) -> Record {
         let extension = Extension {
             is_backing_off: self.backoff.is_active(cx.now),
             failures: self.backoff.failures,
@@ -78,16 +92,17 @@ impl OpenSet {
             crashes: self.crash_log.crashes().collect(),
         };
         Record {
-            participant: self.own_participant(with.membership.members.id()),
-            boot: with.membership.peers().boot(),
+            participant: self.local_participant(services.membership.members.id()),
+            boot: services.membership.peers().boot(),
             is_live: true,
             extension: Some(extension),
         }
     }
 
-    fn own_participant(&self, id: NodeId) -> Participant {
-        let (count, weight) = (self.options.count, self.options.weight);
-        let mut own = Participant {
+    fn local_participant(&self, id: NodeId) -> Participant {
+        let count = self.options.count;
+        let weight = self.options.weight;
+        let mut local = Participant {
             id,
             state: MemberState::Alive,
             count,
@@ -95,57 +110,62 @@ impl OpenSet {
             owned: Vec::new(),
             awaited: Vec::new(),
         };
+
         for (number, shard) in &self.shards {
             match shard {
                 Shard::Owned { .. } | Shard::Releasing { .. } | Shard::Stopping { is_held: true, .. } => {
-                    own.owned.push(*number)
+                    local.owned.push(*number)
                 }
-                Shard::Waiting { is_confirmed: true, .. } => own.awaited.push(*number),
+                Shard::Waiting { is_confirmed: true, .. } => local.awaited.push(*number),
                 Shard::Waiting { .. } | Shard::Stopping { .. } => {}
             }
         }
-        own
+        local
     }
 
     /// Writes the record, or deletes it. Returns false if the member map has no room for it.
-    fn publish(&self, is_closed: bool, with: &mut Services<'_>, cx: &Ctx<'_>) -> bool {
-        let (key, peers) = (record::key(&self.options.name), with.membership.peers());
-        let own = self.own_record(with, cx);
-        let write = if is_closed { Write::delete(key) } else { Write::put(key, own.encode()) };
-        !matches!(with.store.write(&[write], Unchanged::Skip, peers, cx), Err(Rejected::OverQuota { .. }))
+    fn publish(&self, is_closed: bool, services: &mut Services<'_>, cx: &Ctx<'_>) -> bool {
+        let key = record::key(&self.options.name);
+        let peers = services.membership.peers();
+        let local = self.local_record(services, cx);
+        let write = if is_closed { Write::delete(key) } else { Write::put(key, local.encode()) };
+        !matches!(services.store.write(&[write], Unchanged::Skip, peers, cx), Err(Rejected::OverQuota { .. }))
     }
 
     /// Reads the records of all participants, and updates the routes.
-    fn take_census(&mut self, with: &Services<'_>, cx: &Ctx<'_>) -> Census {
-        let (me, count) = (with.membership.members.id(), self.options.count);
-        let maps = with.store.maps(with.membership, with.quorum, cx.now);
-        let mut records = record::records(&self.options.name, maps, with.membership);
+    fn take_census(&mut self, services: &Services<'_>, cx: &Ctx<'_>) -> Census {
+        let me = services.membership.members.id();
+        let count = self.options.count;
+        let maps = services.store.maps(services.membership, services.quorum, cx.now);
+        let mut records = record::records(&self.options.name, maps, services.membership);
         records.retain(|record| record.participant.id != me);
 
         // All participants must compute the same assignment (rule H9).
         let has_legacy = records.iter().any(|record| record.is_live && record.extension.is_none());
-        self.rules = if has_legacy { Rules::Legacy } else { Rules::Current };
-        self.follow_crashes(&records, with, cx);
+        self.rules = if has_legacy { AssignmentRules::Legacy } else { AssignmentRules::Current };
+        self.follow_crashes(&records, services, cx);
 
-        records
-            .insert(records.partition_point(|record| record.participant.id < me), self.own_record(with, cx));
-        let other_count = count_in_use(&records, with, cx).filter(|(used, _)| *used != count);
+        records.insert(
+            records.partition_point(|record| record.participant.id < me),
+            self.local_record(services, cx),
+        );
+        let other_count = count_in_use(&records, services, cx).filter(|(used, _)| *used != count);
         records.retain(|record| record.participant.count == count);
 
         // Flap damping differs from member to member, so the current rules ignore it (rule H7).
         let (live, down): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| match self.rules {
-            Rules::Legacy => record.participant.state.is_live(),
-            Rules::Current => record.is_live,
+            AssignmentRules::Legacy => record.participant.state.is_live(),
+            AssignmentRules::Current => record.is_live,
         });
         let census = Census { other_count, ..Census::new(&self.options, self.rules, &live, me) };
         self.routes = census.routes(&down);
         census
     }
 
-    /// Notes the crashes of others, and backs off if this process replaces a crashed one (rule H8).
-    fn follow_crashes(&mut self, others: &[Record], with: &Services<'_>, cx: &Ctx<'_>) {
+    /// Records other members' crashes, and backs off if this process replaces a crashed process (rule H8).
+    fn follow_crashes(&mut self, others: &[Record], services: &Services<'_>, cx: &Ctx<'_>) {
         let lease = cx.config.election.lease;
-        self.crash_log.observe(others, with.membership, lease, cx.now);
+        self.crash_log.observe(others, services.membership, lease, cx.now);
         if let Some(expiry) = self.crash_log.next_expiry() {
             self.review_by(expiry, cx.now);
         }
@@ -154,52 +174,64 @@ impl OpenSet {
         if !is_new || self.options.weight == 0 || !self.backoff.may_inherit() {
             return;
         }
-        let Some(crash) = self.crash_log.take_predecessor(others, with.membership) else { return };
+        let Some(crash) = self.crash_log.take_predecessor(others, services.membership) else { return };
 
         // The backoff must not run out while the locks of the crashed process still block its shards.
-        let served: usize = others.iter().filter(|it| it.is_live).map(|it| it.participant.owned.len()).sum();
+        let served: usize =
+            others.iter().filter(|record| record.is_live).map(|record| record.participant.owned.len()).sum();
         let is_recovered = served >= usize::from(self.options.count);
         let recovered_at = if is_recovered { cx.now } else { cx.now + self.ttl(cx.config) * 4 / 3 };
         self.backoff.inherit(crash, recovered_at, lease);
     }
 
-    /// Starts once this member has had the time to read the member maps, and the set has enough participants.
-    /// Returns what it is still waiting for.
-    fn start_if_ready(&mut self, census: &Census, with: &Services<'_>, cx: &Ctx<'_>) -> Option<ShardsState> {
+    /// Starts to request shards once this member has had time to read the member maps and the set has enough
+    /// participants. Returns the state that still blocks the start, if any.
+    fn start_if_ready(
+        &mut self,
+        census: &Census,
+        services: &Services<'_>,
+        cx: &Ctx<'_>,
+    ) -> Option<ShardsState> {
         if self.has_started {
             return None;
         }
-        if !with.has_leader {
+        if !services.has_leader {
             return Some(ShardsState::NoLeader);
         }
+
         let ready_at = *self.leader_since.get_or_insert(cx.now) + cx.config.election.lease / 2;
-        if cx.now < ready_at || with.store.is_missing_maps() {
+        if cx.now < ready_at || services.store.is_missing_maps() {
             return Some(ShardsState::Starting);
         }
-        let (have, need) =
-            (u32::try_from(census.takers().count()).unwrap_or(u32::MAX), self.options.min_members);
+
+        let have = u32::try_from(census.weighted_members().count()).unwrap_or(u32::MAX);
+        let need = self.options.min_members;
         self.has_started = have >= need || self.routes.iter().any(|route| *route != NodeId::NOBODY);
         (!self.has_started).then_some(ShardsState::TooFewMembers { have, need })
     }
 
     /// Asks the application to release the shards that must move, and enforces the deadlines.
-    fn hand_over(&mut self, census: &Census, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
+    fn hand_over(&mut self, census: &Census, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
         let release_within = self.options.release_within.unwrap_or(cx.config.election.lease * 2);
-        let must_all_go = census.other_count.is_some() || self.has_drained_long(cx);
+        let must_release_all = census.other_count.is_some() || self.is_drain_overdue(cx);
         let mut stopped = Vec::new();
+
         for (number, shard) in self.shards.clone() {
-            // The successor queues first, so one that cannot reach the leader gets nothing (rule H3).
-            let (target, is_awaited) =
-                (census.targets[usize::from(number)], census.awaited[usize::from(number)]);
-            let must_go = must_all_go || target.is_none_or(|target| target != census.me && is_awaited);
+            // A shard is released only after its successor has queued for it. A member that cannot reach the
+            // leader therefore gets no shard (rule H3).
+            let target = census.targets[usize::from(number)];
+            let is_awaited = census.awaited[usize::from(number)];
+            let must_release =
+                must_release_all || target.is_none_or(|target| target != census.me && is_awaited);
+
             let next = match shard {
-                Shard::Owned { token } if must_go => {
+                Shard::Owned { token } if must_release => {
                     self.notify(number, ShardChange::Release { token }, cx);
                     Shard::Releasing { token, until: cx.now + release_within }
                 }
                 Shard::Releasing { token, until } if until <= cx.now => {
                     self.notify(number, ShardChange::Lost { token }, cx);
-                    Shard::Stopping { token, until: cx.now + self.time_to_stop(), is_held: true }
+                    Shard::Stopping { token, until: cx.now + self.stop_grace(), is_held: true }
                 }
                 Shard::Stopping { until, .. } if until <= cx.now => {
                     stopped.push(number);
@@ -213,20 +245,24 @@ impl OpenSet {
             };
             self.shards.insert(number, next);
         }
+
         if !stopped.is_empty() {
-            self.unlock(&stopped, with, cx);
+            self.unlock(&stopped, services, cx);
             self.review_soon(cx);
         }
     }
 
-    /// The shards that this member should queue for, each with its present owner.
+    /// Returns the shards that this member should request, each with its current owner.
     fn wanted(&mut self, census: &Census, cx: &Ctx<'_>) -> BTreeMap<u16, Option<NodeId>> {
         let lease = cx.config.election.lease;
-        let may_rebalance = cx.now >= self.unsettled_at + self.options.rebalance_after.unwrap_or(lease * 2);
+        let may_rebalance =
+            cx.now >= self.last_disruption + self.options.rebalance_after.unwrap_or(lease * 2);
         let mut moves =
             if may_rebalance && !census.is_backing_off() { 0..self.options.moves_max } else { 0..0 };
-        let (takers, me): (Vec<usize>, _) = (census.takers().collect(), Some(census.me));
-        let healthy: Vec<usize> = census.takers().filter(|it| !census.members[*it].is_backing_off).collect();
+        let weighted_members: Vec<usize> = census.weighted_members().collect();
+        let me = Some(census.me);
+        let healthy: Vec<usize> =
+            census.weighted_members().filter(|member| !census.members[*member].is_backing_off).collect();
 
         self.unowned_since.retain(|number, _| census.owners[usize::from(*number)].is_none());
         let mut wanted = BTreeMap::new();
@@ -234,15 +270,19 @@ impl OpenSet {
             let is_wanted = match *owner {
                 None => {
                     let since = *self.unowned_since.entry(number).or_insert(cx.now);
-                    let turn = nanos(cx.now.since(since)) / nanos(lease);
-                    // A member that backs off is the last resort, in case no other can reach the leader.
-                    let standbys =
-                        if healthy.is_empty() || turn > FAILOVER_LEASES { &takers } else { &healthy };
-                    *target == me || standby(standbys, *target, number, turn) == me
+                    let unowned_leases = nanos(cx.now.since(since)) / nanos(lease);
+                    // A member in backoff is the last resort, in case no healthy member can reach the leader.
+                    let standbys = if healthy.is_empty() || unowned_leases > FAILOVER_LEASES {
+                        &weighted_members
+                    } else {
+                        &healthy
+                    };
+                    *target == me || standby(standbys, *target, number, unowned_leases) == me
                 }
                 Some(owner) if owner == census.me || *target != me => false,
                 Some(owner) => census.members[owner].weight == 0 || moves.next().is_some(),
             };
+
             if is_wanted && self.backoff.may_request(number, cx.now) {
                 wanted.insert(number, owner.map(|owner| census.members[owner].id));
             }
@@ -251,48 +291,72 @@ impl OpenSet {
     }
 
     /// Queues for the wanted shards, and withdraws all other requests.
-    fn request(&mut self, wanted: &BTreeMap<u16, Option<NodeId>>, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
+    fn request(
+        &mut self,
+        wanted: &BTreeMap<u16, Option<NodeId>>,
+        services: &mut Services<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         let is_unwanted = |(number, shard): &(&u16, &Shard)| {
             matches!(shard, Shard::Waiting { .. }) && !wanted.contains_key(number)
         };
         let unwanted: Vec<u16> = self.shards.iter().filter(is_unwanted).map(|(number, _)| *number).collect();
-        self.unlock(&unwanted, with, cx);
+        self.unlock(&unwanted, services, cx);
+
         let mut names = Vec::new();
         for (number, owner) in wanted {
             let is_queued = match self.shards.get(number) {
-                // Behind a new owner the request is renewed, so that only a recent response confirms it.
+                // If the owner has changed, a new request is made, so that only a recent response confirms
+                // it.
                 Some(Shard::Waiting { owner: before, .. }) if before != owner => owner.is_none(),
                 Some(_) => continue,
                 None => false,
             };
             self.shards.insert(*number, Shard::Waiting { owner: *owner, is_confirmed: false });
-            names.extend((!is_queued).then(|| record::lock(&self.options.name, *number)));
+            if !is_queued {
+                names.push(record::lock(&self.options.name, *number));
+            }
         }
+
         let ttl = self.ttl(cx.config);
         self.longest_ttl = self.longest_ttl.max(ttl);
-        with.locks.lock_internal(&names, ttl, with.membership.peers(), cx);
+        services.locks.lock_internal(&names, ttl, services.membership.peers(), cx);
     }
 }
 
-/// The member that queues behind the target of a shard that has had no owner for `turn` leases, in case the target
-/// cannot reach the leader. A working target still wins, because it has queued first (rule H4).
-fn standby(takers: &[usize], target: Option<usize>, number: u16, turn: u64) -> Option<usize> {
-    let first = usize::try_from(mix(turn << 16 | u64::from(number)) >> 48).expect("16 bits fit");
-    (first..first + 2).map(|at| takers[at % takers.len()]).find(|member| turn > 0 && Some(*member) != target)
+/// Returns the standby for a shard that has been unowned for `unowned_leases` leases. The standby also
+/// requests the shard, in case the target cannot reach the leader. A working target still wins, because it
+/// queued first (rule H4).
+fn standby(
+    weighted_members: &[usize],
+    target: Option<usize>,
+    number: u16,
+    unowned_leases: u64,
+) -> Option<usize> {
+    let first = usize::try_from(mix(unowned_leases << 16 | u64::from(number)) >> 48).expect("16 bits fit");
+    (first..first + 2)
+        .map(|index| weighted_members[index % weighted_members.len()])
+        .find(|member| unowned_leases > 0 && Some(*member) != target)
 }
 
-/// The number of shards that is in use, and a member that uses it (rule H6): the owner of the lowest shard, or
-/// without owners the lowest id that has a weight. A member that is down counts while its locks may last.
-fn count_in_use(records: &[Record], with: &Services<'_>, cx: &Ctx<'_>) -> Option<(u16, NodeId)> {
+/// Returns the shard count in use and the member that determines it (rule H6). That member is the owner of
+/// the lowest shard or, without owners, the lowest id with a non-zero weight. A Down member counts while its
+/// locks may be valid.
+fn count_in_use(records: &[Record], services: &Services<'_>, cx: &Ctx<'_>) -> Option<(u16, NodeId)> {
     let may_hold = |id| {
-        with.membership.members.gone_for(id, cx.now).is_none_or(|time| time < cx.config.election.lease * 4)
+        services
+            .membership
+            .members
+            .gone_for(id, cx.now)
+            .is_none_or(|time| time < cx.config.election.lease * 4)
     };
-    let deciders =
+
+    let candidates =
         records.iter().map(|record| &record.participant).filter_map(|record| match record.owned.first() {
             Some(shard) => may_hold(record.id).then_some((*shard, record.id, record.count)),
             None => {
                 (record.state.is_live() && record.weight > 0).then_some((u16::MAX, record.id, record.count))
             }
         });
-    deciders.min().map(|(_, id, count)| (count, id))
+    candidates.min().map(|(_, id, count)| (count, id))
 }

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::assignment::Rules;
+use super::assignment::AssignmentRules;
 use super::backoff::{self, AfterDrop, Backoff};
 use super::crashes::CrashLog;
 use super::{Services, ShardChange, ShardSet, ShardsState, record};
@@ -37,8 +37,8 @@ pub(super) enum Shard {
         token: u64,
         until: Time,
     },
-    /// The work may still be stopping until this time. Any lock command would free the lock, so none is given
-    /// before (rule H2).
+    /// The application may still be stopping its work until this time. Any lock command would free the lock,
+    /// so the set issues none until then (rule H2).
     Stopping {
         token: u64,
         until: Time,
@@ -52,21 +52,23 @@ pub(super) struct OpenSet {
     pub(super) shards: BTreeMap<u16, Shard>,
     /// The member to which requests for each shard should be sent, or [`NodeId::NOBODY`].
     pub(super) routes: Vec<NodeId>,
-    /// Since when each shard without an owner has had none.
+    /// The time at which each unowned shard was first seen without an owner.
     pub(super) unowned_since: BTreeMap<u16, Time>,
-    /// The rules of the latest review.
-    pub(super) rules: Rules,
+    /// The assignment rules used in the latest review.
+    pub(super) rules: AssignmentRules,
     pub(super) backoff: Backoff,
     pub(super) crash_log: CrashLog,
-    /// Whether the set was opened with weight 0 and not changed since, so that nobody waits for a drain.
+    /// Whether this member only routes requests: the set was opened with weight 0 and never changed, so no
+    /// caller waits for a drain.
     pub(super) is_router: bool,
     /// The state that was last reported.
     pub(super) state: Option<ShardsState>,
-    /// When this member first knew a leader, and whether it has started to request shards.
+    /// The time at which this member first knew a leader.
     pub(super) leader_since: Option<Time>,
+    /// Whether this member has started to request shards.
     pub(super) has_started: bool,
     /// When the set was opened or a lock was lost. `rebalance_after` counts from then.
-    pub(super) unsettled_at: Time,
+    pub(super) last_disruption: Time,
     pub(super) draining_since: Option<Time>,
     pub(super) is_closing: bool,
     /// The longest TTL with which a lock of the set was requested.
@@ -81,14 +83,14 @@ impl OpenSet {
             shards: BTreeMap::new(),
             routes: alloc::vec![NodeId::NOBODY; options.count.into()],
             unowned_since: BTreeMap::new(),
-            rules: Rules::Current,
+            rules: AssignmentRules::Current,
             backoff: Backoff::default(),
             crash_log: CrashLog::default(),
             is_router: options.weight == 0,
             state: None,
             leader_since: None,
             has_started: false,
-            unsettled_at: cx.now,
+            last_disruption: cx.now,
             draining_since: None,
             is_closing: false,
             longest_ttl: Duration::ZERO,
@@ -104,18 +106,21 @@ impl OpenSet {
     pub(super) fn change(&mut self, options: ShardSet, cx: &Ctx<'_>) {
         self.is_router = false;
 
-        // Until the next review, a former `Drained` must not be taken for the result of the new weight.
+        // Until the next review, a stale `Drained` must not be mistaken for the result of the new weight.
         if options.weight > 0 {
             self.draining_since = None;
             self.state =
                 self.state.filter(|state| !matches!(state, ShardsState::Draining | ShardsState::Drained));
         }
-        (self.options, self.is_closing) = (options, false);
+
+        self.options = options;
+        self.is_closing = false;
         self.review_soon(cx);
     }
 
     pub(super) fn close(&mut self, cx: &Ctx<'_>) {
-        (self.options.weight, self.is_closing) = (0, true);
+        self.options.weight = 0;
+        self.is_closing = true;
         self.review_soon(cx);
     }
 
@@ -134,17 +139,23 @@ impl OpenSet {
     }
 
     /// Handles the end of the application's work on a shard. A token of an earlier ownership is ignored.
-    pub(super) fn release(&mut self, number: u16, released: u64, with: &mut Services<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn release(
+        &mut self,
+        number: u16,
+        released: u64,
+        services: &mut Services<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
         match self.shards.get(&number).copied() {
             // The shard did not have to move, so its work has failed.
             Some(Shard::Owned { token }) if token == released => match self.after_drop(number, cx) {
                 AfterDrop::RetryAt(until) => {
                     self.shards.insert(number, Shard::Stopping { token, until, is_held: true });
                 }
-                AfterDrop::GiveUp => self.unlock(&[number], with, cx),
+                AfterDrop::GiveUp => self.unlock(&[number], services, cx),
             },
             Some(Shard::Releasing { token, .. } | Shard::Stopping { token, .. }) if token == released => {
-                self.unlock(&[number], with, cx);
+                self.unlock(&[number], services, cx);
             }
             Some(_) | None => return,
         }
@@ -154,17 +165,19 @@ impl OpenSet {
     fn after_drop(&mut self, number: u16, cx: &Ctx<'_>) -> AfterDrop {
         let lease = cx.config.election.lease;
         match self.rules {
-            // The others would assign the shard to this member again.
-            Rules::Legacy => AfterDrop::RetryAt(cx.now + backoff::first_retry(lease)),
-            Rules::Current => self.backoff.on_drop(number, lease, cx.now),
+            // The other members would assign the shard to this member again.
+            AssignmentRules::Legacy => AfterDrop::RetryAt(cx.now + backoff::first_retry(lease)),
+            AssignmentRules::Current => self.backoff.on_drop(number, lease, cx.now),
         }
     }
 
     /// Releases the locks of these shards, or withdraws the requests for them.
-    pub(super) fn unlock(&mut self, numbers: &[u16], with: &mut Services<'_>, cx: &mut Ctx<'_>) {
-        numbers.iter().for_each(|number| _ = self.shards.remove(number));
+    pub(super) fn unlock(&mut self, numbers: &[u16], services: &mut Services<'_>, cx: &mut Ctx<'_>) {
+        for number in numbers {
+            self.shards.remove(number);
+        }
         let names: Vec<_> = numbers.iter().map(|number| record::lock(&self.options.name, *number)).collect();
-        with.locks.unlock_all(&names, with.membership.peers(), cx);
+        services.locks.unlock_all(&names, services.membership.peers(), cx);
     }
 
     pub(super) fn on_lock(&mut self, number: u16, state: LockState, cx: &mut Ctx<'_>) {
@@ -179,21 +192,23 @@ impl OpenSet {
                 Shard::Owned { token }
             }
             (Shard::Owned { token } | Shard::Releasing { token, .. }, LockState::Lost { .. }) => {
-                self.unsettled_at = cx.now;
+                self.last_disruption = cx.now;
                 self.notify(number, ShardChange::Lost { token }, cx);
-                Shard::Stopping { token, until: cx.now + self.time_to_stop(), is_held: false }
+                Shard::Stopping { token, until: cx.now + self.stop_grace(), is_held: false }
             }
             (Shard::Stopping { token, until, .. }, LockState::Lost { .. }) => {
                 Shard::Stopping { token, until, is_held: false }
             }
             _ => shard,
         };
+
         self.shards.insert(number, next);
         self.review_soon(cx);
     }
 
-    /// A third of the TTL. The TTL of the set may have changed since a lock was requested.
-    pub(super) fn time_to_stop(&self) -> Duration {
+    /// Returns the time that work gets to stop: a third of the longest TTL. The set's current TTL may differ
+    /// from the TTL with which a lock was requested.
+    pub(super) fn stop_grace(&self) -> Duration {
         self.longest_ttl / 3
     }
 

@@ -1,4 +1,4 @@
-//! Shard sets among a few nodes on a network without loss.
+//! Shard set tests with a few nodes on a lossless network.
 
 mod failures;
 
@@ -18,6 +18,7 @@ fn start(lan: &mut Lan, id: u64) {
     config.election.mode = ElectionMode::Lease;
     let epoch = lan.now.as_nanos();
     lan.nodes.insert(id, Node::new(boot(id, epoch), config, lan.now).expect("a valid node"));
+
     if epoch == 0 {
         lan.command(id, Command::NewCluster);
     }
@@ -28,12 +29,16 @@ fn start(lan: &mut Lan, id: u64) {
     lan.command(id, Command::Join { seeds: vec![addr(1)] });
 }
 
-/// Five members, of which the first four share twelve shards. Member 3 leads.
+/// Returns five members, of which the first four share twelve shards. Member 3 leads.
 fn cluster(set: &ShardSet) -> Lan {
     let mut lan = Lan::new(0);
-    (1..=5).for_each(|id| start(&mut lan, id));
-    (1..=4).for_each(|id| lan.command(id, Command::OpenShards(set.clone())));
-    lan.work(5_000);
+    for id in 1..=5 {
+        start(&mut lan, id);
+    }
+    for id in 1..=4 {
+        lan.command(id, Command::OpenShards(set.clone()));
+    }
+    lan.run_workers(5_000);
     assert_eq!(lan.shares(), [(1, 3), (2, 3), (3, 3), (4, 3)]);
     lan
 }
@@ -43,8 +48,9 @@ fn set() -> ShardSet {
 }
 
 impl Lan {
-    /// Runs with applications that release immediately. Returns the number of shards that were gained.
-    fn work(&mut self, millis: u64) -> usize {
+    /// Runs the cluster with applications that release shards immediately. Returns the number of shards
+    /// gained.
+    fn run_workers(&mut self, millis: u64) -> usize {
         let mut gained = 0;
         for _ in 0..millis / 10 {
             self.run(10);
@@ -57,12 +63,14 @@ impl Lan {
                     }
                 }
             }
+
+            // Asserts that no shard has two owners.
             self.owners();
         }
         gained
     }
 
-    /// The member that has a valid token for each shard (rule H1).
+    /// Returns the owner of each shard, and asserts that no shard has two valid tokens (rule H1).
     fn owners(&self) -> BTreeMap<u16, u64> {
         let mut owners = BTreeMap::new();
         for (id, set) in self.nodes.iter().filter_map(|(id, node)| Some((*id, node.shards(SET)?))) {
@@ -75,7 +83,9 @@ impl Lan {
 
     fn shares(&self) -> Vec<(u64, usize)> {
         let mut shares = BTreeMap::new();
-        self.owners().into_values().for_each(|id| *shares.entry(id).or_default() += 1);
+        for id in self.owners().into_values() {
+            *shares.entry(id).or_default() += 1;
+        }
         shares.into_iter().collect()
     }
 
@@ -85,12 +95,13 @@ impl Lan {
 }
 
 #[test]
-fn a_new_member_takes_the_minimum_after_its_delay_and_all_routes_follow() {
+fn new_member_gets_its_share_after_rebalance_delay_and_routes_update() {
     let mut lan = cluster(&set());
     lan.command(5, Command::OpenShards(set().weight(2)));
-    assert_eq!(lan.work(9_000), 0);
-    assert_eq!(lan.work(2_000), 4);
+    assert_eq!(lan.run_workers(9_000), 0);
+    assert_eq!(lan.run_workers(2_000), 4);
     assert_eq!(lan.shares(), [(1, 2), (2, 2), (3, 2), (4, 2), (5, 4)]);
+
     for (shard, owner) in lan.owners() {
         let route = |node: &Node| node.shards(SET)?.owner_of(shard);
         assert!(lan.nodes.values().all(|node| route(node) == Some(NodeId(owner))));
@@ -99,7 +110,7 @@ fn a_new_member_takes_the_minimum_after_its_delay_and_all_routes_follow() {
 }
 
 #[test]
-fn only_the_write_of_a_shard_record_causes_a_review() {
+fn only_shard_record_writes_trigger_review() {
     let mut lan = cluster(&set());
     let last_review = |lan: &Lan| lan.nodes[&1].machines.siblings.get().shards.sets[SET].last_review;
     lan.run(2_000);
@@ -118,36 +129,39 @@ fn only_the_write_of_a_shard_record_causes_a_review() {
 
 // Rule H5.
 #[test]
-fn a_closed_set_is_drained_first_and_its_record_is_deleted() {
+fn closed_set_is_drained_first_and_its_record_is_deleted() {
     let mut lan = cluster(&set());
     lan.command(3, Command::CloseShards(SET.into()));
-    assert_eq!(lan.work(500), 3);
+    assert_eq!(lan.run_workers(500), 3);
     assert_eq!((lan.shares(), lan.state(3)), (vec![(1, 4), (2, 4), (4, 4)], None));
     assert_eq!(lan.nodes[&5].shard_participants(SET).len(), 3);
     assert_eq!(lan.nodes[&5].shard_set_names(), [SET]);
 }
 
 #[test]
-fn the_shards_of_a_crashed_member_move_when_their_ttl_has_passed() {
+fn shards_of_crashed_member_move_when_their_ttl_has_passed() {
     let mut lan = cluster(&set().ttl(Duration::from_secs(6)));
     lan.nodes.remove(&4);
-    assert_eq!(lan.work(6_900), 0);
-    assert_eq!(lan.work(2_000), 3);
+    assert_eq!(lan.run_workers(6_900), 0);
+    assert_eq!(lan.run_workers(2_000), 3);
 }
 
 // Rule H2.
 #[test]
-fn an_owner_that_never_releases_loses_the_token_and_keeps_the_lock_while_it_stops() {
+fn overdue_release_revokes_token_but_keeps_lock_for_grace_period() {
     let mut lan = cluster(&set().release_within(Duration::from_secs(1)));
     lan.command(4, Command::OpenShards(set().weight(0).release_within(Duration::from_secs(1))));
     lan.run(500);
-    let (view, now) = (lan.nodes[&4].shards(SET).expect("it is open"), lan.now);
+
+    let view = lan.nodes[&4].shards(SET).expect("the set is open");
+    let now = lan.now;
     assert!(
         view.owned()
             .all(|(shard, token)| (view.token(shard, now), view.final_token(shard, now))
                 == (None, Some(token)))
     );
     assert_eq!(lan.state(4), Some(ShardsState::Draining));
+
     lan.run(5_400);
     assert_eq!(lan.owners().len(), 9);
     lan.run(1_500);
@@ -156,36 +170,36 @@ fn an_owner_that_never_releases_loses_the_token_and_keeps_the_lock_while_it_stop
 
 // Rules H3 and H4.
 #[test]
-fn a_member_that_cannot_reach_the_leader_gets_no_shard_and_leaves_none_unowned() {
+fn shards_move_away_from_member_that_cannot_reach_leader() {
     let mut lan = cluster(&set());
     lan.broken.push((4, 3));
     lan.lost.push(crate::wire::Kind::Forward);
-    lan.work(45_000);
+    lan.run_workers(45_000);
     assert_eq!(lan.owners().len(), 12);
-    assert_eq!((lan.work(20_000), lan.shares().len()), (0, 3));
+    assert_eq!((lan.run_workers(20_000), lan.shares().len()), (0, 3));
 }
 
 // Rule H6.
 #[test]
-fn a_member_with_another_count_takes_nothing() {
+fn member_with_different_shard_count_gets_no_shards() {
     let mut lan = cluster(&set());
     lan.command(5, Command::OpenShards(ShardSet::new(SET, 24)));
-    assert_eq!(lan.work(15_000), 0);
+    assert_eq!(lan.run_workers(15_000), 0);
     assert_eq!(lan.state(5), Some(ShardsState::OtherCount { count: 12, member: NodeId(1) }));
 }
 
 // Rule H6.
 #[test]
-fn a_router_with_another_count_reports_it_and_can_still_drain() {
+fn router_with_different_shard_count_reports_mismatch_and_drains() {
     let mut lan = cluster(&set());
     let router = ShardSet::new(SET, 24).weight(0);
     lan.command(5, Command::OpenShards(router.clone()));
-    lan.work(100);
+    lan.run_workers(100);
     assert_eq!(lan.state(5), Some(ShardsState::OtherCount { count: 12, member: NodeId(1) }));
     assert!(lan.nodes[&5].shards(SET).is_some_and(super::View::is_drained));
 
     lan.command(5, Command::OpenShards(router));
-    lan.work(100);
+    lan.run_workers(100);
     assert_eq!(lan.state(5), Some(ShardsState::Drained));
 }
 
@@ -194,42 +208,48 @@ fn a_router_with_another_count_reports_it_and_can_still_drain() {
 #[ignore = "long"]
 fn small_sets_spread_over_members_that_start_a_minute_apart() {
     let mut lan = Lan::new(0);
-    (1..=3).for_each(|id| start(&mut lan, id));
+    for id in 1..=3 {
+        start(&mut lan, id);
+    }
     for (id, millis) in [(1, 60_000), (2, 60_000), (3, 12_000)] {
         for number in 0..12 {
             lan.command(id, Command::OpenShards(ShardSet::new(format!("job-{number}"), 1)));
         }
-        lan.work(millis);
+        lan.run_workers(millis);
     }
 
     let shares = [1, 2, 3].map(|id| lan.nodes[&id].open_shards().flat_map(super::View::owned).count());
-    assert!(shares.iter().sum::<usize>() == 12 && shares.iter().all(|it| (1..=8).contains(it)), "{shares:?}");
+    assert!(
+        shares.iter().sum::<usize>() == 12 && shares.iter().all(|share| (1..=8).contains(share)),
+        "{shares:?}"
+    );
 }
 
 #[test]
-fn a_shard_that_is_released_unasked_returns_with_a_greater_token_after_a_backoff() {
+fn dropped_shard_is_regained_with_higher_token_after_backoff() {
     let mut lan = cluster(&set());
     let first = |lan: &Lan| lan.nodes[&1].shards(SET)?.owned().next();
-    let (shard, token) = first(&lan).expect("it owns three");
+    let (shard, token) = first(&lan).expect("member 1 owns three shards");
     lan.command(1, Command::ReleaseShard { set: SET.into(), shard, token: token + 1 });
     assert_eq!(first(&lan), Some((shard, token)), "another token has no effect");
+
     lan.command(1, Command::ReleaseShard { set: SET.into(), shard, token });
-    assert_eq!((lan.work(900), lan.work(1_000)), (0, 1));
-    assert!(first(&lan).is_some_and(|again| again.0 == shard && again.1 > token));
+    assert_eq!((lan.run_workers(900), lan.run_workers(1_000)), (0, 1));
+    assert!(first(&lan).is_some_and(|regained| regained.0 == shard && regained.1 > token));
 }
 
 #[test]
-fn a_leave_drains_the_shards_and_refuses_new_weights() {
+fn leave_drains_shards_and_refuses_new_weights() {
     let mut lan = cluster(&set());
     lan.command(4, Command::Leave { within: Duration::from_secs(5) });
     assert_eq!(lan.owners().len(), 12, "the tokens last until the hand-over");
     assert_eq!(lan.refused(4, Command::OpenShards(set())), Rejected::Leaving);
-    assert_eq!((lan.work(1_000), lan.state(4)), (3, None));
+    assert_eq!((lan.run_workers(1_000), lan.state(4)), (3, None));
 }
 
 // Rule B28.
 #[test]
-fn a_leave_meets_its_deadline_if_no_shard_is_released() {
+fn leave_meets_its_deadline_if_no_shard_is_released() {
     let mut lan = cluster(&set());
     lan.command(4, Command::Leave { within: Duration::from_secs(60) });
     lan.command(4, Command::Leave { within: Duration::from_secs(2) });
@@ -245,10 +265,10 @@ fn a_leave_meets_its_deadline_if_no_shard_is_released() {
 
 // Rule B28.
 #[test]
-fn a_permanent_leave_removes_the_vote_and_drains() {
+fn permanent_leave_removes_vote_and_drains() {
     let mut lan = cluster(&set());
     lan.command(2, Command::LeavePermanently { within: Duration::from_secs(60) });
-    assert_eq!(lan.work(15_000), 3);
+    assert_eq!(lan.run_workers(15_000), 3);
     assert_eq!(lan.nodes[&2].phase(), crate::Phase::Left);
     assert!(!lan.nodes[&2].quorum().votes(NodeId(2)));
 }
@@ -261,31 +281,38 @@ fn shard_sets_above_their_limits_are_refused() {
     assert_eq!(lan.refused(1, open("a", 0)), Rejected::NoShards);
     assert_eq!(lan.refused(1, open("a", 4_097)), too_many(Field::Shards, 4_097, 4_096));
     assert!(matches!(lan.refused(1, open("", 1)), Rejected::Oversized { len: 0, .. }));
+
     lan.command(1, open("a", 4_096));
     assert_eq!(lan.refused(1, open("a", 8)), Rejected::ShardsOpen { name: "a".into(), count: 4_096 });
-    (0..14).for_each(|number| lan.command(1, open(&format!("set-{number}"), 1)));
+
+    for number in 0..14 {
+        lan.command(1, open(&format!("set-{number}"), 1));
+    }
     assert_eq!(lan.refused(1, open("b", 4_096)), too_many(Field::Shards, 8_206, 8_192));
     lan.command(1, open("b", 1));
     assert_eq!(lan.refused(1, open("c", 1)), too_many(Field::ShardSets, 17, 16));
+
     lan.run(100);
     assert_eq!(lan.nodes[&1].shards("a").map(|set| set.state()), Some(ShardsState::NoLeader));
 }
 
 #[test]
-fn the_names_of_an_open_set_are_reserved() {
+fn lock_names_and_record_key_of_open_set_are_reserved() {
     let mut lan = cluster(&set());
-    let (lock, key) = ("bruit.orders/3", "bruit.shards/orders");
+    let lock = "bruit.orders/3";
+    let key = "bruit.shards/orders";
     for command in [Command::Lock(lock.into()), Command::Unlock(lock.into())] {
         assert_eq!(lan.refused(1, command), Rejected::ReservedName(lock.into()));
     }
     assert_eq!(lan.refused(1, Command::Write(vec![Write::delete(key)])), Rejected::ReservedName(key.into()));
+
     lan.command(5, Command::Lock(lock.into()));
     assert_eq!(lan.refused(5, Command::OpenShards(set())), Rejected::ReservedName(lock.into()));
 }
 
 // Rule D9.
 #[test]
-fn a_wall_clock_jump_of_a_year_affects_no_lease_ttl_or_epoch() {
+fn wall_clock_jump_does_not_affect_leases_ttls_or_epochs() {
     let mut lan = cluster(&set());
     lan.command(1, Command::Kv(vec![Write::put("k", "v").ttl(Duration::from_secs(10))]));
     let state = |lan: &Lan| -> Vec<(_, Vec<_>)> {
@@ -296,8 +323,10 @@ fn a_wall_clock_jump_of_a_year_affects_no_lease_ttl_or_epoch() {
 
     for (days, has_key) in [(365, true), (0, false)] {
         let nanos = (lan.now + Duration::from_secs(days * 24 * 3_600)).as_nanos();
-        (1..=5).for_each(|id| lan.command(id, Command::SetWallClock { nanos }));
-        lan.work(6_000);
+        for id in 1..=5 {
+            lan.command(id, Command::SetWallClock { nanos });
+        }
+        lan.run_workers(6_000);
         assert_eq!(state(&lan), before);
         assert!(lan.nodes.values().all(|node| node.kv().entry("k").is_some() == has_key));
     }

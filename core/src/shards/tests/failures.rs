@@ -1,4 +1,4 @@
-//! Workers that crash or drop their shards.
+//! Tests with workers that crash or drop their shards.
 
 use std::vec::Vec;
 
@@ -19,7 +19,7 @@ impl Lan {
     fn fail_for_a_second(&mut self, fails: impl Fn(u64, u16) -> bool) -> usize {
         let mut drops = 0;
         for _ in 0..10 {
-            self.work(100);
+            self.run_workers(100);
             for id in 1..=4 {
                 for (shard, token) in self.owned(id).into_iter().filter(|(shard, _)| fails(id, *shard)) {
                     self.command(id, Command::ReleaseShard { set: SET.into(), shard, token });
@@ -31,49 +31,49 @@ impl Lan {
     }
 }
 
-/// Returns the seconds until a condition holds. `second` runs for a second, and evaluates the condition.
+/// Returns the number of seconds until `step` returns true. Each call must simulate one second.
 #[track_caller]
-fn seconds_until(limit: u64, mut second: impl FnMut() -> bool) -> u64 {
-    (1..=limit).find(|_| second()).expect("the condition holds within the limit")
+fn seconds_until(limit: u64, mut step: impl FnMut() -> bool) -> u64 {
+    (1..=limit).find(|_| step()).expect("the condition holds within the limit")
 }
 
-/// Crashes member 4, and then each of its replacements when that gains a shard.
+/// Crashes member 4, and then crashes each replacement once it has gained a shard.
 fn crash_loop(replacements: [u64; 2]) {
     let mut lan = cluster(&set());
     let mut failing = 4;
     for (failures, id) in (1..).zip(replacements) {
         lan.nodes.remove(&failing);
-        lan.work(1_000);
+        lan.run_workers(1_000);
         failing = id;
         start(&mut lan, id);
         lan.command(id, Command::OpenShards(set()));
 
-        seconds_until(TTL_SECS * 2, || lan.work(1_000) > 0 && lan.owners().len() == 12);
+        seconds_until(TTL_SECS * 2, || lan.run_workers(1_000) > 0 && lan.owners().len() == 12);
         assert_eq!(lan.shares(), [(1, 4), (2, 4), (3, 4)]);
         assert_eq!(lan.state(id), Some(ShardsState::BackingOff { failures }));
 
-        let served = seconds_until(60, || lan.work(1_000) > 0);
-        assert!(served >= 5 << failures && !lan.owned(id).is_empty(), "{served} s");
+        let delay = seconds_until(60, || lan.run_workers(1_000) > 0);
+        assert!(delay >= 5 << failures && !lan.owned(id).is_empty(), "{delay} s");
     }
 }
 
 // Rule H8.
 #[test]
-fn a_member_in_a_crash_loop_gets_work_back_ever_more_slowly() {
+fn crash_looping_member_regains_shards_with_exponential_backoff() {
     crash_loop([4, 4]);
 }
 
 // Rule H8.
 #[test]
 #[ignore = "long"]
-fn a_crash_loop_is_recognised_under_new_names() {
+fn crash_loop_is_recognised_under_new_names() {
     crash_loop([6, 7]);
 }
 
 // Rule H8.
 #[test]
 #[ignore = "long"]
-fn a_member_that_drops_all_shards_gets_work_back_ever_more_slowly() {
+fn member_dropping_all_shards_regains_them_with_exponential_backoff() {
     let mut lan = cluster(&set());
     let fails = |id, _| id == 4;
     for failures in 1..=2 {
@@ -83,21 +83,21 @@ fn a_member_that_drops_all_shards_gets_work_back_ever_more_slowly() {
         });
         assert_eq!(lan.state(4), Some(ShardsState::BackingOff { failures }));
 
-        let served = seconds_until(60, || lan.fail_for_a_second(fails) > 0);
-        assert!(served.abs_diff(5 << failures) <= 3, "{served} s after {failures} failures");
+        let delay = seconds_until(60, || lan.fail_for_a_second(fails) > 0);
+        assert!(delay.abs_diff(5 << failures) <= 3, "{delay} s after {failures} failures");
     }
 }
 
 // Rule H8.
 #[test]
 #[ignore = "long"]
-fn a_shard_that_fails_everywhere_leaves_the_others_served() {
+fn shard_failing_on_all_members_does_not_affect_other_shards() {
     let mut lan = cluster(&set());
     let mut drops = 0;
     for second in 0..60 {
         drops += lan.fail_for_a_second(|_, shard| shard == 0);
         if lan.owners().range(1..).count() < 11 {
-            lan.work(50); // a graceful hand-over may be in flight
+            lan.run_workers(50); // a graceful hand-over may be in flight
         }
         assert_eq!(lan.owners().range(1..).count(), 11, "after {second} s");
     }
@@ -105,7 +105,7 @@ fn a_shard_that_fails_everywhere_leaves_the_others_served() {
 }
 
 #[test]
-fn a_failing_member_that_is_alone_gets_everything() {
+fn sole_participant_gets_all_shards_despite_backoff() {
     let mut lan = cluster(&set());
     seconds_until(TTL_SECS, || {
         lan.fail_for_a_second(|id, _| id == 4);
@@ -115,17 +115,18 @@ fn a_failing_member_that_is_alone_gets_everything() {
         lan.command(id, Command::CloseShards(SET.into()));
     }
 
-    lan.work(5_000);
+    lan.run_workers(5_000);
     assert_eq!((lan.shares(), lan.state(4)), (vec![(4, 12)], Some(ShardsState::BackingOff { failures: 1 })));
 }
 
 // Rule H9.
 #[test]
-fn nobody_backs_off_while_a_participant_does_not_advertise_it() {
+fn backoff_is_disabled_while_legacy_participant_is_live() {
     let mut lan = cluster(&set());
-    let boot = lan.nodes[&5].member(NodeId(5)).expect("it knows itself").boot;
-    let released_router = [&[1][..], &boot.to_be_bytes(), &[0, 12, 0, 0]].concat();
-    lan.command(5, Command::Write(vec![Write::put("bruit.shards/orders", released_router)]));
+    let boot = lan.nodes[&5].member(NodeId(5)).expect("a node lists itself").boot;
+    let legacy_router = [&[1][..], &boot.to_be_bytes(), &[0, 12, 0, 0]].concat();
+    lan.command(5, Command::Write(vec![Write::put("bruit.shards/orders", legacy_router)]));
+
     for _ in 0..8 {
         lan.fail_for_a_second(|id, _| id == 4);
         assert_eq!(lan.shares(), [(1, 3), (2, 3), (3, 3)]);
@@ -145,17 +146,17 @@ fn flap_damping_does_not_affect_the_shares() {
     let mut lan = cluster(&set());
     let is_damped = |lan: &Lan| lan.nodes[&1].machines.membership.members.probation(NodeId(4)).is_some();
     for _ in 0..lan.nodes[&1].config().membership.probation_returns + 1 {
-        let paused = lan.nodes.remove(&4).expect("it runs");
+        let paused = lan.nodes.remove(&4).expect("the node is running");
         seconds_until(60, || {
             lan.run(1_000);
             lan.nodes[&1].machines.membership.members.live_boot(NodeId(4)).is_none()
         });
         lan.nodes.insert(4, paused);
         lan.event(4, crate::Event::Tick);
-        lan.work(3_000);
+        lan.run_workers(3_000);
     }
 
-    lan.work(15_000);
+    lan.run_workers(15_000);
     assert!(is_damped(&lan));
     assert_eq!(lan.shares(), [(1, 3), (2, 3), (3, 3), (4, 3)]);
 }
