@@ -1,15 +1,16 @@
-//! Queries: one member asks, and each member that it means responds to it alone (rule C14).
+//! Queries: a member broadcasts a request, and each matching member responds directly to it (rule C14).
 //!
 //! ```text
-//! ask ─► a broadcast ─► application ─► respond ─► at a random time ─► asker ─► Response, once for each member
-//!                                                      ▲    arrived ◄──┘
-//!                                                      └── sent again until then, or until the deadline
+//! query ─► broadcast ─► application ─► response ─► random delay ─► requester ─► one notice per member
+//!                                                       ▲     ack ◄──┘
+//!                                                       └── retransmitted until the ack or the deadline
 //! ```
 //!
-//! A direct query goes to named members instead of being broadcast, and is answered in the same way (rule C15).
+//! A direct query goes to named members instead of being broadcast, and is answered in the same way (rule
+//! C15).
 //!
-//! Files: `direct` (sending and deduplicating direct queries), `request` (what a direct query retransmits),
-//! `outgoing` (a query of this node, and who has responded), `incoming` (a query that waits for the response of this node).
+//! Files: `direct` (sending and deduplicating direct queries), `request` (their retransmission state),
+//! `outgoing` (a sent query and its responses), `incoming` (a received query that awaits a response).
 
 mod direct;
 mod incoming;
@@ -45,36 +46,36 @@ use crate::reconcile::Partner;
 use crate::wire::{self, QueryPayload, Response, ResponseBody};
 use direct::SlotTable;
 use incoming::IncomingQuery;
-use outgoing::{OutgoingQuery, Taken};
+use outgoing::{OutgoingQuery, ResponseOutcome};
 
-/// How far apart the responses of a group come on average. The buffer of the asker's socket has room for those of half a second, so a
-/// short pause of the asker loses none.
-const RESPONSE_EVERY: Duration = Duration::from_millis(5);
+/// The average interval between the responses to a query. At this rate, the requester's socket buffer holds
+/// half a second of responses, so a short pause loses none.
+const RESPONSE_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The deadlines of queries. Those that are due together fire in this order.
+/// The query timers. Timers that are due at the same time fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Timer {
-    /// A response must be sent, or the time of a query of another member has passed.
+    /// A response is due, or an incoming query has expired.
     Respond,
-    /// The time of an own query has passed.
+    /// An outgoing query has expired.
     End,
     /// A direct query must be retransmitted.
     Retry,
 }
 
-/// The queries of one node: those that it asks, and those that it is asked.
+/// The outgoing and incoming queries of one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Queries {
     me: NodeId,
-    asked: Vec<OutgoingQuery>,
-    asked_max: usize,
-    /// The epoch and the number of the latest own query.
+    outgoing: Vec<OutgoingQuery>,
+    outgoing_max: usize,
+    /// The epoch and the sequence number of the latest query that this node has broadcast.
     latest: (u64, u64),
-    open: Vec<IncomingQuery>,
+    incoming: Vec<IncomingQuery>,
     /// The number of direct queries that this process has started.
-    started: u64,
+    direct_started: u64,
     /// The latest direct queries of each requester.
-    seen: BTreeMap<NodeId, SlotTable>,
+    slot_tables: BTreeMap<NodeId, SlotTable>,
     deadlines: Deadlines<Timer>,
     rng: Rng,
 }
@@ -83,12 +84,12 @@ impl Queries {
     pub(crate) fn new(boot: &Boot) -> Self {
         Self {
             me: boot.id,
-            asked: Vec::new(),
-            asked_max: QUERIES_MAX,
+            outgoing: Vec::new(),
+            outgoing_max: QUERIES_MAX,
             latest: (0, 0),
-            open: Vec::new(),
-            started: 0,
-            seen: BTreeMap::new(),
+            incoming: Vec::new(),
+            direct_started: 0,
+            slot_tables: BTreeMap::new(),
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Queries),
         }
@@ -96,10 +97,10 @@ impl Queries {
 
     /// Replaces the limit on this node's queries with a tiny one, for simulations.
     pub(crate) const fn shrink_limits(&mut self) {
-        self.asked_max = 2;
+        self.outgoing_max = 2;
     }
 
-    /// Draws from a new seed from here on.
+    /// Reseeds the random number generator.
     pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
         self.rng = Rng::new(seed, Stream::Queries);
     }
@@ -108,10 +109,10 @@ impl Queries {
         self.deadlines.next()
     }
 
-    /// Checks a query, and returns the payload of the broadcast that asks it.
-    pub(crate) fn question(&self, query: &Query) -> Result<Vec<u8>, Rejected> {
+    /// Validates a query, and encodes it as a broadcast payload.
+    pub(crate) fn encode(&self, query: &Query) -> Result<Vec<u8>, Rejected> {
         let tags = self.validate(query)?;
-        let within = u32::try_from(query.within.as_millis()).expect("an hour");
+        let within = u32::try_from(query.within.as_millis()).expect("a timeout is at most an hour");
         Ok(QueryPayload::encode(within, &query.name, &query.zone, &tags, &query.payload))
     }
 
@@ -121,33 +122,36 @@ impl Queries {
         at_most(Field::QueryName, name.len(), QUERY_NAME_BYTES_MAX)?;
         at_most(Field::Query, payload.len(), QUERY_BYTES_MAX)?;
         at_most(Field::Zone, zone.len(), ZONE_BYTES_MAX)?;
+
         let tags = tags::encode(tags).map_err(|error| match error {
             TagError::Invalid { key } => Rejected::InvalidTag { key },
             TagError::TooLong { len } => Rejected::Oversized { what: Field::Tags, len, max: TAGS_BYTES_MAX },
         })?;
+
         if *within < Duration::from_millis(1) || *within > QUERY_TIME_MAX {
             return Err(Rejected::QueryTime);
         }
-        let len = self.asked.len() + 1;
-        if len > self.asked_max {
-            return Err(Rejected::TooMany { what: Field::Queries, len, max: self.asked_max });
+        let len = self.outgoing.len() + 1;
+        if len > self.outgoing_max {
+            return Err(Rejected::TooMany { what: Field::Queries, len, max: self.outgoing_max });
         }
         Ok(tags)
     }
 
-    /// Collects the responses to a query that was just sent.
-    pub(crate) fn on_asked(&mut self, id: MessageId, query: &Query, peers: Peers<'_>, cx: &Ctx<'_>) {
-        let tags = tags::encode(&query.tags).expect("a query was checked");
+    /// Starts to collect the responses to a query that was just broadcast.
+    pub(crate) fn on_sent(&mut self, id: MessageId, query: &Query, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let tags = tags::encode(&query.tags).expect("the query was validated");
         let tags = Tags::trusted(&tags);
-        let own = peers.has(&query.zone, &tags).then_some((self.me, true));
-        let members = peers.to_query(&query.zone, &tags).chain(own);
+        let local = peers.has(&query.zone, &tags).then_some((self.me, true));
+        let members = peers.to_query(&query.zone, &tags).chain(local);
+
         self.latest = (id.epoch, id.seq);
-        self.asked.push(OutgoingQuery::new(id, cx.now + query.within, members, cx.now));
-        self.arm(cx);
+        self.outgoing.push(OutgoingQuery::new(id, cx.now + query.within, members, cx.now));
+        self.arm_timers(cx);
     }
 
-    /// Takes a question that a broadcast has brought, `age` after it was sent.
-    pub(crate) fn on_question(
+    /// Handles a broadcast query that was sent `age` ago.
+    pub(crate) fn on_broadcast(
         &mut self,
         id: MessageId,
         age: Duration,
@@ -155,37 +159,44 @@ impl Queries {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        let question = match QueryPayload::read(bytes) {
-            Ok(question) => question,
+        let query = match QueryPayload::read(bytes) {
+            Ok(query) => query,
             Err(error) => return cx.stats.count_undecodable(error),
         };
-        if id.is_direct() || !peers.is_in_group() || !peers.has(question.zone, &question.tags) {
+        if id.is_direct() || !peers.is_in_group() || !peers.has(query.zone, &query.tags) {
             return;
         }
-        let whole = Duration::from_millis(question.within.into()).min(QUERY_TIME_MAX);
-        let within = whole.saturating_sub(age);
+
+        let timeout = Duration::from_millis(query.within.into()).min(QUERY_TIME_MAX);
+        let within = timeout.saturating_sub(age);
         if within.is_zero() {
             cx.stats.queries_late += 1;
             return;
         }
-        // A process that has started again waits for nothing that the former one has asked.
-        let is_of_asker = |open: &IncomingQuery| open.id.origin == id.origin && !open.id.is_direct();
-        self.open.retain(|open| !is_of_asker(open) || open.id.epoch >= id.epoch);
-        let of_asker = self.open.iter().filter(|open| is_of_asker(open)).count();
-        if of_asker >= QUERIES_MAX || self.open.len() >= QUESTIONS_MAX {
+
+        // A restarted requester no longer waits for the queries of its previous process.
+        let is_from_requester =
+            |incoming: &IncomingQuery| incoming.id.origin == id.origin && !incoming.id.is_direct();
+        self.incoming.retain(|incoming| !is_from_requester(incoming) || incoming.id.epoch >= id.epoch);
+        let from_requester = self.incoming.iter().filter(|incoming| is_from_requester(incoming)).count();
+        if from_requester >= QUERIES_MAX || self.incoming.len() >= QUESTIONS_MAX {
             cx.stats.queries_refused += 1;
             return;
         }
+
+        // Responses are spread over time, so that they do not overflow the requester's socket buffer.
         let members = u32::try_from(peers.others() + 1).unwrap_or(u32::MAX);
-        let spread = RESPONSE_EVERY.saturating_mul(members).min(whole / 2);
-        let first = cx.now + self.rng.jitter(spread.saturating_sub(age));
-        self.open.push(IncomingQuery::new(id, first, cx.now + within));
-        self.arm(cx);
-        let (name, payload) = (question.name.to_string(), question.payload.to_vec());
+        let spread = RESPONSE_INTERVAL.saturating_mul(members).min(timeout / 2);
+        let send_at = cx.now + self.rng.jitter(spread.saturating_sub(age));
+        self.incoming.push(IncomingQuery::new(id, send_at, cx.now + within));
+        self.arm_timers(cx);
+
+        let name = query.name.to_string();
+        let payload = query.payload.to_vec();
         cx.out.notify(Notice::Query { id, name: name.into(), payload: payload.into(), within });
     }
 
-    /// Responds to a query, for the application.
+    /// Submits the application's response to a query.
     pub(crate) fn respond(
         &mut self,
         id: MessageId,
@@ -194,10 +205,12 @@ impl Queries {
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
         at_most(Field::Response, response.bytes(), QUERY_BYTES_MAX)?;
-        let open = self.open.iter_mut().find(|open| open.id == id && open.ends > cx.now);
-        if !open.is_some_and(|open| open.respond(response)) {
+        let incoming =
+            self.incoming.iter_mut().find(|incoming| incoming.id == id && incoming.deadline > cx.now);
+        if !incoming.is_some_and(|incoming| incoming.respond(response)) {
             return Err(Rejected::NoQuery);
         }
+
         self.send_due(peers, cx);
         Ok(Answer::Done)
     }
@@ -213,11 +226,12 @@ impl Queries {
             cx.stats.dropped_stopped += 1;
             return;
         }
-        let Response { epoch, seq, says } = match message {
+
+        let Response { epoch, seq, says: body } = match message {
             wire::Queries::Response(response) => *response,
             wire::Queries::DirectQuery(query) => return self.on_direct(from.id, query, peers, cx),
         };
-        match says {
+        match body {
             ResponseBody::This(bytes) => {
                 self.on_response(from, (epoch, seq), Reply::This(bytes.to_vec()), peers, cx)
             }
@@ -227,13 +241,13 @@ impl Queries {
             }
             ResponseBody::Arrived => {
                 let id = MessageId { origin: from.id, epoch, seq };
-                self.open.retain(|open| open.id != id || !open.is_sent());
-                self.arm(cx);
+                self.incoming.retain(|incoming| incoming.id != id || !incoming.is_sent());
+                self.arm_timers(cx);
             }
         }
     }
 
-    /// Takes the response of another member, and confirms it.
+    /// Handles and acknowledges the response of another member.
     fn on_response(
         &mut self,
         from: Partner,
@@ -243,34 +257,39 @@ impl Queries {
         cx: &mut Ctx<'_>,
     ) {
         let id = MessageId { origin: self.me, epoch, seq };
-        let is_asked = if id.is_direct() { self.has_started(id, peers) } else { (epoch, seq) <= self.latest };
-        if peers.receiver(from.id).is_none() || !is_asked {
+        let was_requested =
+            if id.is_direct() { self.has_started(id, peers) } else { (epoch, seq) <= self.latest };
+        if peers.receiver(from.id).is_none() || !was_requested {
             cx.stats.responses_unasked += 1;
             return;
         }
-        self.take(from.id, id, reply, cx);
+
+        self.deliver_response(from.id, id, reply, cx);
         cx.send(from.addr, from.id, &Response { epoch, seq, says: ResponseBody::Arrived }.into());
     }
 
-    /// Hands a response to the application, if it is the first one of its member and in time (rule C14).
-    fn take(&mut self, from: NodeId, query: MessageId, reply: Reply, cx: &mut Ctx<'_>) {
-        let asked = self.asked.iter_mut().find(|asked| asked.id == query && asked.ends > cx.now);
-        match asked.map(|asked| asked.take(from, cx.now)) {
-            Some(Taken::New) => {
+    /// Delivers a response to the application, unless it is late or a duplicate (rule C14).
+    fn deliver_response(&mut self, from: NodeId, query: MessageId, reply: Reply, cx: &mut Ctx<'_>) {
+        let outgoing =
+            self.outgoing.iter_mut().find(|outgoing| outgoing.id == query && outgoing.deadline > cx.now);
+        match outgoing.map(|outgoing| outgoing.record_response(from, cx.now)) {
+            Some(ResponseOutcome::New) => {
                 cx.out.notify(Notice::Response { query, from, reply });
-                self.arm(cx);
+                self.arm_timers(cx);
             }
-            Some(Taken::Repeated) => cx.stats.responses_repeated += 1,
-            Some(Taken::Unasked) => cx.stats.responses_unasked += 1,
+            Some(ResponseOutcome::Duplicate) => cx.stats.responses_repeated += 1,
+            Some(ResponseOutcome::Unsolicited) => cx.stats.responses_unasked += 1,
             None => cx.stats.responses_late += 1,
         }
     }
 
     /// Ends the wait for a member that has failed or left.
     pub(crate) fn on_member_gone(&mut self, id: NodeId, cx: &Ctx<'_>) {
-        if !self.asked.is_empty() {
-            self.asked.iter_mut().for_each(|asked| asked.on_gone(id, cx.now));
-            self.arm(cx);
+        if !self.outgoing.is_empty() {
+            for outgoing in &mut self.outgoing {
+                outgoing.on_gone(id, cx.now);
+            }
+            self.arm_timers(cx);
         }
     }
 
@@ -278,65 +297,69 @@ impl Queries {
         while let Some(timer) = self.deadlines.pop_due(cx.now) {
             match timer {
                 Timer::Respond => self.send_due(peers, cx),
-                Timer::End => self.end_where(|asked| asked.ends <= cx.now, cx.out),
+                Timer::End => self.end_where(|outgoing| outgoing.deadline <= cx.now, cx.out),
                 Timer::Retry => self.send_direct(peers, cx),
             }
-            self.arm(cx);
+            self.arm_timers(cx);
         }
     }
 
     /// Ends a query before its timeout.
     pub(crate) fn cancel(&mut self, query: MessageId, cx: &mut Ctx<'_>) -> Answer {
-        self.end_where(|asked| asked.id == query, cx.out);
-        self.arm(cx);
+        self.end_where(|outgoing| outgoing.id == query, cx.out);
+        self.arm_timers(cx);
         Answer::Done
     }
 
     /// Ends all queries when the node stops.
     pub(crate) fn on_stopped(&mut self, cx: &mut Ctx<'_>) {
         self.end_where(|_| true, cx.out);
-        self.open.clear();
+        self.incoming.clear();
         self.deadlines.clear();
     }
 
     fn end_where(&mut self, is_over: impl Fn(&OutgoingQuery) -> bool, out: &mut crate::link::Outbox) {
-        for asked in self.asked.extract_if(.., |asked| is_over(asked)) {
-            out.notify(asked.end());
+        for outgoing in self.outgoing.extract_if(.., |outgoing| is_over(outgoing)) {
+            out.notify(outgoing.end());
         }
     }
 
-    /// Sends the responses whose time has come, and forgets the queries that are over.
+    /// Sends the responses that are due, and drops expired incoming queries.
     fn send_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.open.retain(|open| open.ends > cx.now);
-        let pause = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
-        for open in self.open.iter_mut().filter(|open| open.id.origin != self.me) {
-            let MessageId { origin, epoch, seq } = open.id;
-            let attempt = Attempt::retry_if(open.is_sent());
-            if let Some(response) = open.due(pause, cx.now)
+        self.incoming.retain(|incoming| incoming.deadline > cx.now);
+
+        let retry_interval = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
+        for incoming in self.incoming.iter_mut().filter(|incoming| incoming.id.origin != self.me) {
+            let MessageId { origin, epoch, seq } = incoming.id;
+            let attempt = Attempt::retry_if(incoming.is_sent());
+            if let Some(response) = incoming.due(retry_interval, cx.now)
                 && let Some(addr) = peers.receiver(origin)
             {
-                let message = Response { epoch, seq, says: says(response) }.into();
+                let message = Response { epoch, seq, says: response_body(response) }.into();
                 peers.send(Partner { id: origin, addr }, &message, attempt, &mut self.rng, cx);
             }
         }
-        // What this node has asked itself needs no datagram.
-        let (me, mut own) = (self.me, Vec::new());
-        self.open.retain_mut(|open| {
-            let id = open.id;
-            let reply = if id.origin == me { open.due(pause, cx.now) } else { None };
-            own.extend(reply.map(|reply| (id, reply.clone())));
+
+        // Responses to this node's own queries are delivered without a datagram.
+        let me = self.me;
+        let mut local = Vec::new();
+        self.incoming.retain_mut(|incoming| {
+            let id = incoming.id;
+            let reply = if id.origin == me { incoming.due(retry_interval, cx.now) } else { None };
+            local.extend(reply.map(|reply| (id, reply.clone())));
             reply.is_none()
         });
-        for (id, reply) in own {
-            self.take(self.me, id, reply, cx);
+        for (id, reply) in local {
+            self.deliver_response(self.me, id, reply, cx);
         }
-        self.arm(cx);
+
+        self.arm_timers(cx);
     }
 
-    fn arm(&mut self, cx: &Ctx<'_>) {
-        let respond = self.open.iter().map(IncomingQuery::next_wake).min();
-        let end = self.asked.iter().map(|asked| asked.ends).min();
-        let retry = self.asked.iter().filter_map(OutgoingQuery::next_retry).min();
+    fn arm_timers(&mut self, cx: &Ctx<'_>) {
+        let respond = self.incoming.iter().map(IncomingQuery::next_wake).min();
+        let end = self.outgoing.iter().map(|outgoing| outgoing.deadline).min();
+        let retry = self.outgoing.iter().filter_map(OutgoingQuery::next_retry).min();
         for (timer, at) in [(Timer::Respond, respond), (Timer::End, end), (Timer::Retry, retry)] {
             match at {
                 Some(at) => self.deadlines.arm(timer, at, cx.now),
@@ -346,12 +369,12 @@ impl Queries {
     }
 
     pub(crate) fn check(&self) {
-        assert!(self.asked.len() <= QUERIES_MAX, "own queries are bounded");
-        assert!(self.open.len() <= QUESTIONS_MAX, "queries of others are bounded");
+        assert!(self.outgoing.len() <= QUERIES_MAX, "outgoing queries are bounded");
+        assert!(self.incoming.len() <= QUESTIONS_MAX, "incoming queries are bounded");
     }
 }
 
-fn says(reply: &Reply) -> ResponseBody<'_> {
+fn response_body(reply: &Reply) -> ResponseBody<'_> {
     match reply {
         Reply::This(payload) => ResponseBody::This(payload),
         Reply::Nothing => ResponseBody::Nothing,

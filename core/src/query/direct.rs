@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::incoming::IncomingQuery;
 use super::outgoing::OutgoingQuery;
 use super::request::Request;
-use super::{Queries, RESPONSE_EVERY, at_most};
+use super::{Queries, RESPONSE_INTERVAL, at_most};
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Query};
 use crate::base::id::{MessageId, NodeId};
@@ -40,13 +40,14 @@ pub(super) struct SlotTable {
     until: Time,
     /// The boot of the process that sent the latest query.
     boot: u64,
-    /// Whether the requester was forgotten since. Its next process may then reuse an epoch.
+    /// Whether the requester has been dropped from the member table. Its next process may then reuse an
+    /// epoch.
     was_forgotten: bool,
 }
 
 impl SlotTable {
-    /// Handles a query of the requester's current process. If that process follows a forgotten one, the ids
-    /// of its predecessor must not make its queries look like duplicates (rule C15).
+    /// Handles a query from the requester's current process. If the previous process was forgotten, its query
+    /// ids must not make the new queries look like duplicates (rule C15).
     fn on_current_process(&mut self, epoch: u64, boot: u64) {
         if self.was_forgotten && self.boot != boot {
             for latest in self.latest.iter_mut().filter(|latest| latest.0 >= epoch) {
@@ -63,82 +64,97 @@ fn slot(id: MessageId) -> usize {
 
 impl Queries {
     /// Starts a query to these members.
-    pub(crate) fn ask_direct(
+    pub(crate) fn start_direct(
         &mut self,
         members: &[NodeId],
         query: Query,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
-        let (len, max) = (members.len(), QUERY_MEMBERS_MAX);
+        let len = members.len();
+        let max = QUERY_MEMBERS_MAX;
         if len > max {
             return Err(Rejected::TooMany { what: Field::QueryMembers, len, max });
         }
         let tags = self.validate(&query)?;
         at_most(Field::DirectQuery, query.name.len() + query.payload.len(), QUERY_BYTES_MAX)?;
         peers.may_publish()?;
-        let mut named = BTreeSet::new();
+
+        let mut recipients = BTreeSet::new();
         for &id in members {
             if peers.matches(id, &query.zone, &Tags::trusted(&tags)).ok_or(Rejected::UnknownMember(id))? {
-                named.insert(id);
+                recipients.insert(id);
             }
         }
+
         let id = self.next_direct_id(peers);
         let is_gone = |id| id != self.me && peers.receiver(id).is_none();
-        let members = named.iter().map(|&id| (id, is_gone(id) || peers.answers_direct(id)));
-        let mut asked = OutgoingQuery::new(id, cx.now + query.within, members, cx.now);
-        named.iter().filter(|id| is_gone(**id)).for_each(|id| asked.on_gone(*id, cx.now));
-        let receivers = named.into_iter().filter(|id| asked.awaits(*id));
+        let members = recipients.iter().map(|&id| (id, is_gone(id) || peers.answers_direct(id)));
+        let mut outgoing = OutgoingQuery::new(id, cx.now + query.within, members, cx.now);
+        for id in recipients.iter().filter(|id| is_gone(**id)) {
+            outgoing.on_gone(*id, cx.now);
+        }
+
+        let receivers = recipients.into_iter().filter(|id| outgoing.awaits(*id));
         let receivers = receivers.filter_map(|id| Some((id, peers.boot_of(id)?))).collect();
         let Query { name, payload, .. } = query;
-        asked.request = Some(Request { name, payload, receivers, next: cx.now, sent: 0 });
-        self.asked.push(asked);
+        outgoing.request = Some(Request { name, payload, receivers, next: cx.now, sent: 0 });
+        self.outgoing.push(outgoing);
         self.send_direct(peers, cx);
         Ok(Answer::Querying(id))
     }
 
     /// Returns a new id in a free slot.
     fn next_direct_id(&mut self, peers: Peers<'_>) -> MessageId {
-        self.started += 1;
-        let first = MessageId::DIRECT + self.started * SLOTS as u64;
+        self.direct_started += 1;
+        let first = MessageId::DIRECT + self.direct_started * SLOTS as u64;
         let mut ids = (first..).map(|seq| MessageId { origin: self.me, epoch: peers.epoch(), seq });
-        let is_used = |id| self.asked.iter().any(|asked| asked.id.is_direct() && slot(asked.id) == slot(id));
+        let is_used = |id| {
+            self.outgoing.iter().any(|outgoing| outgoing.id.is_direct() && slot(outgoing.id) == slot(id))
+        };
         ids.find(|id| !is_used(*id)).expect("there are as many slots as queries in flight")
     }
 
     /// Returns whether this node or a previous process can have started this direct query.
     pub(super) fn has_started(&self, id: MessageId, peers: Peers<'_>) -> bool {
-        (id.epoch, (id.seq - MessageId::DIRECT) / SLOTS as u64) <= (peers.epoch(), self.started)
+        (id.epoch, (id.seq - MessageId::DIRECT) / SLOTS as u64) <= (peers.epoch(), self.direct_started)
     }
 
     /// Transmits the direct queries that are due to the members that have not responded.
     pub(super) fn send_direct(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let pause = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
-        for place in 0..self.asked.len() {
-            let asked = &mut self.asked[place];
-            let (id, within) = (asked.id, asked.ends.since(cx.now));
-            let Some(mut request) = asked.request.take_if(|request| request.next <= cx.now) else { continue };
+        let retry_interval = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
+        for index in 0..self.outgoing.len() {
+            let outgoing = &mut self.outgoing[index];
+            let id = outgoing.id;
+            let within = outgoing.deadline.since(cx.now);
+            let Some(mut request) = outgoing.request.take_if(|request| request.next <= cx.now) else {
+                continue;
+            };
+
             let attempt = Attempt::retry_if(request.sent > 0);
             for &(member, boot) in &request.receivers {
-                if within.is_zero() || !self.asked[place].awaits(member) {
+                if within.is_zero() || !self.outgoing[index].awaits(member) {
                     continue;
                 }
+
                 let message = request.message(id, boot, within);
                 if peers.boot_of(member) != Some(boot) {
-                    // The previous process may have run the query, so the new one must not.
-                    self.asked[place].on_gone(member, cx.now);
+                    // The previous process may have run the query, so the new process must not run it again.
+                    self.outgoing[index].on_gone(member, cx.now);
                 } else if member == self.me {
                     self.accept_direct(id, &message, peers, cx);
                 } else if let Some(addr) = peers.receiver(member) {
                     peers.send(Partner { id: member, addr }, &message.into(), attempt, &mut self.rng, cx);
                 }
             }
-            let backoff = pause.saturating_mul(1 << request.sent.min(12));
-            request.next = cx.now + backoff.min(RETRY_INTERVAL_MAX.max(pause));
+
+            let backoff = retry_interval.saturating_mul(1 << request.sent.min(12));
+            request.next = cx.now + backoff.min(RETRY_INTERVAL_MAX.max(retry_interval));
             request.sent += 1;
-            self.asked[place].request = Some(request);
+            self.outgoing[index].request = Some(request);
         }
-        self.arm(cx);
+
+        self.arm_timers(cx);
     }
 
     /// Handles a direct query of another member.
@@ -164,56 +180,64 @@ impl Queries {
         }
     }
 
-    /// Passes a direct query to the application, unless it is a duplicate. A query that exceeds a limit is not
-    /// recorded, so a retransmission can succeed.
+    /// Passes a direct query to the application, unless it is a duplicate. A query that exceeds a limit is
+    /// not recorded, so a retransmission can succeed.
     fn accept_direct(&mut self, id: MessageId, query: &DirectQuery<'_>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if let Some(table) = self.seen.get_mut(&id.origin)
+        if let Some(table) = self.slot_tables.get_mut(&id.origin)
             && let Some((epoch, boot)) = peers.process(id.origin)
             && epoch == id.epoch
         {
             table.on_current_process(epoch, boot);
         }
 
-        if self.seen.get(&id.origin).is_some_and(|table| (id.epoch, id.seq) <= table.latest[slot(id)]) {
-            self.open.iter_mut().filter(|open| open.id == id).for_each(IncomingQuery::resend);
+        if self.slot_tables.get(&id.origin).is_some_and(|table| (id.epoch, id.seq) <= table.latest[slot(id)])
+        {
+            for incoming in self.incoming.iter_mut().filter(|incoming| incoming.id == id) {
+                incoming.resend();
+            }
             return;
         }
+
         // The requester has reused the slot, so the slot's previous query has ended.
-        self.open
-            .retain(|open| open.id.origin != id.origin || !open.id.is_direct() || slot(open.id) != slot(id));
-        if self.open.len() >= QUESTIONS_MAX || !self.has_room_for(id.origin, peers, cx) {
+        self.incoming.retain(|incoming| {
+            incoming.id.origin != id.origin || !incoming.id.is_direct() || slot(incoming.id) != slot(id)
+        });
+        if self.incoming.len() >= QUESTIONS_MAX || !self.has_room_for(id.origin, peers, cx) {
             cx.stats.queries_refused += 1;
             return;
         }
+
         let within = Duration::from_millis(query.within.into()).min(QUERY_TIME_MAX);
-        let table = self.seen.entry(id.origin).or_default();
+        let table = self.slot_tables.entry(id.origin).or_default();
         table.latest[slot(id)] = (id.epoch, id.seq);
         table.boot = peers.boot_of(id.origin).unwrap_or_default();
         table.until = table.until.max(cx.now + within);
-        let spread = RESPONSE_EVERY.saturating_mul(query.others.into()).min(within / 2);
-        self.open.push(IncomingQuery::new(id, cx.now + self.rng.jitter(spread), cx.now + within));
-        let (name, payload) = (query.name.to_string(), query.payload.to_vec());
+
+        let spread = RESPONSE_INTERVAL.saturating_mul(query.others.into()).min(within / 2);
+        self.incoming.push(IncomingQuery::new(id, cx.now + self.rng.jitter(spread), cx.now + within));
+        let name = query.name.to_string();
+        let payload = query.payload.to_vec();
         cx.out.notify(Notice::Query { id, name: name.into(), payload: payload.into(), within });
     }
 
     /// Notes that a member is forgotten. Its table stays, because the same process may return from a
     /// partition.
     pub(crate) fn on_member_expired(&mut self, id: NodeId) {
-        if let Some(table) = self.seen.get_mut(&id) {
+        if let Some(table) = self.slot_tables.get_mut(&id) {
             table.was_forgotten = true;
         }
     }
 
-    /// Returns whether a requester has a slot table or can get one. A table is kept while its member is known,
-    /// because of delayed duplicates, and until its last deadline, because of retransmissions.
+    /// Returns whether a requester has a slot table or can get one. A table is kept while its member is
+    /// known, because of delayed duplicates, and until its last deadline, because of retransmissions.
     fn has_room_for(&mut self, requester: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
-        if self.seen.contains_key(&requester) {
+        if self.slot_tables.contains_key(&requester) {
             return true;
         }
         let max = cx.config.membership.members_max as usize;
-        if self.seen.len().is_power_of_two() || self.seen.len() >= max {
-            self.seen.retain(|id, table| table.until > cx.now || peers.boot_of(*id).is_some());
+        if self.slot_tables.len().is_power_of_two() || self.slot_tables.len() >= max {
+            self.slot_tables.retain(|id, table| table.until > cx.now || peers.boot_of(*id).is_some());
         }
-        self.seen.len() < max
+        self.slot_tables.len() < max
     }
 }

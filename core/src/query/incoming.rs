@@ -13,60 +13,63 @@ use crate::base::time::Time;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct IncomingQuery {
     pub(super) id: MessageId,
-    pub(super) ends: Time,
+    pub(super) deadline: Time,
     stage: Stage,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Stage {
-    /// The application has not responded yet. The response is not sent before `first`.
-    Waits { first: Time },
-    /// The response is sent at `next`, with exponential backoff. A duplicate query can advance that to `earliest`.
-    Responds { response: Reply, next: Time, earliest: Time, sent: u32 },
+    /// The application has not responded yet. The response is not sent before `not_before`.
+    AwaitingReply { not_before: Time },
+    /// The response is sent at `next`, with exponential backoff. A duplicate query can advance that to
+    /// `earliest`.
+    Responding { response: Reply, next: Time, earliest: Time, sent: u32 },
 }
 
 impl IncomingQuery {
-    pub(super) const fn new(id: MessageId, first: Time, ends: Time) -> Self {
-        Self { id, ends, stage: Stage::Waits { first } }
+    pub(super) const fn new(id: MessageId, not_before: Time, deadline: Time) -> Self {
+        Self { id, deadline, stage: Stage::AwaitingReply { not_before } }
     }
 
-    /// Takes the response of the application; returns false if it has responded before.
+    /// Stores the application's response. Returns false if the application has already responded.
     pub(super) fn respond(&mut self, response: Reply) -> bool {
-        let Stage::Waits { first } = self.stage else { return false };
-        self.stage = Stage::Responds { response, next: first, earliest: first, sent: 0 };
+        let Stage::AwaitingReply { not_before } = self.stage else { return false };
+        self.stage = Stage::Responding { response, next: not_before, earliest: not_before, sent: 0 };
         true
     }
 
-    /// The response, if it must be sent now. The next time lies `pause` or more ahead (rule C14).
-    pub(super) fn due(&mut self, pause: Duration, now: Time) -> Option<&Reply> {
-        let Stage::Responds { response, next, earliest, sent } = &mut self.stage else { return None };
+    /// Returns the response if it is due, and schedules a retransmission at least `retry_interval` later
+    /// (rule C14).
+    pub(super) fn due(&mut self, retry_interval: Duration, now: Time) -> Option<&Reply> {
+        let Stage::Responding { response, next, earliest, sent } = &mut self.stage else { return None };
         if *next > now {
             return None;
         }
-        *next = now + pause.saturating_mul(1 << (*sent).min(12));
-        *earliest = now + pause;
+
+        *next = now + retry_interval.saturating_mul(1 << (*sent).min(12));
+        *earliest = now + retry_interval;
         *sent = sent.saturating_add(1);
         Some(response)
     }
 
     /// Whether the response was sent at least once.
     pub(super) const fn is_sent(&self) -> bool {
-        matches!(self.stage, Stage::Responds { sent: 1.., .. })
+        matches!(self.stage, Stage::Responding { sent: 1.., .. })
     }
 
-    /// Ends the backoff, because the requester still lacks the response. Many copies of one query arrive together,
-    /// so the response is sent at most once per round trip.
+    /// Ends the backoff, because the requester still lacks the response. Many copies of one query arrive
+    /// together, so the response is sent at most once per round trip.
     pub(super) fn resend(&mut self) {
-        if let Stage::Responds { next, earliest, .. } = &mut self.stage {
+        if let Stage::Responding { next, earliest, .. } = &mut self.stage {
             *next = *earliest;
         }
     }
 
-    /// When there is something to do for it.
+    /// Returns the time of the next transmission or of the expiry.
     pub(super) fn next_wake(&self) -> Time {
         match self.stage {
-            Stage::Waits { .. } => self.ends,
-            Stage::Responds { next, .. } => next.min(self.ends),
+            Stage::AwaitingReply { .. } => self.deadline,
+            Stage::Responding { next, .. } => next.min(self.deadline),
         }
     }
 }

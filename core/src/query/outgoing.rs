@@ -15,58 +15,59 @@ use crate::base::time::Time;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Progress {
     Awaited,
-    /// It has failed or left before it has responded.
+    /// The member failed or left before it responded.
     Gone,
     Responded,
-    /// It knows no queries.
-    Unable,
+    /// The member's release does not support this kind of query.
+    Unsupported,
 }
 
 /// Whether a response is new or a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum ResponseOutcome {
     New,
-    Repeated,
+    Duplicate,
     /// The direct query was not sent to that member.
-    Unasked,
+    Unsolicited,
 }
 
 /// A query that this node has sent and that is awaiting responses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct OutgoingQuery {
     pub(super) id: MessageId,
-    /// No response counts from this time on.
-    pub(super) ends: Time,
+    /// The deadline. Later responses are ignored.
+    pub(super) deadline: Time,
     members: BTreeMap<NodeId, Progress>,
-    /// What a direct query retransmits.
+    /// The retransmission state of a direct query.
     pub(super) request: Option<Request>,
 }
 
 impl OutgoingQuery {
-    /// A query to these members; with each, whether it knows queries.
+    /// Creates a query to `members`, each given with whether it supports the query.
     pub(super) fn new(
         id: MessageId,
-        ends: Time,
+        deadline: Time,
         members: impl Iterator<Item = (NodeId, bool)>,
         now: Time,
     ) -> Self {
-        let progress = |is_able| if is_able { Progress::Awaited } else { Progress::Unable };
-        let members = one_by_one(members.map(|(id, is_able)| (id, progress(is_able))));
-        let mut asked = Self { id, ends, members, request: None };
-        asked.end_if_complete(now);
-        asked
+        let progress = |is_supported| if is_supported { Progress::Awaited } else { Progress::Unsupported };
+        let members = one_by_one(members.map(|(id, is_supported)| (id, progress(is_supported))));
+        let mut query = Self { id, deadline, members, request: None };
+        query.end_if_complete(now);
+        query
     }
 
-    /// Notes the response of a member, also of one that has joined since.
-    pub(super) fn take(&mut self, from: NodeId, now: Time) -> Taken {
+    /// Records a member's response, even if that member joined after the query was sent.
+    pub(super) fn record_response(&mut self, from: NodeId, now: Time) -> ResponseOutcome {
         if self.request.as_ref().is_some_and(|request| !request.is_for(from)) {
-            return Taken::Unasked;
+            return ResponseOutcome::Unsolicited;
         }
         if self.members.insert(from, Progress::Responded) == Some(Progress::Responded) {
-            return Taken::Repeated;
+            return ResponseOutcome::Duplicate;
         }
+
         self.end_if_complete(now);
-        Taken::New
+        ResponseOutcome::New
     }
 
     pub(super) fn awaits(&self, id: NodeId) -> bool {
@@ -75,7 +76,7 @@ impl OutgoingQuery {
 
     /// Returns the time of the next transmission of a direct query, unless the query ends first.
     pub(super) fn next_retry(&self) -> Option<Time> {
-        self.request.as_ref().map(|request| request.next).filter(|next| *next < self.ends)
+        self.request.as_ref().map(|request| request.next).filter(|next| *next < self.deadline)
     }
 
     pub(super) fn on_gone(&mut self, id: NodeId, now: Time) {
@@ -87,23 +88,23 @@ impl OutgoingQuery {
         }
     }
 
-    /// Ends the query with the next tick, if nobody is awaited any more.
+    /// Ends the query at the next tick if no response is outstanding.
     fn end_if_complete(&mut self, now: Time) {
         if !self.members.values().any(|progress| *progress == Progress::Awaited) {
-            self.ends = self.ends.min(now);
+            self.deadline = self.deadline.min(now);
         }
     }
 
-    /// The notice that ends the query.
+    /// Returns the notice that reports the end of the query.
     pub(super) fn end(self) -> Notice<'static> {
-        let of = |wanted: &[Progress]| -> Vec<NodeId> {
+        let members_in = |wanted: &[Progress]| -> Vec<NodeId> {
             let members = self.members.iter().filter(|(_, progress)| wanted.contains(progress));
             members.map(|(id, _)| *id).collect()
         };
         Notice::QueryEnded {
             query: self.id,
-            silent: of(&[Progress::Awaited, Progress::Gone]),
-            unable: of(&[Progress::Unable]),
+            silent: members_in(&[Progress::Awaited, Progress::Gone]),
+            unable: members_in(&[Progress::Unsupported]),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a requester keeps of a direct query in order to retransmit it (rule C15).
+//! The state that a requester keeps to retransmit a direct query (rule C15).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -30,7 +30,8 @@ impl Request {
     pub(super) fn message(&self, id: MessageId, boot: u64, within: Duration) -> DirectQuery<'_> {
         let within = u32::try_from(life_of(within)).expect("a timeout is at most an hour");
         let others = u8::try_from(self.receivers.len() - 1).expect("the command limits the members");
-        let (name, payload) = (self.name.as_str(), self.payload.as_slice());
+        let name = self.name.as_str();
+        let payload = self.payload.as_slice();
         DirectQuery { epoch: id.epoch, seq: id.seq, boot, within, others, name, payload }
     }
 }

@@ -21,7 +21,7 @@ use crate::wire::{self, Header, Kind, Message, Response, ResponseBody, cluster_t
 
 mod direct;
 
-/// Some nodes that have met.
+/// Returns a converged cluster of `n` nodes.
 fn lan(n: u64) -> Lan {
     let mut lan = Lan::new(n);
     lan.run(3_000);
@@ -29,51 +29,53 @@ fn lan(n: u64) -> Lan {
     lan
 }
 
-fn ask(lan: &mut Lan, id: u64, query: Query) -> MessageId {
+fn start_query(lan: &mut Lan, id: u64, query: Query) -> MessageId {
     lan.command(id, Command::Query(query));
     let Some((_, Ok(Answer::Querying(query)))) = lan.answers.last() else { panic!("{:?}", lan.answers) };
     *query
 }
 
-/// Lets each node respond with its number to all that it is asked, for some time.
+/// Runs for `millis`, while each node responds to every query with its id. Returns the node and the time of
+/// each delivery.
 fn respond(lan: &mut Lan, millis: u64) -> Vec<(u64, Time)> {
-    let mut asked = Vec::new();
+    let mut deliveries = Vec::new();
     let mut seen = 0;
     for _ in 0..millis {
         lan.run(1);
         let new: Vec<_> = lan.notices[seen..].to_vec();
         seen = lan.notices.len();
+
         for (node, notice) in new {
             if let Notice::Query { id, .. } = notice {
-                asked.push((node, lan.now));
+                deliveries.push((node, lan.now));
                 lan.command(
                     node,
                     Command::Respond {
                         query: id,
-                        response: std::vec![u8::try_from(node).expect("small")].into(),
+                        response: std::vec![u8::try_from(node).expect("the id is small")].into(),
                     },
                 );
             }
         }
     }
-    asked
+    deliveries
 }
 
-fn responses(lan: &Lan, asker: u64) -> Vec<(u64, Reply)> {
-    let of = |(node, notice): &(u64, Notice<'static>)| match notice {
-        Notice::Response { from, reply, .. } if *node == asker => Some((from.0, reply.clone())),
+fn responses(lan: &Lan, requester: u64) -> Vec<(u64, Reply)> {
+    let select = |(node, notice): &(u64, Notice<'static>)| match notice {
+        Notice::Response { from, reply, .. } if *node == requester => Some((from.0, reply.clone())),
         _ => None,
     };
-    lan.notices.iter().filter_map(of).collect()
+    lan.notices.iter().filter_map(select).collect()
 }
 
-fn ended(lan: &Lan, asker: u64) -> Vec<(Vec<u64>, Vec<u64>)> {
+fn ended(lan: &Lan, requester: u64) -> Vec<(Vec<u64>, Vec<u64>)> {
     let ids = |ids: &[NodeId]| ids.iter().map(|id| id.0).collect();
-    let of = |(node, notice): &(u64, Notice<'static>)| match notice {
-        Notice::QueryEnded { silent, unable, .. } if *node == asker => Some((ids(silent), ids(unable))),
+    let select = |(node, notice): &(u64, Notice<'static>)| match notice {
+        Notice::QueryEnded { silent, unable, .. } if *node == requester => Some((ids(silent), ids(unable))),
         _ => None,
     };
-    lan.notices.iter().filter_map(of).collect()
+    lan.notices.iter().filter_map(select).collect()
 }
 
 fn stats(lan: &Lan, id: u64) -> BTreeMap<&'static str, u64> {
@@ -82,11 +84,12 @@ fn stats(lan: &Lan, id: u64) -> BTreeMap<&'static str, u64> {
 
 // Rule C14.
 #[test]
-fn every_member_responds_once_and_to_the_asker_alone() {
+fn each_member_responds_once_and_only_to_requester() {
     let mut lan = lan(5);
-    ask(&mut lan, 2, Query::new("load", "now").within(Duration::from_secs(4)));
-    let asked = respond(&mut lan, 2_100);
-    assert_eq!(asked.len(), 5);
+    start_query(&mut lan, 2, Query::new("load", "now").within(Duration::from_secs(4)));
+    let deliveries = respond(&mut lan, 2_100);
+    assert_eq!(deliveries.len(), 5);
+
     let mut responses = responses(&lan, 2);
     responses.sort_by_key(|(id, _)| *id);
     let expected: Vec<_> = (1..=5_u8).map(|id| (u64::from(id), std::vec![id].into())).collect();
@@ -94,21 +97,23 @@ fn every_member_responds_once_and_to_the_asker_alone() {
     assert!(
         lan.notices.iter().all(|(node, notice)| *node == 2 || !matches!(notice, Notice::Response { .. }))
     );
-    assert_eq!(ended(&lan, 2), [(Vec::new(), Vec::new())], "nobody is awaited any more");
+    assert_eq!(ended(&lan, 2), [(Vec::new(), Vec::new())], "all members have responded");
+
     let delivered = lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::Delivered { .. }));
-    assert!(!delivered && lan.nodes[&3].recent_all().next().is_none(), "a query is no message");
+    assert!(!delivered && lan.nodes[&3].recent_all().next().is_none(), "a query is not a broadcast");
+
     lan.run(10_000);
     assert!(
-        lan.nodes.values().all(|node| node.machines().siblings.get().queries.open.is_empty()),
-        "nothing is kept"
+        lan.nodes.values().all(|node| node.machines().siblings.get().queries.incoming.is_empty()),
+        "completed queries are dropped"
     );
 }
 
 // Rule C14.
 #[test]
-fn a_group_of_five_has_responded_within_100_ms() {
+fn five_members_respond_within_100_ms() {
     let mut lan = lan(5);
-    ask(&mut lan, 2, Query::new("load", "").within(Duration::from_secs(3_600)));
+    start_query(&mut lan, 2, Query::new("load", "").within(Duration::from_secs(3_600)));
     respond(&mut lan, 100);
     assert_eq!((responses(&lan, 2).len(), ended(&lan, 2).len()), (5, 1));
 }
@@ -116,15 +121,15 @@ fn a_group_of_five_has_responded_within_100_ms() {
 // Rule C14.
 #[test]
 #[ignore = "long"]
-fn the_responses_of_a_greater_group_come_one_after_the_other_and_in_half_of_the_time() {
+fn responses_of_large_cluster_are_spread_over_at_most_half_the_timeout() {
     let mut lan = lan(60);
     for (within, spread) in [(5_000, 300), (400, 200)] {
         lan.notices.clear();
-        ask(&mut lan, 2, Query::new("load", "").within(Duration::from_millis(within)));
+        start_query(&mut lan, 2, Query::new("load", "").within(Duration::from_millis(within)));
         respond(&mut lan, spread / 2);
         let early = responses(&lan, 2).len();
         assert!((15..45).contains(&early), "{early} responses come in half of {spread} ms");
-        // The question and the last response are on the way for some milliseconds.
+        // The query and the last response each spend a few milliseconds in flight.
         lan.run(spread / 2 + 20);
         assert_eq!(responses(&lan, 2).len(), 60);
     }
@@ -132,30 +137,33 @@ fn the_responses_of_a_greater_group_come_one_after_the_other_and_in_half_of_the_
 
 // Rule C14.
 #[test]
-fn a_lost_response_is_sent_again_and_counts_once() {
+fn lost_response_is_retransmitted_and_delivered_once() {
     let mut lan = lan(3);
     lan.lost = std::vec![Kind::Response, Kind::Forward];
-    ask(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(10)));
+    start_query(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(10)));
     respond(&mut lan, 3_000);
     assert_eq!(responses(&lan, 1), [(1, std::vec![1].into())], "only the local response needs no datagram");
+
     lan.lost.clear();
-    // The pauses double, so a further try comes before this time has passed once more.
+    // The retry interval doubles, so the next retry comes before the elapsed time has doubled.
     lan.run(4_000);
     assert_eq!(responses(&lan, 1).len(), 3);
     assert_eq!(ended(&lan, 1), [(Vec::new(), Vec::new())]);
 }
 
 #[test]
-fn who_says_nothing_is_awaited_until_the_deadline_and_who_has_no_response_is_not() {
+fn silent_member_times_out_but_empty_reply_counts_as_response() {
     let mut lan = lan(3);
-    let query = ask(&mut lan, 1, Query::new("load", ""));
+    let query = start_query(&mut lan, 1, Query::new("load", ""));
     lan.run(100);
     for id in [1, 2] {
         lan.command(id, Command::Respond { query, response: Reply::Nothing });
     }
+
     lan.run(4_800);
     assert!(responses(&lan, 1).iter().all(|(_, reply)| *reply == Reply::Nothing));
     assert_eq!((responses(&lan, 1).len(), ended(&lan, 1)), (2, Vec::new()));
+
     lan.run(200);
     assert_eq!(ended(&lan, 1), [(std::vec![3], Vec::new())]);
     let late = lan.refused(3, Command::Respond { query, response: Reply::Nothing });
@@ -163,23 +171,24 @@ fn who_says_nothing_is_awaited_until_the_deadline_and_who_has_no_response_is_not
 }
 
 #[test]
-fn a_failure_comes_with_its_reason() {
+fn failed_reply_carries_reason() {
     let mut lan = lan(2);
-    let query = ask(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(1)));
+    let query = start_query(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(1)));
     lan.run(50);
     let failed = |reason: &str| Reply::Failed(reason.into());
     for (id, reason) in [(1, "no disk"), (2, "kein Gerät")] {
         lan.command(id, Command::Respond { query, response: failed(reason) });
     }
     lan.run(500);
+
     let mut responses = responses(&lan, 1);
     responses.sort_by_key(|(id, _)| *id);
     assert_eq!(responses, [(1, failed("no disk")), (2, failed("kein Gerät"))]);
-    assert_eq!(ended(&lan, 1), [(Vec::new(), Vec::new())], "nobody is awaited any more");
+    assert_eq!(ended(&lan, 1), [(Vec::new(), Vec::new())], "all members have responded");
 }
 
 #[test]
-fn only_members_with_the_zone_and_the_tags_are_asked() {
+fn query_reaches_only_members_matching_zone_and_tags() {
     let mut lan = lan(2);
     for (id, zone, role) in [(3, "eu", "db"), (4, "eu", "web"), (5, "us", "db")] {
         let mut boot = boot(id, 1);
@@ -188,26 +197,31 @@ fn only_members_with_the_zone_and_the_tags_are_asked() {
         lan.start(boot, &Config::lan("test"));
     }
     lan.run(3_000);
-    ask(&mut lan, 1, Query::new("load", "").zone("eu").tag("role", "db"));
-    let asked = respond(&mut lan, 3_000);
-    assert_eq!(asked.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [3]);
+
+    start_query(&mut lan, 1, Query::new("load", "").zone("eu").tag("role", "db"));
+    let deliveries = respond(&mut lan, 3_000);
+    assert_eq!(deliveries.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [3]);
     assert_eq!((responses(&lan, 1), ended(&lan, 1).len()), (std::vec![(3, std::vec![3].into())], 1));
-    ask(&mut lan, 1, Query::new("load", "").zone("asia"));
+
+    start_query(&mut lan, 1, Query::new("load", "").zone("asia"));
     lan.run(2);
-    assert_eq!(ended(&lan, 1).len(), 2, "there is nobody to wait for");
+    assert_eq!(ended(&lan, 1).len(), 2, "a query without recipients ends immediately");
 }
 
 #[test]
-fn a_member_of_an_earlier_version_is_told_apart_and_takes_the_query_for_a_message() {
+fn legacy_member_is_reported_unable_and_receives_query_as_broadcast() {
     let mut lan = lan(2);
-    let former = Node::new(boot(3, 1), Config::lan("test"), lan.now).expect("valid").without_kv();
-    lan.nodes.insert(3, former);
+    let legacy =
+        Node::new(boot(3, 1), Config::lan("test"), lan.now).expect("a valid configuration").without_kv();
+    lan.nodes.insert(3, legacy);
     lan.command(3, Command::Join { seeds: std::vec![addr(1)] });
     lan.run(3_000);
     lan.notices.clear();
-    ask(&mut lan, 1, Query::new("load", ""));
+
+    start_query(&mut lan, 1, Query::new("load", ""));
     respond(&mut lan, 3_000);
     assert_eq!(ended(&lan, 1), [(Vec::new(), std::vec![3])]);
+
     let topic = |(node, notice): &(u64, Notice<'static>)| match notice {
         Notice::Delivered { topic, .. } => Some((*node, topic.clone().into_owned())),
         _ => None,
@@ -217,52 +231,62 @@ fn a_member_of_an_earlier_version_is_told_apart_and_takes_the_query_for_a_messag
 
 #[test]
 #[ignore = "long"]
-fn a_member_that_fails_is_not_awaited_and_a_node_that_stops_ends_its_queries() {
+fn query_ends_when_recipient_fails_or_requester_leaves() {
     let mut lan = lan(3);
-    let query = ask(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(3_000)));
+    let query = start_query(&mut lan, 1, Query::new("load", "").within(Duration::from_secs(3_000)));
     lan.run(100);
     for id in [1, 2] {
         lan.command(id, Command::Respond { query, response: Reply::Nothing });
     }
+
     lan.nodes.remove(&3);
     lan.run(1_530_000);
     assert_eq!(ended(&lan, 1), [(std::vec![3], Vec::new())]);
-    ask(&mut lan, 1, Query::new("load", ""));
+
+    start_query(&mut lan, 1, Query::new("load", ""));
     lan.command(1, Command::Leave { within: Duration::from_secs(1) });
     lan.run(2_000);
     assert_eq!(ended(&lan, 1).len(), 2);
 }
 
 #[test]
-fn what_is_too_long_or_too_much_is_refused() {
+fn queries_and_responses_above_limits_are_rejected() {
     let mut lan = lan(2);
     let too_long = std::vec![0; QUERY_BYTES_MAX + 1];
     let refused = lan.refused(1, Command::Query(Query::new("load", too_long.clone())));
-    let (len, max) = (QUERY_BYTES_MAX + 1, QUERY_BYTES_MAX);
+    let len = QUERY_BYTES_MAX + 1;
+    let max = QUERY_BYTES_MAX;
     assert_eq!(refused, Rejected::Oversized { what: Field::Query, len, max });
-    let never = Query::new("load", "").within(Duration::from_secs(3_601));
-    assert_eq!(lan.refused(1, Command::Query(never)), Rejected::QueryTime);
-    let query = ask(&mut lan, 1, Query::new("load", std::vec![0; QUERY_BYTES_MAX]));
+
+    let too_slow = Query::new("load", "").within(Duration::from_secs(3_601));
+    assert_eq!(lan.refused(1, Command::Query(too_slow)), Rejected::QueryTime);
+
+    let query = start_query(&mut lan, 1, Query::new("load", std::vec![0; QUERY_BYTES_MAX]));
     lan.run(50);
     for response in [too_long.into(), Reply::Failed("x".repeat(len))] {
         let refused = lan.refused(2, Command::Respond { query, response });
         assert_eq!(refused, Rejected::Oversized { what: Field::Response, len, max });
     }
+
     lan.command(2, Command::Respond { query, response: std::vec![0; QUERY_BYTES_MAX].into() });
     assert_eq!(
         lan.refused(2, Command::Respond { query, response: Reply::Nothing }),
         Rejected::NoQuery,
-        "it has responded"
+        "the member has already responded"
     );
-    (1..QUERIES_MAX).for_each(|_| _ = ask(&mut lan, 1, Query::new("load", "")));
+
+    for _ in 1..QUERIES_MAX {
+        start_query(&mut lan, 1, Query::new("load", ""));
+    }
     let refused = lan.refused(1, Command::Query(Query::new("load", "")));
     assert_eq!(refused, Rejected::TooMany { what: Field::Queries, len: QUERIES_MAX + 1, max: QUERIES_MAX });
+
     lan.run(3_000);
     assert_eq!(responses(&lan, 1).len(), 1, "the longest response fits a datagram");
 }
 
-/// A datagram of node `from` to node `to`, from `at`, with one response.
-fn forge(lan: &mut Lan, (from, to, at): (u64, u64, u64), response: Response<'_>) {
+/// Delivers a forged response from node `from` to node `to`, with the source address of node `source`.
+fn forge(lan: &mut Lan, (from, to, source): (u64, u64, u64), response: Response<'_>) {
     let member = &lan.nodes[&from];
     let header = Header {
         cluster: cluster_tag("test"),
@@ -272,62 +296,66 @@ fn forge(lan: &mut Lan, (from, to, at): (u64, u64, u64), response: Response<'_>)
         receiver: NodeId(to),
         sequence: 1 << 40,
     };
+
     let mut messages = Vec::new();
     Message::from(response).encode(&mut messages);
-    lan.event(to, Event::Datagram { from: addr(at), bytes: &compose(&header, &messages) });
+    lan.event(to, Event::Datagram { from: addr(source), bytes: &compose(&header, &messages) });
 }
 
 // Rule C14.
 #[test]
-fn a_response_that_is_forged_late_repeated_or_unasked_is_counted_and_not_shown() {
+fn forged_late_duplicate_and_unsolicited_responses_are_dropped_and_counted() {
     let mut lan = lan(3);
-    let MessageId { epoch, seq, .. } = ask(&mut lan, 1, Query::new("load", ""));
-    let of = |seq| Response { epoch, seq, says: ResponseBody::This(b"x") };
-    forge(&mut lan, (2, 1, 9), of(seq));
+    let MessageId { epoch, seq, .. } = start_query(&mut lan, 1, Query::new("load", ""));
+    let response = |seq| Response { epoch, seq, says: ResponseBody::This(b"x") };
+
+    forge(&mut lan, (2, 1, 9), response(seq));
     assert_eq!((responses(&lan, 1).len(), stats(&lan, 1)["ignored_unknown_sender"]), (0, 1));
-    forge(&mut lan, (2, 1, 2), of(seq + 1));
+
+    forge(&mut lan, (2, 1, 2), response(seq + 1));
     assert_eq!((responses(&lan, 1).len(), stats(&lan, 1)["responses_unasked"]), (0, 1));
-    forge(&mut lan, (2, 1, 2), of(seq));
-    forge(&mut lan, (2, 1, 2), of(seq));
+
+    forge(&mut lan, (2, 1, 2), response(seq));
+    forge(&mut lan, (2, 1, 2), response(seq));
     assert_eq!((responses(&lan, 1).len(), stats(&lan, 1)["responses_repeated"]), (1, 1));
+
     lan.run(5_000);
-    forge(&mut lan, (3, 1, 3), of(seq));
+    forge(&mut lan, (3, 1, 3), response(seq));
     assert_eq!((responses(&lan, 1).len(), stats(&lan, 1)["responses_late"]), (1, 1));
 }
 
 #[test]
-fn a_question_survives_the_wire_and_grows() {
-    let tags =
-        crate::base::tags::encode(&[(String::from("role"), String::from("db"))].into()).expect("short");
+fn query_payload_round_trips_and_ignores_trailing_bytes() {
+    let tags = crate::base::tags::encode(&[(String::from("role"), String::from("db"))].into())
+        .expect("the tags are short");
     let mut bytes = wire::QueryPayload::encode(7, "load", "eu", &tags, b"now");
     let golden = "07000000 04 6c6f6164 02 6575 08 04726f6c65026462 0300 6e6f77";
     let hex: String = bytes.iter().map(|byte| std::format!("{byte:02x}")).collect();
     assert_eq!(hex, golden.replace(' ', ""));
+
     bytes.push(9);
-    let question = wire::QueryPayload::read(&bytes).expect("just written");
-    assert_eq!(
-        (question.within, question.name, question.zone, question.payload),
-        (7, "load", "eu", &b"now"[..])
-    );
-    assert_eq!(question.tags.get("role"), Some("db"));
+    let decoded = wire::QueryPayload::read(&bytes).expect("a valid encoding");
+    assert_eq!((decoded.within, decoded.name, decoded.zone, decoded.payload), (7, "load", "eu", &b"now"[..]));
+    assert_eq!(decoded.tags.get("role"), Some("db"));
     assert!((0..bytes.len() - 1).all(|len| wire::QueryPayload::read(&bytes[..len]).is_err()));
 }
 
 #[test]
-fn queries_of_others_above_the_limits_are_ignored_and_counted() {
+fn incoming_queries_above_limits_are_dropped_and_counted() {
     let lan = lan(2);
     let peers = lan.nodes[&1].machines().membership.peers();
     let mut queries = super::Queries::new(&boot(1, 1));
-    let question = queries.question(&Query::new("load", "")).expect("a valid query");
+    let payload = queries.encode(&Query::new("load", "")).expect("a valid query");
     let mut ignored = |origin: usize, count: usize| {
         let ((), stats) = crate::lan::with_ctx(lan.now, |cx| {
             for seq in 1..=count as u64 {
                 let id = MessageId { origin: NodeId(10 + origin as u64), epoch: 1, seq };
-                queries.on_question(id, Duration::ZERO, &question, peers, cx);
+                queries.on_broadcast(id, Duration::ZERO, &payload, peers, cx);
             }
         });
         stats.queries_refused
     };
+
     let origins = crate::base::limits::QUESTIONS_MAX / QUERIES_MAX;
     assert_eq!(ignored(0, QUERIES_MAX + 1), 1, "the limit for one member");
     assert!((1..origins).all(|origin| ignored(origin, QUERIES_MAX) == 0));

@@ -1,4 +1,4 @@
-//! Queries to named members.
+//! Tests of queries to named members.
 
 use super::*;
 use crate::base::limits::{QUERY_MEMBERS_MAX, QUESTIONS_MAX};
@@ -7,16 +7,16 @@ fn command(members: &[u64], query: Query) -> Command {
     Command::QueryTo { members: members.iter().copied().map(NodeId).collect(), query }
 }
 
-fn ask_to(lan: &mut Lan, id: u64, members: &[u64]) -> MessageId {
+fn start_direct_query(lan: &mut Lan, id: u64, members: &[u64]) -> MessageId {
     lan.command(id, command(members, Query::new("load", "").within(Duration::from_secs(20))));
     let Some((_, Ok(Answer::Querying(query)))) = lan.answers.last() else { panic!("{:?}", lan.answers) };
     *query
 }
 
-/// The nodes that have run a query, once for each run.
-fn runs(lan: &Lan) -> Vec<u64> {
-    let runs = lan.notices.iter().filter(|(_, notice)| matches!(notice, Notice::Query { .. }));
-    runs.map(|(node, _)| *node).collect()
+/// Returns the id of the receiving node for each delivery of a query.
+fn deliveries(lan: &Lan) -> Vec<u64> {
+    let deliveries = lan.notices.iter().filter(|(_, notice)| matches!(notice, Notice::Query { .. }));
+    deliveries.map(|(node, _)| *node).collect()
 }
 
 fn sent(lan: &Lan, kind: Kind) -> u64 {
@@ -25,45 +25,52 @@ fn sent(lan: &Lan, kind: Kind) -> u64 {
 
 // Rule C15.
 #[test]
-fn a_query_to_one_member_takes_one_round_trip_and_no_broadcast() {
+fn query_to_one_member_takes_one_round_trip_and_no_broadcast() {
     let mut lan = lan(4);
-    ask_to(&mut lan, 1, &[3]);
+    start_direct_query(&mut lan, 1, &[3]);
     respond(&mut lan, 2);
     assert_eq!(responses(&lan, 1), [(3, std::vec![3].into())]);
     lan.run(1);
     assert_eq!(ended(&lan, 1), [(Vec::new(), Vec::new())]);
+
     lan.run(5_000);
-    assert_eq!((runs(&lan), sent(&lan, Kind::DirectQuery), sent(&lan, Kind::Publish)), (std::vec![3], 1, 0));
+    assert_eq!(
+        (deliveries(&lan), sent(&lan, Kind::DirectQuery), sent(&lan, Kind::Publish)),
+        (std::vec![3], 1, 0)
+    );
 }
 
 #[test]
-fn only_the_named_members_that_match_run_a_query_or_can_respond() {
+fn only_named_matching_members_receive_and_answer_query() {
     let mut lan = lan(4);
-    let MessageId { epoch, seq, .. } = ask_to(&mut lan, 1, &[4, 1, 2, 4]);
+    let MessageId { epoch, seq, .. } = start_direct_query(&mut lan, 1, &[4, 1, 2, 4]);
     forge(&mut lan, (3, 1, 3), Response { epoch, seq, says: ResponseBody::Nothing });
     respond(&mut lan, 100);
-    assert_eq!((runs(&lan), responses(&lan, 1).len()), (std::vec![1, 2, 4], 3));
+    assert_eq!((deliveries(&lan), responses(&lan, 1).len()), (std::vec![1, 2, 4], 3));
     assert_eq!(stats(&lan, 1)["responses_unasked"], 1);
+
     lan.command(1, command(&[2], Query::new("load", "").zone("asia")));
     lan.run(100);
-    assert_eq!((runs(&lan).len(), ended(&lan, 1)), (3, std::vec![(Vec::new(), Vec::new()); 2]));
+    assert_eq!((deliveries(&lan).len(), ended(&lan, 1)), (3, std::vec![(Vec::new(), Vec::new()); 2]));
 }
 
 // Rule C15.
 #[test]
-fn a_lost_query_and_a_lost_response_are_retransmitted_and_the_query_runs_once() {
+fn query_runs_once_despite_lost_request_and_response() {
     let mut lan = lan(3);
     lan.lost = std::vec![Kind::DirectQuery, Kind::Forward];
-    ask_to(&mut lan, 1, &[2]);
+    start_direct_query(&mut lan, 1, &[2]);
     lan.run(1_000);
-    assert_eq!(runs(&lan), [0_u64; 0]);
+    assert_eq!(deliveries(&lan), [0_u64; 0]);
+
     lan.lost = std::vec![Kind::Response, Kind::Forward];
     respond(&mut lan, 2_100);
     lan.run(12_000);
     assert_eq!(responses(&lan, 1), []);
+
     lan.lost.clear();
     lan.run(2_100);
-    assert_eq!((runs(&lan), responses(&lan, 1).len()), (std::vec![2], 1));
+    assert_eq!((deliveries(&lan), responses(&lan, 1).len()), (std::vec![2], 1));
 }
 
 // Rule C15.
@@ -71,10 +78,11 @@ fn a_lost_query_and_a_lost_response_are_retransmitted_and_the_query_runs_once() 
 fn many_copies_of_a_query_cause_one_retransmission_of_the_response() {
     let mut lan = lan(2);
     lan.lost = std::vec![Kind::Response];
-    ask_to(&mut lan, 1, &[2]);
+    start_direct_query(&mut lan, 1, &[2]);
     let copies: Vec<_> = lan.wires.values().filter(|(_, to, _)| *to == addr(2)).cloned().collect();
     respond(&mut lan, 2);
     lan.run(300);
+
     let before = sent(&lan, Kind::Response);
     for (from, _, bytes) in copies.iter().cycle().take(50) {
         lan.event(2, Event::Datagram { from: *from, bytes });
@@ -83,71 +91,82 @@ fn many_copies_of_a_query_cause_one_retransmission_of_the_response() {
 }
 
 #[test]
-fn a_query_passes_a_broken_link_through_another_member() {
+fn query_is_forwarded_around_broken_link() {
     let mut lan = lan(3);
     lan.broken = std::vec![(1, 2), (2, 1)];
-    ask_to(&mut lan, 1, &[2]);
+    start_direct_query(&mut lan, 1, &[2]);
     respond(&mut lan, 2_000);
-    assert_eq!((runs(&lan), responses(&lan, 1).len()), (std::vec![2], 1));
+    assert_eq!((deliveries(&lan), responses(&lan, 1).len()), (std::vec![2], 1));
 }
 
 // Rule C15.
 #[test]
-fn duplicates_are_detected_after_many_later_queries_with_one_table() {
+fn duplicates_are_detected_after_many_later_queries() {
     let mut lan = lan(2);
-    let slow = ask_to(&mut lan, 1, &[2]);
+    let slow = start_direct_query(&mut lan, 1, &[2]);
     let mut copies = Vec::new();
     for _ in 0..100 {
-        let query = ask_to(&mut lan, 1, &[2]);
+        let query = start_direct_query(&mut lan, 1, &[2]);
         copies.extend(lan.wires.values().cloned());
         lan.run(1);
         lan.command(2, Command::Respond { query, response: Reply::Nothing });
         lan.run(3);
     }
+
     lan.command(2, Command::Respond { query: slow, response: Reply::Nothing });
     lan.run(30_000);
+
     for (from, _, bytes) in copies.iter().filter(|(_, to, _)| *to == addr(2)) {
         lan.event(2, Event::Datagram { from: *from, bytes });
     }
-    assert_eq!((runs(&lan).len(), responses(&lan, 1).len()), (101, 101));
+    assert_eq!((deliveries(&lan).len(), responses(&lan, 1).len()), (101, 101));
     let queries = &lan.nodes[&2].machines().siblings.get().queries;
-    assert_eq!((queries.open.len(), queries.seen.len()), (0, 1));
+    assert_eq!((queries.incoming.len(), queries.slot_tables.len()), (0, 1));
 }
 
 // Rule C15.
 #[test]
-fn a_restarted_member_does_not_run_a_query_again() {
+fn restarted_member_does_not_run_query_again() {
     let mut lan = lan(3);
-    ask_to(&mut lan, 1, &[2]);
+    start_direct_query(&mut lan, 1, &[2]);
     let copies: Vec<_> = lan.wires.values().filter(|(_, to, _)| *to == addr(2)).cloned().collect();
     lan.run(5);
+
     lan.start(boot(2, 1 << 40), &Config::lan("test"));
     lan.run(4_000);
-    copies.iter().for_each(|(from, _, bytes)| lan.event(2, Event::Datagram { from: *from, bytes }));
-    assert_eq!((runs(&lan), ended(&lan, 1)), (std::vec![2], std::vec![(std::vec![2], Vec::new())]));
+    for (from, _, bytes) in &copies {
+        lan.event(2, Event::Datagram { from: *from, bytes });
+    }
+    assert_eq!((deliveries(&lan), ended(&lan, 1)), (std::vec![2], std::vec![(std::vec![2], Vec::new())]));
 }
 
 #[test]
-fn a_restarted_requester_is_not_mistaken_for_its_previous_process() {
+fn restarted_requester_is_not_mistaken_for_its_previous_process() {
     let mut lan = lan(2);
-    (0..QUERIES_MAX).for_each(|_| _ = ask_to(&mut lan, 2, &[1]));
+    for _ in 0..QUERIES_MAX {
+        start_direct_query(&mut lan, 2, &[1]);
+    }
     lan.run(5);
+
     lan.start(boot(2, 1 << 40), &Config::lan("test"));
     lan.run(3_000);
-    ask_to(&mut lan, 2, &[1]);
+    start_direct_query(&mut lan, 2, &[1]);
     lan.run(5);
-    assert_eq!(runs(&lan).len(), QUERIES_MAX + 1);
+    assert_eq!(deliveries(&lan).len(), QUERIES_MAX + 1);
 }
 
 #[test]
 fn nothing_is_sent_to_a_member_that_has_left_or_runs_an_earlier_release() {
     let mut lan = lan(2);
-    let former = Node::new(boot(3, 1), Config::lan("test"), lan.now).expect("valid").without_recent_keys();
-    lan.nodes.insert(3, former);
+    let legacy = Node::new(boot(3, 1), Config::lan("test"), lan.now)
+        .expect("a valid configuration")
+        .without_recent_keys();
+    lan.nodes.insert(3, legacy);
     lan.command(3, Command::Join { seeds: std::vec![addr(1)] });
     lan.command(2, Command::Leave { within: Duration::from_secs(1) });
     lan.run(3_000);
-    ask_to(&mut lan, 1, &[2, 3]);
+
+    start_direct_query(&mut lan, 1, &[2, 3]);
     lan.run(1);
     assert_eq!((ended(&lan, 1), sent(&lan, Kind::DirectQuery)), (std::vec![(std::vec![2], std::vec![3])], 0));
 }
@@ -155,38 +174,47 @@ fn nothing_is_sent_to_a_member_that_has_left_or_runs_an_earlier_release() {
 #[test]
 fn unknown_members_too_many_members_and_long_direct_queries_are_rejected() {
     let mut lan = lan(2);
-    let of = |len: usize| Query::new("load", std::vec![0; len - 4]);
-    assert_eq!(lan.refused(1, command(&[2, 9], of(4))), Rejected::UnknownMember(NodeId(9)));
-    let (len, max) = (QUERY_MEMBERS_MAX + 1, QUERY_MEMBERS_MAX);
-    let refused = lan.refused(1, command(&std::vec![2; len], of(4)));
+    let query_of_len = |len: usize| Query::new("load", std::vec![0; len - 4]);
+    assert_eq!(lan.refused(1, command(&[2, 9], query_of_len(4))), Rejected::UnknownMember(NodeId(9)));
+
+    let len = QUERY_MEMBERS_MAX + 1;
+    let max = QUERY_MEMBERS_MAX;
+    let refused = lan.refused(1, command(&std::vec![2; len], query_of_len(4)));
     assert_eq!(refused, Rejected::TooMany { what: Field::QueryMembers, len, max });
-    let (len, max) = (QUERY_BYTES_MAX + 1, QUERY_BYTES_MAX);
+
+    let len = QUERY_BYTES_MAX + 1;
+    let max = QUERY_BYTES_MAX;
     assert_eq!(
-        lan.refused(1, command(&[2], of(len))),
+        lan.refused(1, command(&[2], query_of_len(len))),
         Rejected::Oversized { what: Field::DirectQuery, len, max }
     );
-    lan.command(1, command(&[2; QUERY_MEMBERS_MAX], of(max)));
+
+    lan.command(1, command(&[2; QUERY_MEMBERS_MAX], query_of_len(max)));
     lan.run(10);
-    assert_eq!(runs(&lan), [2]);
+    assert_eq!(deliveries(&lan), [2]);
 }
 
 #[test]
-fn a_direct_query_that_a_full_member_ignored_runs_when_there_is_room() {
+fn query_refused_at_capacity_runs_on_retransmission() {
     let requesters = (QUESTIONS_MAX / QUERIES_MAX) as u64;
     let mut lan = lan(requesters + 1);
-    let first = ask_to(&mut lan, 2, &[1]);
-    (1..QUESTIONS_MAX as u64).for_each(|count| _ = ask_to(&mut lan, 2 + count % requesters, &[1]));
+    let first = start_direct_query(&mut lan, 2, &[1]);
+    for count in 1..QUESTIONS_MAX as u64 {
+        start_direct_query(&mut lan, 2 + count % requesters, &[1]);
+    }
     lan.run(1);
-    ask_to(&mut lan, 1, &[1]);
-    assert_eq!((runs(&lan).len(), stats(&lan, 1)["queries_refused"]), (QUESTIONS_MAX, 1));
+
+    start_direct_query(&mut lan, 1, &[1]);
+    assert_eq!((deliveries(&lan).len(), stats(&lan, 1)["queries_refused"]), (QUESTIONS_MAX, 1));
+
     lan.command(1, Command::Respond { query: first, response: Reply::Nothing });
     lan.run(300);
-    assert_eq!(runs(&lan).len(), QUESTIONS_MAX + 1);
+    assert_eq!(deliveries(&lan).len(), QUESTIONS_MAX + 1);
 }
 
 // Rule C15.
 #[test]
-fn a_forgotten_member_that_returns_in_the_same_or_a_lower_epoch_can_query() {
+fn forgotten_member_can_query_after_returning_with_reused_epoch() {
     let mut config = Config::lan("test");
     config.membership.forget_after = Duration::from_secs(3_600);
 
@@ -194,15 +222,15 @@ fn a_forgotten_member_that_returns_in_the_same_or_a_lower_epoch_can_query() {
         let mut lan = Lan::with(1, &config);
         lan.start(boot(2, 5), &config);
         lan.run(5_000);
-        ask_to(&mut lan, 2, &[1]);
+        start_direct_query(&mut lan, 2, &[1]);
         lan.run(100);
         lan.nodes.remove(&2);
         lan.run(4_000_000);
 
         lan.start(crate::Boot { seed: [9; 32], ..boot(2, epoch) }, &config);
         lan.run(5_000);
-        ask_to(&mut lan, 2, &[1]);
+        start_direct_query(&mut lan, 2, &[1]);
         lan.run(10_000);
-        assert_eq!(runs(&lan), [1, 1], "epoch {epoch}: each query runs once, despite retransmissions");
+        assert_eq!(deliveries(&lan), [1, 1], "epoch {epoch}: each query runs once, despite retransmissions");
     }
 }
