@@ -11,10 +11,10 @@ use crate::config::Config;
 use crate::node::Node;
 use crate::status::{QuorumState, Reason};
 
-/// The silence of all others, in probe intervals, that counts as isolation if the settings name none.
-const SILENT_PERIODS: u8 = 4;
+/// The number of probe intervals without traffic that count as isolation if `isolation_periods` is 0.
+const DEFAULT_ISOLATION_PERIODS: u8 = 4;
 
-/// Data must wait for a congestion window for this long before the member counts as congested.
+/// A peer counts as congested once data has waited this long for its congestion window.
 const CONGESTED_AFTER: Duration = Duration::from_secs(5);
 
 /// The result of a readiness check, for readiness probes and rolling restarts.
@@ -43,9 +43,9 @@ pub enum Readiness {
     /// The initial KV sync is in progress ([`Keys::is_complete`](crate::kv::Keys::is_complete)). Stopping
     /// other members now could lose keys.
     LacksKeys,
-    /// The driver has not confirmed a write to this slot for ten seconds, although a setting requires a disk. See
-    /// [`Notice::Unstored`](crate::Notice::Unstored). A voter with `election.durable` also reports this until
-    /// the first write after its start is confirmed.
+    /// The driver has not confirmed a write to this slot for ten seconds, although a setting requires a disk.
+    /// See [`Notice::Unstored`](crate::Notice::Unstored). A voter with `election.durable` also reports this
+    /// until the first write after its start is confirmed.
     Unstored(Slot),
     /// The member is a voter, and abstains for one lease period after its start. Stopping another voter now
     /// could leave the leader without a majority.
@@ -84,7 +84,7 @@ impl Node {
     /// let mut node = Node::new(boot, Config::lan("docs"), Time::ZERO)?;
     /// assert_eq!(node.readiness(Time::ZERO), Readiness::NotStarted);
     /// node.handle(Event::Command(Command::Join { seeds: vec![] }), Time::ZERO);
-    /// assert_eq!(node.readiness(Time::ZERO), Readiness::LacksKeys); // others may be about to return with them
+    /// assert_eq!(node.readiness(Time::ZERO), Readiness::LacksKeys); // initial KV sync in progress
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[doc(alias = "readiness probe")]
@@ -96,25 +96,30 @@ impl Node {
         if let Some(slot) = self.machines.unconfirmed.overdue(now) {
             return Readiness::Unstored(slot);
         }
+
         let quorum = self.quorum();
         if quorum.quorum_state() != QuorumState::Up {
             return Readiness::NotUp(quorum.reason());
         }
+
         let others = || self.expected_senders();
-        let heard = others().filter_map(|id| self.last_heard(id)).max();
-        let silence = heard.map(|at| now.since(at));
-        if others().next().is_some() && silence.is_none_or(|silence| silence > longest_silence(self.config()))
+        let last_received = others().filter_map(|id| self.last_heard(id)).max();
+        let silence = last_received.map(|at| now.since(at));
+        if others().next().is_some()
+            && silence.is_none_or(|silence| silence > isolation_timeout(self.config()))
         {
             return Readiness::Isolated { silence };
         }
-        let is_alive = |alive| {
+
+        let count_peers = |is_alive| {
             self.live_members()
-                .filter(|it| it.id != self.id() && (it.state == MemberState::Alive) == alive)
+                .filter(|member| member.id != self.id() && (member.state == MemberState::Alive) == is_alive)
                 .count()
         };
-        if self.health() >= self.config().membership.health_max && is_alive(false) > is_alive(true) {
+        if self.health() >= self.config().membership.health_max && count_peers(false) > count_peers(true) {
             return Readiness::Unanswered;
         }
+
         match self.kv() {
             keys if keys.is_complete() => self.voter_readiness(now),
             keys if keys.has_met_nobody() => Readiness::MetNobody,
@@ -124,17 +129,18 @@ impl Node {
 
     /// Returns the members whose silence suggests that this member's network has failed.
     ///
-    /// After a scale-down, the leave of the last peer explains the silence. A member is therefore omitted if
-    /// it was Down before the latest leave, while this member still received datagrams. The second condition
+    /// After a scale-down, the last peer's leave explains the silence. A member is therefore omitted if it
+    /// went Down both before the latest leave and before the last received datagram. The second condition
     /// keeps a forced removal on an isolated member from counting as such a leave.
     fn expected_senders(&self) -> impl Iterator<Item = NodeId> {
-        let left = self.members().filter(|it| it.state == MemberState::Left);
-        let since_leave = left.filter_map(|it| self.gone_for(it.id)).min().unwrap_or(Duration::MAX);
+        let left = self.members().filter(|member| member.state == MemberState::Left);
+        let since_leave = left.filter_map(|member| self.gone_for(member.id)).min().unwrap_or(Duration::MAX);
         let silence = self.now().since(self.machines.membership.peers().last_received());
         let failed_earlier = move |id| self.gone_for(id).is_some_and(|age| age > since_leave.max(silence));
 
-        let others = self.members().filter(|it| it.id != self.id() && it.state != MemberState::Left);
-        others.map(|it| it.id).filter(move |id| !failed_earlier(*id))
+        let others =
+            self.members().filter(|member| member.id != self.id() && member.state != MemberState::Left);
+        others.map(|member| member.id).filter(move |id| !failed_earlier(*id))
     }
 
     /// Checks that a voter could take part in an election now.
@@ -145,7 +151,7 @@ impl Node {
             return Readiness::Abstaining;
         }
 
-        // Every start writes the epoch. A disk that has not taken it would not take a ballot either.
+        // Every start writes the epoch. A disk that cannot store the epoch could not store a ballot either.
         let needs_disk = config.election.durable && election.is_voter(config);
         if needs_disk && self.machines.unconfirmed.contains(Slot::Epoch) {
             return Readiness::Unstored(Slot::Epoch);
@@ -154,9 +160,9 @@ impl Node {
     }
 }
 
-fn longest_silence(config: &Config) -> Duration {
+fn isolation_timeout(config: &Config) -> Duration {
     let periods = match config.membership.isolation_periods {
-        0 => SILENT_PERIODS,
+        0 => DEFAULT_ISOLATION_PERIODS,
         periods => periods,
     };
     config.membership.probe_interval * u32::from(periods)
@@ -168,8 +174,8 @@ mod tests {
     use crate::api::command::Command;
     use crate::lan::Lan;
 
-    /// Crashes these members of three, runs a command once they are Down, and returns the readiness of member
-    /// 1.
+    /// Crashes the given members of a cluster of three, and runs `command` on member `on` once they are Down.
+    /// Returns the readiness of member 1.
     fn readiness_after(crashed: &[u64], on: u64, command: Command) -> Readiness {
         let mut lan = Lan::new(3);
         lan.run(10_000);
@@ -183,13 +189,13 @@ mod tests {
 
     // Rule D15.
     #[test]
-    fn an_earlier_crash_does_not_isolate_the_last_member_of_a_scale_down() {
+    fn last_member_after_scale_down_is_ready_despite_earlier_crash() {
         let leave = Command::Leave { within: Duration::from_secs(5) };
         assert_eq!(readiness_after(&[3], 2, leave), Readiness::Ready);
     }
 
     #[test]
-    fn removing_one_of_two_silent_members_does_not_end_the_isolation() {
+    fn member_stays_isolated_after_removing_one_of_two_failed_peers() {
         let readiness = readiness_after(&[2, 3], 1, Command::RemovePeer(NodeId(2)));
         assert!(matches!(readiness, Readiness::Isolated { .. }), "{readiness:?}");
     }

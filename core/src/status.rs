@@ -69,7 +69,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Counts voters, each of which is up or not.
+    /// Counts voters. Each item states whether one voter is up.
     pub(crate) fn of(votes: impl Iterator<Item = bool>) -> Self {
         let count = |sum: Self, is_up| Self { up: sum.up + u32::from(is_up), voters: sum.voters + 1 };
         votes.fold(Self::default(), count)
@@ -131,7 +131,8 @@ impl fmt::Display for Waiting<'_> {
 }
 
 impl QuorumState {
-    /// The standing that follows this one. `timed_out` says whether the time of a suspicion has passed.
+    /// Returns the next quorum state. `timed_out` is true if the grace period after a lost quorum has
+    /// expired.
     pub(crate) const fn next(self, in_quorum: bool, timed_out: bool) -> Self {
         match (self, in_quorum) {
             (Self::Down, _) => Self::Down,
@@ -214,9 +215,9 @@ pub enum LockState {
         #[doc(alias = "fencing token")]
         token: u64,
     },
-    /// The lock is lost, because no leader has renewed it within its TTL, or because this node is leaving or has
-    /// stopped. Stop the work that the lock protects: another member may acquire the lock a third of the TTL
-    /// later, which is one lease by default.
+    /// The lock is lost, because no leader has renewed it within its TTL, or because this node is leaving or
+    /// has stopped. Stop the work that the lock protects: another member may acquire the lock a third of the
+    /// TTL later, which is one lease by default.
     Lost {
         /// The fencing token of the lost lock.
         token: u64,
@@ -256,17 +257,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_than_half_of_the_voters_are_needed() {
+    fn quorum_needs_more_than_half_of_voters() {
         let needed = |voters| Tally { up: 0, voters }.needed();
         assert_eq!([0, 1, 2, 3, 4, 5].map(needed), [1, 1, 2, 2, 3, 3]);
-        assert!(!Tally::default().has_quorum(), "nobody votes");
+        assert!(!Tally::default().has_quorum(), "zero voters form no quorum");
     }
 
     #[test]
-    fn a_lost_quorum_is_suspected_first() {
+    fn quorum_loss_is_suspected_before_it_is_confirmed() {
         use QuorumState::{Down, NotInQuorum, SuspectNotInQuorum, Up};
         let next = |in_quorum, timed_out| {
-            [Up, SuspectNotInQuorum, NotInQuorum, Down].map(|standing| standing.next(in_quorum, timed_out))
+            [Up, SuspectNotInQuorum, NotInQuorum, Down].map(|state| state.next(in_quorum, timed_out))
         };
         assert_eq!(next(true, false), [Up, Up, Up, Down]);
         assert_eq!(next(false, false), [SuspectNotInQuorum, SuspectNotInQuorum, NotInQuorum, Down]);

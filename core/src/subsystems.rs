@@ -29,17 +29,17 @@ use crate::membership::{Arrival, Membership};
 use crate::reconcile::{MEMBERS, TABLES};
 use crate::shards::{Services, Shards};
 use crate::wire::{Datagram, Kind, KvEntries, Message, Swim, Trust};
-use unconfirmed::Unconfirmed;
+use unconfirmed::UnconfirmedWrites;
 use upper::CachedUpperLayers;
 
 pub(crate) use upper::UpperLayers;
 
-/// All subsystems, and each one's share of the space in a datagram.
+/// All subsystems, and their shares of the space in a datagram.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Subsystems {
     pub(crate) siblings: CachedUpperLayers,
     pub(crate) membership: Membership,
-    pub(crate) unconfirmed: Unconfirmed,
+    pub(crate) unconfirmed: UnconfirmedWrites,
     shares: Shares,
 }
 
@@ -60,24 +60,24 @@ impl Subsystems {
         let siblings = CachedUpperLayers::new(&boot, epoch, config, now)?;
         let membership = Membership::new(boot, epoch, config, now);
         let shares = Shares::new(Class::ALL.len());
-        Ok(Self { siblings, membership, unconfirmed: Unconfirmed::default(), shares })
+        Ok(Self { siblings, membership, unconfirmed: UnconfirmedWrites::default(), shares })
     }
 
-    /// The roots (fingerprints) of all tables that are reconciled, by table number.
+    /// Returns the root hashes of all reconciled tables, by table number.
     pub(crate) fn roots(&self) -> [u64; TABLES] {
-        let [_, frontiers, marks] = self.siblings.roots();
-        [self.membership.members.root(), frontiers, marks]
+        let [_, map_versions, marks] = self.siblings.roots();
+        [self.membership.members.root(), map_versions, marks]
     }
 
-    /// The time at which the next deadline of any machine is due.
+    /// Returns the earliest deadline of any subsystem.
     pub(crate) fn next_wake(&self) -> Option<Time> {
         if self.membership.awaits_seed() {
-            return self.siblings.get().next_vote();
+            return self.siblings.get().next_coordination_wake();
         }
         soonest(soonest(self.membership.next_wake(), self.siblings.next_wake()), self.unconfirmed.next_wake())
     }
 
-    /// Lets membership detect that this call comes late, before the event itself is handled (rule B7).
+    /// Lets membership detect a pause of this process before the event is handled (rule B7).
     pub(crate) fn before_event(&mut self, cx: &mut Ctx<'_>) {
         let wake = if self.membership.may_be_late(cx) { self.next_wake() } else { None };
         self.membership.before_event(wake, cx);
@@ -88,8 +88,9 @@ impl Subsystems {
         cx.stats.bytes_received += bytes.len() as u64;
         if !self.membership.is_listening() {
             cx.stats.dropped_stopped += 1;
-            return self.on_call(from, bytes, cx);
+            return self.on_dormant_datagram(from, bytes, cx);
         }
+
         let Some(datagram) = cx.link.open(bytes, cx.stats) else {
             if let Some(datagram) = cx.link.open_foreign(bytes) {
                 self.membership.on_other_cluster(datagram, from, cx);
@@ -97,11 +98,12 @@ impl Subsystems {
             return;
         };
         self.membership.note_contact(&datagram, cx);
-        self.drain(cx);
-        // Nearly all datagrams are probes of a settled group, so that is asked first.
+        self.drain_signals(cx);
+
+        // Nearly all datagrams are steady-state probes, so their fast path is checked first.
         match datagram.messages.lone_probe() {
             Some(probe)
-                if self.siblings.rest_after(probe.roots, probe.kv_root())
+                if self.siblings.stays_idle_after(probe.roots, probe.kv_root())
                     && self.membership.hears_settled(&datagram.header, &probe, from, cx) =>
             {
                 self.membership.on_settled_probe(&datagram.header, probe, from, cx)
@@ -114,47 +116,54 @@ impl Subsystems {
         }
     }
 
-    /// Handles the messages of a datagram, one after the other, and answers them together.
+    /// Handles the messages of a datagram in order, and then sends a combined response.
     fn on_messages(&mut self, datagram: Datagram<'_>, from: SocketAddr, len: usize, cx: &mut Ctx<'_>) {
         self.membership.members.expect_records(&datagram.messages);
         let mut arrival = self.membership.on_header(&datagram.header, from, len, cx);
-        // If a member sends its record from an address other than the advertised one, validate the advertised
-        // address.
-        let standing = arrival.standing();
-        let is_believed = standing >= Kind::Alive.standing() && standing != Trust::Member;
-        let (mut messages, mut place) = (datagram.messages, 0);
+
+        // Repeated records are skipped in bulk, except from a member that is not at its validated address.
+        // Its record must be handled, so that the advertised address gets validated.
+        let trust = arrival.standing();
+        let may_skip_repeats = trust >= Kind::Alive.standing() && trust != Trust::Member;
+
+        let mut messages = datagram.messages;
+        let mut index = 0;
         loop {
-            if is_believed {
-                place += self.membership.members.take_repeated(&arrival, &mut messages, cx);
+            if may_skip_repeats {
+                index += self.membership.members.take_repeated(&arrival, &mut messages, cx);
             }
+
             let Some(message) = messages.next_whole() else { break };
-            let alone = message.as_ref().is_ok_and(|message| message.kind().stands_alone());
+            let must_be_alone = message.as_ref().is_ok_and(|message| message.kind().stands_alone());
             match message {
-                Ok(_) if alone && place > 0 => cx.stats.dropped_invalid += 1,
+                Ok(_) if must_be_alone && index > 0 => cx.stats.dropped_invalid += 1,
                 Ok(message) => self.on_message(&mut arrival, &message, cx),
                 Err(error) => cx.stats.count_undecodable(error),
             }
-            self.drain(cx);
-            if (alone && place == 0) || !self.membership.is_listening() {
+            self.drain_signals(cx);
+
+            if (must_be_alone && index == 0) || !self.membership.is_listening() {
                 return;
             }
-            place += 1;
+            index += 1;
         }
+
         self.membership.answer(&arrival, cx);
     }
 
-    /// Passes a message to its machine, or counts and ignores it if its sender is not trusted enough for this kind of
-    /// message (rule B10).
+    /// Passes a message to its subsystem. If the sender's trust level is too low for this kind of message,
+    /// the message is counted and ignored (rule B10).
     fn on_message(&mut self, arrival: &mut Arrival, message: &Message<'_>, cx: &mut Ctx<'_>) {
-        let standing = arrival.standing();
-        if standing < message.kind().standing() {
-            let counter = match standing {
+        let trust = arrival.standing();
+        if trust < message.kind().standing() {
+            let counter = match trust {
                 Trust::Stale => &mut cx.stats.ignored_stale,
                 Trust::Unknown | Trust::Member | Trust::Validated => &mut cx.stats.ignored_unknown_sender,
             };
             *counter += 1;
             return;
         }
+
         let Self { membership, siblings, .. } = self;
         let from = arrival.partner();
         match message {
@@ -165,7 +174,7 @@ impl Subsystems {
             Message::Forwarding(envelope) => {
                 let peers = membership.peers();
                 if let Some((sender, message)) = peers.on_envelope((from, arrival.boot()), *envelope, cx) {
-                    siblings.change().on_message(sender, &message, peers, cx);
+                    siblings.get_mut().on_message(sender, &message, peers, cx);
                     cx.forwarded = None;
                     membership.forwarders.remember(sender.id, from.id);
                 }
@@ -178,21 +187,23 @@ impl Subsystems {
             | Message::Quorum(_)
             | Message::Locks(_)
             | Message::WithSummary(..)
-            | Message::Election(_) => siblings.change().on_message(from, message, membership.peers(), cx),
+            | Message::Election(_) => siblings.get_mut().on_message(from, message, membership.peers(), cx),
         }
-        if let Some(roots) = message.roots().filter(|_| standing == Trust::Validated)
-            && !siblings.rest_after(roots, message.kv_root())
+
+        if trust == Trust::Validated
+            && let Some(roots) = message.roots()
+            && !siblings.stays_idle_after(roots, message.kv_root())
         {
-            siblings.change().on_roots(from, message, roots, membership.peers(), cx);
+            siblings.get_mut().on_roots(from, message, roots, membership.peers(), cx);
         }
     }
 
-    /// Gives the machines new random numbers, for a process that goes on from the same state as another one (rule A2c).
+    /// Reseeds all subsystems, because this process may be a clone of another process (rule A2c).
     pub(crate) fn on_seed(&mut self, seed: [u8; 32], cx: &mut Ctx<'_>) {
-        self.siblings.change().on_seed(seed);
+        self.siblings.get_mut().on_seed(seed);
         if let Some(within) = self.membership.on_seed(seed, cx) {
-            self.drain(cx);
-            // What was refused while it waited would be refused now: the node does not run any more.
+            self.drain_signals(cx);
+            // Start the leave that was deferred until the reseed. It fails only if the node no longer runs.
             drop(self.leave(within, cx));
         }
     }
@@ -201,27 +212,34 @@ impl Subsystems {
         if self.membership.awaits_seed() {
             return;
         }
+
         self.membership.on_tick(cx);
         if cx.link.seal.is_some() {
             self.follow_rotations(cx);
         }
-        self.drain(cx);
+        self.drain_signals(cx);
+
         if self.siblings.next_wake().is_some_and(|at| at <= cx.now) {
-            self.siblings.change().on_tick(self.membership.peers(), cx);
+            self.siblings.get_mut().on_tick(self.membership.peers(), cx);
             self.follow_shards(Shards::on_tick, cx);
         }
+
         while let Some(slot) = self.unconfirmed.pop_due(cx.now) {
             let messages = if slot == Slot::SeenSet { self.siblings.get().broadcast.blocked() } else { 0 };
             cx.out.notify(Notice::Unstored { slot, messages });
         }
     }
 
-    /// Starts to wait for the confirmations of the writes of this event, which follow the first `before` actions.
+    /// Tracks this event's disk writes until they are confirmed. The first `before` actions belong to earlier
+    /// events.
     pub(crate) fn await_writes(&mut self, before: usize, cx: &Ctx<'_>) {
-        if !Unconfirmed::is_needed(cx.config) {
+        if !UnconfirmedWrites::is_needed(cx.config) {
             return;
         }
-        cx.out.writes(before).for_each(|(slot, serial)| self.unconfirmed.on_write(slot, serial, cx.now));
+
+        for (slot, serial) in cx.out.writes(before) {
+            self.unconfirmed.on_write(slot, serial, cx.now);
+        }
         // A node that has stopped sets no timers.
         if matches!(self.membership.members.phase(), Phase::Left | Phase::Ended) {
             self.unconfirmed.clear();
@@ -231,30 +249,34 @@ impl Subsystems {
     pub(crate) fn on_command(&mut self, command: Command, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         // A driver may set the keys or the clock before its disk is ready, and those commands store nothing.
         if !matches!(command, Command::SetKeyring(_) | Command::SetWallClock { .. }) {
-            self.siblings.change().quorum.rosters.disk.write_owner(cx);
+            self.siblings.get_mut().quorum.rosters.disk.write_cluster_name(cx);
         }
-        // A roster from the disk may say that this node must be silent.
-        self.obey_roster(cx);
+
+        // A roster from disk may require this node to be dormant.
+        self.apply_roster(cx);
+
         let Self { membership, siblings, .. } = self;
         if matches!(command, Command::Lock(_) | Command::LockFor { .. } | Command::ListLocks { .. }) {
-            siblings.change().follow_leader(true, membership.peers(), cx);
+            siblings.get_mut().follow_leader(true, membership.peers(), cx);
         }
-        let siblings = siblings.change();
+
+        let siblings = siblings.get_mut();
         if let Command::Write(writes) | Command::WriteIfChanged(writes) = &command {
-            siblings.shards.must_not_own_keys(writes)?;
+            siblings.shards.reject_reserved_keys(writes)?;
         }
+
         let leave = siblings.leave;
         let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = siblings;
         match command {
-            // One that runs has the time to tell the others first.
+            // A running node is exempt, because it notifies the other members before it becomes dormant.
             Command::Join { seeds }
-                if quorum.rosters.own.is_inactive() && membership.peers().phase() != Phase::Running =>
+                if quorum.rosters.local.is_inactive() && membership.peers().phase() != Phase::Running =>
             {
                 membership.join_later(&seeds)
             }
             Command::Join { .. } | Command::OpenShards(_) if leave.is_some() => Err(Rejected::Leaving),
             Command::Lock(_) | Command::LockFor { .. }
-                if leave.is_some_and(leave::Leave::has_given_up_locks) =>
+                if leave.is_some_and(leave::Leave::is_releasing_locks) =>
             {
                 Err(Rejected::Leaving)
             }
@@ -293,19 +315,21 @@ impl Subsystems {
             Command::GiveUpVote => quorum.rosters.give_up_vote(membership.peers(), cx),
             Command::SetStatus { id, status } => quorum.set_status(id, status, cx),
             Command::SetPriority(priority) => {
-                election.set_candidacy(|own| own.priority = priority, membership.peers(), cx)
+                election.set_candidacy(|candidacy| candidacy.priority = priority, membership.peers(), cx)
             }
             Command::Resign => {
                 siblings.prepare_handover(cx);
-                siblings.election.set_candidacy(|own| own.stands = false, membership.peers(), cx)
+                siblings.election.set_candidacy(|candidacy| candidacy.stands = false, membership.peers(), cx)
             }
-            Command::Stand => election.set_candidacy(|own| own.stands = true, membership.peers(), cx),
+            Command::Stand => {
+                election.set_candidacy(|candidacy| candidacy.stands = true, membership.peers(), cx)
+            }
             Command::Admit { id, admission } => membership.members.admit(id, admission, cx),
             Command::SetKeyring(keyring) => self.set_keyring(keyring, cx),
             Command::Query(query) => {
-                let question = queries.question(&query)?;
-                let id = broadcast.ask(question, membership.peers(), cx)?;
-                queries.on_asked(id, &query, membership.peers(), cx);
+                let payload = queries.encode(&query)?;
+                let id = broadcast.ask(payload, membership.peers(), cx)?;
+                queries.on_sent(id, &query, membership.peers(), cx);
                 Ok(Answer::Querying(id))
             }
             Command::ExpectMembers { within } => {
@@ -313,7 +337,7 @@ impl Subsystems {
                 Ok(Answer::Done)
             }
             Command::QueryTo { members, query } => {
-                queries.ask_direct(&members, query, membership.peers(), cx)
+                queries.start_direct(&members, query, membership.peers(), cx)
             }
             Command::CancelQuery(query) => Ok(queries.cancel(query, cx)),
             Command::Respond { query, response } => queries.respond(query, response, membership.peers(), cx),
@@ -323,11 +347,11 @@ impl Subsystems {
             Command::LockFor { name, ttl } => siblings.lock(&name, ttl, membership.peers(), cx),
             Command::NewCluster => siblings.declare_new_cluster(membership.peers(), cx),
             Command::ListLocks { from, skip } => {
-                quorum.rosters.must_grant_leases()?;
+                quorum.rosters.require_leases()?;
                 siblings.locks_mut(cx).list(from, skip, membership.peers(), cx)
             }
             Command::Unlock(name) => {
-                siblings.shards.must_not_own_lock(&name)?;
+                siblings.shards.reject_reserved_lock(&name)?;
                 siblings.locks_mut(cx).unlock_all(&[name], membership.peers(), cx);
                 Ok(Answer::Done)
             }
@@ -349,11 +373,11 @@ impl Subsystems {
         }
     }
 
-    /// Tells the machine that owns `slot` that its write is durable. No machine waits for the epoch: a boot whose write
-    /// was lost moves above that epoch when a member reports it (rule A1).
+    /// Notifies the subsystem that owns `slot` that its write is durable. No subsystem waits for the epoch:
+    /// if that write is lost, the next boot raises its epoch when a member reports the old epoch (rule A1).
     pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
         self.unconfirmed.on_stored(slot, serial, cx.now);
-        let siblings = self.siblings.change();
+        let siblings = self.siblings.get_mut();
         match slot {
             Slot::SeenSet => siblings.broadcast.on_stored(serial, self.membership.peers(), cx),
             Slot::Ballot => siblings.election.on_stored(serial, self.membership.peers(), cx),
@@ -363,56 +387,61 @@ impl Subsystems {
         }
     }
 
-    /// Ends the pass of an event: routes the signals, sends the broadcasts that are due, and then fills the datagrams
-    /// of the call.
+    /// Completes an event: routes the signals, sends the due broadcasts, and fills the outgoing datagrams.
     pub(crate) fn after_event(&mut self, cx: &mut Ctx<'_>) {
-        self.drain(cx);
+        self.drain_signals(cx);
         if self.membership.awaits_seed() {
             return cx.out.discard_datagrams();
         }
-        if !self.siblings.rests() {
-            self.follow_siblings(cx);
+
+        if !self.siblings.is_idle() {
+            self.update_upper_layers(cx);
         }
-        let has_queued = !self.siblings.rests() && self.siblings.get().broadcast.has_queued();
+
+        let has_queued = !self.siblings.is_idle() && self.siblings.get().broadcast.has_queued();
         if has_queued || self.membership.members.has_updates() {
-            self.fill(cx);
+            self.fill_datagrams(cx);
         }
-        self.siblings.settle(cx.config);
+        self.siblings.refresh_idle_summary(cx.config);
     }
 
-    /// Lets the siblings look at what has changed, and sends and tells what they have.
-    fn follow_siblings(&mut self, cx: &mut Ctx<'_>) {
+    /// Lets the upper layers react to the event, and flushes their messages and notices.
+    fn update_upper_layers(&mut self, cx: &mut Ctx<'_>) {
         if self.siblings.get().quorum.is_bootstrapping() {
-            self.siblings.change().quorum.follow_named_voters(self.membership.peers(), cx);
+            self.siblings.get_mut().quorum.follow_named_voters(self.membership.peers(), cx);
         }
         if self.siblings.get().quorum.has_roster() {
             self.follow_quorum(cx);
         }
+
         if self.siblings.get().kv.has_met_nobody() {
-            self.siblings.change().kv.follow(self.membership.peers(), cx);
+            self.siblings.get_mut().kv.follow(self.membership.peers(), cx);
         }
         self.continue_leave(cx);
+
         if cx.config.election.mode != ElectionMode::Off {
             // A leader that has no lock tokens left needs a new lease (rule E21).
-            if self.siblings.get().locks().has_used_lease() {
-                self.siblings.change().election.give_up(self.membership.peers(), cx);
-                self.drain(cx);
+            if self.siblings.get().locks().is_out_of_tokens() {
+                self.siblings.get_mut().election.step_down(self.membership.peers(), cx);
+                self.drain_signals(cx);
             }
             self.follow_election(cx);
         }
         if self.siblings.get().quorum.has_roster() {
-            self.siblings.change().follow_leader(false, self.membership.peers(), cx);
+            self.siblings.get_mut().follow_leader(false, self.membership.peers(), cx);
         }
+
         let UpperLayers { broadcast, store, kv, .. } = self.siblings.get();
         if store.has_to_send() || kv.has_to_send() || broadcast.has_arrived() {
-            self.exchange_parcels(cx);
+            self.exchange_store_payloads(cx);
         }
-        let UpperLayers { broadcast, queries, .. } = self.siblings.change();
+        let UpperLayers { broadcast, queries, .. } = self.siblings.get_mut();
         while let Some((id, age, bytes)) = broadcast.next_question() {
-            queries.on_question(id, age, &bytes, self.membership.peers(), cx);
+            queries.on_broadcast(id, age, &bytes, self.membership.peers(), cx);
         }
+
         self.follow_shards(Shards::follow, cx);
-        let UpperLayers { broadcast, store, kv, .. } = self.siblings.change();
+        let UpperLayers { broadcast, store, kv, .. } = self.siblings.get_mut();
         if store.has_changes() {
             store.tell_changes(cx);
         }
@@ -426,17 +455,23 @@ impl Subsystems {
 
     /// Updates the quorum state from the view, and applies the roster to the view.
     fn follow_quorum(&mut self, cx: &mut Ctx<'_>) {
-        self.obey_roster(cx);
-        self.siblings.change().quorum.follow(self.membership.peers(), cx);
+        self.apply_roster(cx);
+        self.siblings.get_mut().quorum.follow(self.membership.peers(), cx);
+
+        // Flap damping must not cost this node its quorum (rule B14).
         let members = &mut self.membership.members;
         let needed = self.siblings.get().quorum.needed_voters(|id| members.probation(id).is_some());
         if !needed.is_empty() {
-            needed.into_iter().for_each(|id| members.accept(id, cx));
-            self.siblings.change().quorum.follow(self.membership.peers(), cx);
+            for id in needed {
+                members.accept(id, cx);
+            }
+            self.siblings.get_mut().quorum.follow(self.membership.peers(), cx);
         }
-        self.obey_roster(cx);
-        self.drain(cx);
-        let UpperLayers { store, kv, quorum, .. } = self.siblings.change();
+
+        self.apply_roster(cx);
+        self.drain_signals(cx);
+
+        let UpperLayers { store, kv, quorum, .. } = self.siblings.get_mut();
         if quorum.rosters.trusts_disk {
             store.show_restored(self.membership.peers());
             kv.show_restored();
@@ -445,59 +480,63 @@ impl Subsystems {
 
     fn follow_shards(&mut self, call: fn(&mut Shards, &mut Services<'_>, &mut Ctx<'_>), cx: &mut Ctx<'_>) {
         if !self.siblings.get().shards.is_idle() {
-            let (shards, mut services) = self.siblings.change().shard_services(&self.membership, cx);
+            let (shards, mut services) = self.siblings.get_mut().shard_services(&self.membership, cx);
             call(shards, &mut services, cx);
         }
     }
 
     fn follow_election(&mut self, cx: &mut Ctx<'_>) {
-        let UpperLayers { quorum, election, .. } = self.siblings.change();
-        let standing = quorum.view(&self.membership).standing();
-        election.follow(standing, &quorum.rosters.own, self.membership.peers(), cx);
-        self.drain(cx);
+        let UpperLayers { quorum, election, .. } = self.siblings.get_mut();
+        let quorum_state = quorum.view(&self.membership).quorum_state();
+        election.follow(quorum_state, &quorum.rosters.local, self.membership.peers(), cx);
+        self.drain_signals(cx);
     }
 
-    /// Does what follows from a new roster for membership.
-    fn obey_roster(&mut self, cx: &mut Ctx<'_>) {
-        if self.siblings.get().quorum.rosters.news.is_none() {
+    /// Applies a pending roster change to membership.
+    fn apply_roster(&mut self, cx: &mut Ctx<'_>) {
+        if self.siblings.get().quorum.rosters.pending_event.is_none() {
             return;
         }
-        let rosters = &mut self.siblings.change().quorum.rosters;
-        let is_silent = rosters.is_dormant(self.membership.peers(), cx);
-        let Some(news) = rosters.take_news(cx.config.election.durable) else { return };
-        self.membership.on_roster(news, cx);
-        if is_silent && !self.membership.members.is_dormant() {
-            // What waits is sent before.
-            self.exchange_parcels(cx);
-            self.siblings.change().broadcast.flush_all(self.membership.peers(), cx);
+
+        let rosters = &mut self.siblings.get_mut().quorum.rosters;
+        let is_dormant = rosters.is_dormant(self.membership.peers(), cx);
+        let Some(update) = rosters.take_update(cx.config.election.durable) else { return };
+        self.membership.on_roster(update, cx);
+
+        if is_dormant && !self.membership.members.is_dormant() {
+            // Queued writes and broadcasts must be sent before the node becomes dormant.
+            self.exchange_store_payloads(cx);
+            self.siblings.get_mut().broadcast.flush_all(self.membership.peers(), cx);
             self.membership.go_dormant(cx);
-        } else if !is_silent && self.membership.members.is_dormant() {
+        } else if !is_dormant && self.membership.members.is_dormant() {
             self.membership.end_dormancy(cx);
         }
-        self.drain(cx);
+        self.drain_signals(cx);
     }
 
-    /// Handles a datagram to a node that is silent because its domain is inactive: a member that joins it with a later roster may know
-    /// better, so the node joins again and reads that roster.
+    /// Handles a datagram while this node is not listening. A dormant node rejoins if a Join advertises a
+    /// newer roster, because that roster may reactivate its domain (rule E15).
     #[cold]
-    fn on_call(&mut self, from: SocketAddr, bytes: &[u8], cx: &mut Ctx<'_>) {
+    fn on_dormant_datagram(&mut self, from: SocketAddr, bytes: &[u8], cx: &mut Ctx<'_>) {
         if !self.membership.members.is_dormant() {
             return;
         }
+
         let Some(datagram) = cx.link.open(bytes, cx.stats) else { return };
         if let Some(Ok(Message::Swim(Swim::Join(join)))) = datagram.messages.into_iter().next()
-            && let is_there = self.siblings.get().quorum.rosters.own.is_at(join.record.id(), from)
-            && self.membership.on_call(from, join.record, is_there, cx)
+            && let is_at_roster_addr = self.siblings.get().quorum.rosters.local.is_at(join.record.id(), from)
+            && self.membership.on_call(from, join.record, is_at_roster_addr, cx)
         {
-            self.siblings.change().quorum.rosters.on_called(cx);
+            self.siblings.get_mut().quorum.rosters.on_reactivation_attempt(cx);
         }
-        self.drain(cx);
+        self.drain_signals(cx);
     }
 
-    /// Hands the parcels of the store and of the cluster's keys to the broadcast, and those that have arrived to these two.
-    fn exchange_parcels(&mut self, cx: &mut Ctx<'_>) {
+    /// Passes received store payloads to the member maps and the KV store, and broadcasts their outgoing
+    /// payloads.
+    fn exchange_store_payloads(&mut self, cx: &mut Ctx<'_>) {
         let Self { membership, siblings, .. } = self;
-        let UpperLayers { broadcast, store, kv, .. } = siblings.change();
+        let UpperLayers { broadcast, store, kv, .. } = siblings.get_mut();
         while let Some((from, id, bytes)) = broadcast.next_arrived() {
             if KvEntries::are_in(bytes) {
                 kv.on_parcel(from, id, bytes, membership.peers(), cx);
@@ -505,28 +544,30 @@ impl Subsystems {
                 store.on_segment(from, id, bytes, membership.peers(), cx);
             }
         }
+
         let flow = broadcast.flow(cx.now);
         store.flush(flow, membership.peers(), cx);
         kv.flush(flow, membership.peers(), cx);
-        while let Some(parcel) = store.pop_parcel().or_else(|| kv.pop_parcel()) {
-            broadcast.send_parcel(&parcel, membership.peers(), cx);
+        while let Some(payload) = store.pop_parcel().or_else(|| kv.pop_parcel()) {
+            broadcast.send_parcel(&payload, membership.peers(), cx);
         }
         broadcast.evict_parcels(cx);
     }
 
-    /// Delivers the signals of the call to the machines that they concern.
+    /// Delivers the pending signals to the subsystems.
     #[inline]
-    fn drain(&mut self, cx: &mut Ctx<'_>) {
+    fn drain_signals(&mut self, cx: &mut Ctx<'_>) {
         if !cx.signals.is_empty() {
             self.route_signals(cx);
         }
     }
 
-    /// Most events cause no signal: out of line, this leaves one comparison in the way of each.
+    /// The slow path of [`Self::drain_signals`]. Not inlined, so that an event without signals costs one
+    /// comparison.
     #[inline(never)]
     fn route_signals(&mut self, cx: &mut Ctx<'_>) {
         let Self { membership, siblings, .. } = self;
-        let siblings = siblings.change();
+        let siblings = siblings.get_mut();
         while let Some(signal) = cx.signals.pop() {
             let UpperLayers { broadcast, store, kv, queries, quorum, election, .. } = siblings;
             match signal {
@@ -545,7 +586,7 @@ impl Subsystems {
                     membership.store_hints_soon(cx);
                     broadcast.on_member_known(id, membership.peers(), cx);
                     store.on_member_epoch(id, membership.peers(), cx);
-                    // Readers may see it from now on, also if it has failed.
+                    // The member's map is now visible to readers, even if the member has failed.
                     store.tell_again(id);
                 }
                 Signal::MemberEpoch(id) => store.on_member_epoch(id, membership.peers(), cx),
@@ -581,10 +622,11 @@ impl Subsystems {
                 }
                 Signal::RosterSeen(id) => quorum.rosters.on_roster_seen(id, membership.peers(), cx),
                 Signal::LifeLeft => {
-                    // A lease of the former life must not last beside those of this one.
-                    election.give_up(membership.peers(), cx);
+                    // A lease of the previous generation must not overlap with the leases of the new
+                    // generation.
+                    election.step_down(membership.peers(), cx);
                     // A member whose previous roster was verified keeps its map.
-                    if quorum.rosters.tell_left(store.restored().len() + kv.restored(), cx) {
+                    if quorum.rosters.report_archived(store.restored().len() + kv.restored(), cx) {
                         kv.leave_aside(cx);
                         if let Some(write) = store.leave_aside(cx) {
                             quorum.rosters.disk.await_map(write);
@@ -595,7 +637,7 @@ impl Subsystems {
                 Signal::Candidacy(candidacy) => membership.members.set_candidacy(candidacy, cx),
                 Signal::GivesUpVote(gives_up) => membership.members.set_gives_up_vote(gives_up, cx),
                 Signal::AskAlive { id, addr } => membership.ask_alive(id, addr, cx),
-                Signal::AskEnded { id, answered } => quorum.on_ask_ended(id, answered, cx),
+                Signal::AskEnded { id, answered } => quorum.on_ping_result(id, answered, cx),
                 Signal::Stopped => {
                     broadcast.on_stopped(membership.peers(), cx);
                     store.on_stopped(cx);
@@ -609,36 +651,38 @@ impl Subsystems {
         }
     }
 
-    /// Fills the datagrams of this call with queued updates and broadcasts, each class by its share
-    /// (rule G6).
-    fn fill(&mut self, cx: &mut Ctx<'_>) {
+    /// Fills the outgoing datagrams with queued updates and broadcasts, according to each class's share (rule
+    /// G6).
+    fn fill_datagrams(&mut self, cx: &mut Ctx<'_>) {
         let Self { membership, siblings, shares, .. } = self;
-        for place in 0..cx.out.unfinished() {
-            let (config, now) = (cx.config, cx.now);
-            let Some(mut datagram) = cx.out.reopen(place) else { continue };
+        for index in 0..cx.out.unfinished() {
+            let config = cx.config;
+            let now = cx.now;
+            let Some(mut datagram) = cx.out.reopen(index) else { continue };
             let receiver = datagram.receiver();
-            let has_some = Class::ALL.map(|class| match class {
+            let has_queued = Class::ALL.map(|class| match class {
                 Class::Membership => membership.members.has_updates(),
                 Class::Broadcast => siblings.get().broadcast.has_queued_for(receiver),
             });
+
             shares.fill(
                 datagram.room(),
-                |class| has_some[class],
+                |class| has_queued[class],
                 |class, allowance| {
-                    let mut left = allowance;
+                    let mut remaining = allowance;
                     let wants_more = match Class::ALL[class] {
                         Class::Membership => {
-                            membership.members.pack(&mut datagram, &mut left, config, now);
+                            membership.members.pack(&mut datagram, &mut remaining, config, now);
                             membership.members.has_updates()
                         }
                         Class::Broadcast => {
-                            let broadcast = &mut siblings.change().broadcast;
-                            broadcast.pack(receiver, now, |message| datagram.push(message, &mut left));
-                            broadcast.on_packed(receiver, allowance - left);
+                            let broadcast = &mut siblings.get_mut().broadcast;
+                            broadcast.pack(receiver, now, |message| datagram.push(message, &mut remaining));
+                            broadcast.on_packed(receiver, allowance - remaining);
                             broadcast.has_queued_for(receiver)
                         }
                     };
-                    Packed { bytes: allowance - left, wants_more }
+                    Packed { bytes: allowance - remaining, wants_more }
                 },
             );
             datagram.close();

@@ -1,4 +1,4 @@
-//! No command panics a node, whatever its arguments.
+//! No command makes a node panic, regardless of its arguments.
 
 use core::time::Duration;
 use std::string::{String, ToString};
@@ -237,10 +237,11 @@ fn run_all_commands(all_sizes: &[Sizes]) {
             if tested.contains(&command) {
                 continue;
             }
+
             for id in [1, 2] {
                 let mut lan = lan.clone();
                 lan.event(id, Event::Command(command.clone()));
-                // A leave hands over the keys only after it has released the locks.
+                // A leave needs longer, because its KV handover starts only after the locks are released.
                 lan.run(if matches!(command, Command::Leave { .. } | Command::LeavePermanently { .. }) {
                     3_000
                 } else {

@@ -1,4 +1,4 @@
-//! Restored slots whose numbers are at the end of their range (rule A3).
+//! Tests of restored slots that contain numbers at the end of their valid range (rule A3).
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -21,43 +21,48 @@ fn kv_table(stamp: u64) -> Vec<u8> {
 }
 
 #[test]
-fn a_ballot_that_leaves_no_room_for_later_rounds_is_refused() {
+fn restored_ballot_near_overflow_is_refused() {
     let ballot = |round: u64| vec![(Slot::Ballot, round.to_le_bytes().to_vec())];
     assert_eq!(refused(ballot(u64::MAX)), Some(Slot::Ballot));
     assert_eq!(refused(ballot(Incarnation::EPOCH_END + (1 << 60))), None, "rounds start above the epoch");
 }
 
 #[test]
-fn a_seen_set_with_a_sequence_number_that_peers_cannot_decode_is_refused() {
+fn restored_seen_set_with_out_of_range_sequence_number_is_refused() {
     let seen = |top: u64, missing: &[u64]| {
         let mut bytes = vec![2];
         bytes.put_u64s([2, 5, top]);
         bytes.put_u16(u16::try_from(missing.len()).expect("few ranges"));
-        missing.iter().for_each(|seq| bytes.put_u64s([*seq, *seq]));
+        for seq in missing {
+            bytes.put_u64s([*seq, *seq]);
+        }
         vec![(Slot::SeenSet, bytes)]
     };
+
     assert_eq!(refused(seen(1 << 63, &[])), Some(Slot::SeenSet));
     assert_eq!(refused(seen(u64::MAX, &[u64::MAX])), Some(Slot::SeenSet));
     assert_eq!(refused(seen((1 << 63) - 1, &[9])), None);
 }
 
 #[test]
-fn a_map_with_a_stamp_that_peers_reject_is_refused() {
+fn restored_map_with_out_of_range_timestamp_is_refused() {
     let map = |stamp| {
         let mut writer = SegmentWriter::new(0);
         writer.push(&Part { version: 1, stamp, key: "k", value: Some(b"v"), life: None });
         vec![(Slot::Map, writer.finish(0, 1, 1))]
     };
+
     assert_eq!(refused(map(u64::MAX)), Some(Slot::Map));
     assert_eq!(refused(map(1 << 62)), Some(Slot::Map));
     assert_eq!(refused(map((1 << 62) - 1)), None);
 }
 
 #[test]
-fn a_kv_slot_with_a_stamp_that_peers_reject_is_refused() {
+fn restored_kv_slot_with_out_of_range_timestamp_is_refused() {
     let last = (1 << 62) - 1;
     assert_eq!(refused(vec![(Slot::Kv, kv_table(last + 1))]), Some(Slot::Kv));
     assert_eq!(refused(vec![(Slot::Kv, kv_table(last))]), None);
+
     for slot in [Slot::KvRecent, Slot::KvLatest] {
         let with_changes = |stamp| {
             let tables = [KvChanges::hash_of(&kv_table(1))].into_iter();

@@ -5,7 +5,8 @@
 //!                           Leave ──┴─► DrainingShards ─► ReleasingLocks ─► HandingOverKv ─► announcement
 //! ```
 //!
-//! The announcement comes last, because members ignore a member that has left. A stage without work is skipped.
+//! The announcement comes last, because members ignore a member that has left. A stage without work is
+//! skipped.
 
 use core::time::Duration;
 
@@ -19,8 +20,8 @@ use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::shards::Shards;
 
-/// The time limit of the plain leave with which a permanent leave ends.
-const AFTER_VOTE: Duration = Duration::from_secs(5);
+/// The time limit of the ordinary leave that follows the vote removal in a permanent leave.
+const FINAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Stage {
@@ -34,27 +35,28 @@ enum Stage {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Leave {
     stage: Stage,
-    stage_ends: Time,
-    ends: Time,
+    stage_deadline: Time,
+    deadline: Time,
 }
 
 impl Leave {
     /// Starts a stage, which may use a share of the remaining time.
     fn new(stage: Stage, within: Duration, now: Time) -> Self {
         let reserved = match stage {
-            Stage::RemovingVote => AFTER_VOTE,
+            Stage::RemovingVote => FINAL_LEAVE_TIMEOUT,
             Stage::DrainingShards | Stage::ReleasingLocks => within / 4,
             Stage::HandingOverKv => within / 5,
         };
-        Self { stage, stage_ends: now + within.saturating_sub(reserved), ends: now + within }
+        Self { stage, stage_deadline: now + within.saturating_sub(reserved), deadline: now + within }
     }
 
     pub(super) fn next_wake(self) -> Option<Time> {
-        Some(self.stage_ends).filter(|at| *at < Time::MAX)
+        Some(self.stage_deadline).filter(|at| *at < Time::MAX)
     }
 
-    /// Whether the application's locks were given up. Until then, the last work on a shard may need one.
-    pub(super) fn has_given_up_locks(self) -> bool {
+    /// Whether the application's locks are being released. Earlier stages allow locks, because the final work
+    /// on a shard may need them.
+    pub(super) fn is_releasing_locks(self) -> bool {
         self.stage >= Stage::ReleasingLocks
     }
 }
@@ -70,26 +72,26 @@ impl Subsystems {
         }
 
         self.siblings.get().quorum.rosters.give_up_vote(self.membership.peers(), cx)?;
-        self.drain(cx);
+        self.drain_signals(cx);
         if !self.is_running() || self.membership.awaits_seed() {
-            return self.leave(AFTER_VOTE, cx);
+            return self.leave(FINAL_LEAVE_TIMEOUT, cx);
         }
 
         self.follow_shards(Shards::drain, cx);
-        self.enter(Stage::RemovingVote, within.saturating_add(AFTER_VOTE), cx)
+        self.enter(Stage::RemovingVote, within.saturating_add(FINAL_LEAVE_TIMEOUT), cx)
     }
 
-    /// Starts a leave, or shortens one that still waits for its vote or its shards.
+    /// Starts a leave, or shortens a leave that is still removing its vote or draining its shards.
     pub(super) fn leave(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         let current = self.siblings.get().leave;
-        if current.is_some_and(Leave::has_given_up_locks) {
+        if current.is_some_and(Leave::is_releasing_locks) {
             return Err(Rejected::Leaving);
         }
         if self.membership.awaits_seed() {
             return self.membership.leave_later(within);
         }
 
-        let within = current.map_or(within, |leave| within.min(leave.ends.since(cx.now)));
+        let within = current.map_or(within, |leave| within.min(leave.deadline.since(cx.now)));
         if within.is_zero() || !self.is_running() {
             return self.announce_leave(within, cx);
         }
@@ -102,70 +104,70 @@ impl Subsystems {
     }
 
     fn release_locks(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if self.siblings.change().locks_mut(cx).begin_leave(self.membership.peers(), cx) {
+        if self.siblings.get_mut().locks_mut(cx).begin_leave(self.membership.peers(), cx) {
             return self.enter(Stage::ReleasingLocks, within, cx);
         }
         self.hand_over_kv(within, cx)
     }
 
-    /// Hands over the KV store, including what was written under the shards and locks.
+    /// Hands over the KV store, including the final writes made under shards and locks.
     fn hand_over_kv(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if !within.is_zero() && self.siblings.change().kv.hand_over(self.membership.peers(), cx) {
+        if !within.is_zero() && self.siblings.get_mut().kv.hand_over(self.membership.peers(), cx) {
             return self.enter(Stage::HandingOverKv, within, cx);
         }
         self.announce_leave(within, cx)
     }
 
     fn announce_leave(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        let siblings = self.siblings.change();
+        let siblings = self.siblings.get_mut();
         let peers = self.membership.peers();
         siblings.leave = None;
         siblings.kv.close_hand_over(cx);
         siblings.locks_mut(cx).on_stopped(peers, cx);
 
         siblings.prepare_handover(cx);
-        siblings.election.give_up(peers, cx);
+        siblings.election.step_down(peers, cx);
         if peers.phase() == Phase::Running {
             siblings.election.save_summary(self.membership.members.incarnation().epoch, cx);
         }
-        self.drain(cx);
+        self.drain_signals(cx);
 
         // Queued writes and broadcasts must arrive before the announcement (rule D15).
-        self.exchange_parcels(cx);
-        self.siblings.change().broadcast.flush_all(self.membership.peers(), cx);
+        self.exchange_store_payloads(cx);
+        self.siblings.get_mut().broadcast.flush_all(self.membership.peers(), cx);
         self.membership.leave(within, cx)
     }
 
     fn enter(&mut self, stage: Stage, within: Duration, cx: &Ctx<'_>) -> Result<Answer, Rejected> {
         let mut leave = Leave::new(stage, within, cx.now);
 
-        // A repeated command must not extend the deadlines of the first one.
+        // A repeated command must not extend the original deadlines.
         if let Some(current) = self.siblings.get().leave.filter(|current| current.stage == stage) {
-            leave.stage_ends = leave.stage_ends.min(current.stage_ends);
-            leave.ends = leave.ends.min(current.ends);
+            leave.stage_deadline = leave.stage_deadline.min(current.stage_deadline);
+            leave.deadline = leave.deadline.min(current.deadline);
         }
 
-        self.siblings.change().leave = Some(leave);
+        self.siblings.get_mut().leave = Some(leave);
         Ok(Answer::Done)
     }
 
-    /// Moves past the stages that are complete or out of time.
+    /// Advances past the stages that are complete or have timed out.
     pub(super) fn continue_leave(&mut self, cx: &mut Ctx<'_>) {
-        while let Some(Leave { stage, stage_ends, ends }) = self.siblings.get().leave
-            && (stage_ends <= cx.now || self.is_complete(stage) || !self.is_running())
+        while let Some(Leave { stage, stage_deadline, deadline }) = self.siblings.get().leave
+            && (stage_deadline <= cx.now || self.is_complete(stage) || !self.is_running())
         {
-            self.siblings.change().leave = None;
-            let left = ends.since(cx.now);
+            self.siblings.get_mut().leave = None;
+            let remaining = deadline.since(cx.now);
 
             // An error means that the node has stopped in the meantime.
             let _ = match stage {
-                _ if !self.is_running() => self.announce_leave(left, cx),
-                Stage::RemovingVote => self.leave(left.min(AFTER_VOTE), cx),
-                Stage::DrainingShards => self.release_locks(left, cx),
-                Stage::ReleasingLocks => self.hand_over_kv(left, cx),
-                Stage::HandingOverKv => self.announce_leave(left, cx),
+                _ if !self.is_running() => self.announce_leave(remaining, cx),
+                Stage::RemovingVote => self.leave(remaining.min(FINAL_LEAVE_TIMEOUT), cx),
+                Stage::DrainingShards => self.release_locks(remaining, cx),
+                Stage::ReleasingLocks => self.hand_over_kv(remaining, cx),
+                Stage::HandingOverKv => self.announce_leave(remaining, cx),
             };
-            self.drain(cx);
+            self.drain_signals(cx);
         }
     }
 
@@ -173,8 +175,8 @@ impl Subsystems {
         let siblings = self.siblings.get();
         match stage {
             Stage::RemovingVote => {
-                let has_vote = self.membership.peers().gives_up_vote(self.membership.members.id());
-                !has_vote && siblings.shards.are_drained()
+                let is_removing_vote = self.membership.peers().gives_up_vote(self.membership.members.id());
+                !is_removing_vote && siblings.shards.are_drained()
             }
             Stage::DrainingShards => siblings.shards.are_drained(),
             Stage::ReleasingLocks => siblings.locks().are_released(),

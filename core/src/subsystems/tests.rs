@@ -1,4 +1,4 @@
-//! What a node does with messages of every kind from senders of every standing, and when it wakes.
+//! Tests of event routing: each kind of message at each trust level, and the wake-up times.
 
 use core::mem;
 use core::net::SocketAddr;
@@ -18,9 +18,10 @@ use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
 use crate::wire::*;
 
-/// One message of every kind, all of them about what a group of four would care for.
-fn one_of_each() -> Vec<Vec<u8>> {
-    let (incarnation, at) = (Incarnation { epoch: 9, counter: 2 }, addr(3));
+/// Returns one encoded message of every kind, with contents that are relevant to [`cluster`].
+fn sample_messages() -> Vec<Vec<u8>> {
+    let incarnation = Incarnation { epoch: 9, counter: 2 };
+    let at = addr(3);
     let fields = RecordFields {
         id: NodeId(66),
         incarnation,
@@ -40,25 +41,35 @@ fn one_of_each() -> Vec<Vec<u8>> {
         tags: b"",
     };
     let record = fields.encode();
-    let record = Record::read(&record).expect("just written");
+    let record = Record::read(&record).expect("a valid encoding");
+
     let id = MessageId { origin: NodeId(2), epoch: 1, seq: 4 };
     let run = Run { origin: NodeId(2), epoch: 1, first: 1, last: 4 };
     let item = encode_item("t", b"hi");
-    let whole = Content::Whole(Item::read(&item).expect("just written"));
-    let (mut compared, mut listed, mut runs) = (Vec::new(), Vec::new(), Vec::new());
+    let whole = Content::Whole(Item::read(&item).expect("a valid encoding"));
+
+    let mut compared = Vec::new();
+    let mut listed = Vec::new();
+    let mut runs = Vec::new();
     put_compare_range(&mut compared, KeyRange::ROOT, &[1; 16]);
     put_items_range(&mut listed, KeyRange::ROOT, &[(NodeId(1), 2), (NodeId(3), 4)]);
     put_run(&mut runs, run);
-    let (runs, ids) = (Runs::of(&runs), [2, 0, 0, 0, 0, 0, 0, 0]);
+    let runs = Runs::of(&runs);
+    let ids = [2, 0, 0, 0, 0, 0, 0, 0];
     let piece = Content::Piece(Fragment { index: 1, count: 2, bytes: b"end" });
-    let (mut progress, mut states) = (Vec::new(), Vec::new());
+
+    let mut progress = Vec::new();
+    let mut states = Vec::new();
     put_progress(&mut progress, 1, &Progress::Held, 0);
     let gaps = SmallVec::from_slice(&[(3, 3)]);
     State { origin: NodeId(2), epoch: 1, before: 0, low: 1, top: 9, idle: 1, from: 0, more: false, gaps }
         .put(&mut states);
-    let (mut frontiers, mut positions) = (Vec::new(), Vec::new());
+
+    let mut frontiers = Vec::new();
+    let mut positions = Vec::new();
     Frontier { owner: NodeId(2), epoch: 1, version: 3, sum: 4 }.put(&mut frontiers);
     Position { owner: NodeId(2), epoch: 1, floor: 0, from: 0 }.put(&mut positions);
+
     let publish = |errand, content| Publish { id, hops: 1, errand, content };
     let state = MemberState::Down;
     let mut all: Vec<Message<'_>> = vec![
@@ -89,12 +100,14 @@ fn one_of_each() -> Vec<Vec<u8>> {
         Frontiers::of(&frontiers).into(),
         Pull::of(&positions).into(),
     ];
+
     for table in [0, 1, 2, 3, 4, 5, 255] {
         all.push(Compare::of(table, 1 << 16, &compared).into());
         all.push(Items::of(table, 1 << 16, &listed).into());
         all.push(Want::of(table, 1 << 16, &ids).into());
         all.push(Delta { table }.into());
     }
+
     let mut bodies: Vec<Vec<u8>> = all
         .iter()
         .map(|message| {
@@ -111,16 +124,18 @@ fn kind_of(body: &[u8]) -> Kind {
     Kind::ALL.into_iter().find(|kind| kind.tag() == Some(body[0])).unwrap_or(Kind::Unknown)
 }
 
-/// A group of four with broadcasts of member 2 cached, the fourth in its fifth epoch.
-fn group(broadcast: BroadcastConfig) -> Lan {
+/// Returns a cluster of four that has cached broadcasts from member 2. Member 4 is in epoch 5.
+fn cluster(broadcast: BroadcastConfig) -> Lan {
     let config = Config { broadcast, ..Config::lan("test") };
     let mut lan = Lan::with(3, &config);
     lan.start(boot(4, 5), &config);
     lan.run(2_000);
+
     for text in ["a", "b", "c"] {
         lan.command(2, Command::Broadcast(Broadcast::new("t", text)));
     }
     lan.run(500);
+
     while !lan.stored.is_empty() {
         for (id, slot, serial, _) in mem::take(&mut lan.stored) {
             lan.event(id, Event::Stored { slot, serial });
@@ -130,18 +145,23 @@ fn group(broadcast: BroadcastConfig) -> Lan {
     lan
 }
 
-/// What a node is and does after a datagram, its counters aside.
-fn after(lan: &Lan, header: &Header, from: SocketAddr, body: &[u8]) -> (String, Vec<Action<'static>>, Stats) {
+/// Delivers a datagram to a copy of node 1. Returns the resulting state, actions and counters.
+fn deliver(
+    lan: &Lan,
+    header: &Header,
+    from: SocketAddr,
+    body: &[u8],
+) -> (String, Vec<Action<'static>>, Stats) {
     let mut node = lan.nodes[&1].clone();
     let bytes = compose(header, body);
     let actions = node.handle(Event::Datagram { from, bytes: &bytes }, lan.now);
     node.check();
     let stats = *node.stats();
-    (bare(&node), actions, stats)
+    (state_without_stats(&node), actions, stats)
 }
 
-/// The state of a node without its counters.
-fn bare(node: &Node) -> String {
+/// Formats the state of a node without its counters.
+fn state_without_stats(node: &Node) -> String {
     format!("{node:?}").replace(&format!("{:?}", node.stats()), "")
 }
 
@@ -157,9 +177,9 @@ fn header_of(node: &Node, receiver: u64) -> Header {
 }
 
 #[test]
-fn a_message_from_a_sender_of_too_little_standing_does_nothing_and_is_counted() {
+fn message_from_insufficiently_trusted_sender_is_ignored_and_counted() {
     for broadcast in [BroadcastConfig::bimodal(), BroadcastConfig::relay(), BroadcastConfig::pull()] {
-        let lan = group(broadcast);
+        let lan = cluster(broadcast);
         let member = header_of(&lan.nodes[&4], 1);
         let stale = Header { incarnation: Incarnation { epoch: 4, counter: 0 }, ..member };
         let unknown = Header { sender: NodeId(99), ..member };
@@ -168,78 +188,87 @@ fn a_message_from_a_sender_of_too_little_standing_does_nothing_and_is_counted() 
             (Trust::Unknown, unknown, addr(99)),
             (Trust::Member, member, addr(77)),
         ];
-        for (standing, header, from) in senders {
-            for body in one_of_each() {
+
+        for (trust, header, from) in senders {
+            for body in sample_messages() {
                 let kind = kind_of(&body);
-                let (node, actions, stats) = after(&lan, &header, from, &body);
-                if standing >= kind.standing() {
+                let (node, actions, stats) = deliver(&lan, &header, from, &body);
+                if trust >= kind.standing() {
                     continue;
                 }
-                // A message of an unknown kind and the same length.
-                let mut skipped = body.clone();
-                skipped[0] = 250;
-                let (same, without, skips) = after(&lan, &header, from, &skipped);
-                assert_eq!(actions, without, "{kind:?} from {standing:?}");
-                assert_eq!(node, same, "{kind:?} from {standing:?}");
+
+                // The baseline is a message of an unknown kind and the same length.
+                let mut unknown_kind = body.clone();
+                unknown_kind[0] = 250;
+                let (baseline_node, baseline_actions, baseline_stats) =
+                    deliver(&lan, &header, from, &unknown_kind);
+                assert_eq!(actions, baseline_actions, "{kind:?} from {trust:?}");
+                assert_eq!(node, baseline_node, "{kind:?} from {trust:?}");
+
                 let sum = |stats: Stats| (stats.ignored_stale, stats.ignored_unknown_sender);
                 let before = sum(*lan.nodes[&1].stats());
-                let expected = match standing {
+                let expected = match trust {
                     Trust::Stale => (before.0 + 1, before.1),
                     Trust::Unknown | Trust::Member | Trust::Validated => (before.0, before.1 + 1),
                 };
-                assert_eq!(sum(stats), expected, "{kind:?} from {standing:?}");
-                let total = |s: Stats| s.ignored_stale + s.ignored_unknown_sender + s.ignored_unknown;
-                assert_eq!(total(stats), total(skips), "each is counted once");
+                assert_eq!(sum(stats), expected, "{kind:?} from {trust:?}");
+                let total =
+                    |stats: Stats| stats.ignored_stale + stats.ignored_unknown_sender + stats.ignored_unknown;
+                assert_eq!(total(stats), total(baseline_stats), "each message is counted once");
             }
         }
     }
 }
 
 #[test]
-fn a_reconciliation_of_an_unknown_table_does_nothing_and_is_counted_beside_known_ones() {
-    let lan = group(BroadcastConfig::bimodal());
+fn reconciliation_of_unknown_table_is_ignored_and_counted() {
+    let lan = cluster(BroadcastConfig::bimodal());
     let header = header_of(&lan.nodes[&4], 1);
     let before = *lan.nodes[&1].stats();
-    for body in one_of_each().into_iter().filter(|body| (32..=35).contains(&body[0])) {
+
+    for body in sample_messages().into_iter().filter(|body| (32..=35).contains(&body[0])) {
         let known = (0..5).contains(&body[3]);
-        let mut skipped = body.clone();
-        skipped[0] = 250;
-        let (node, actions, stats) = after(&lan, &header, addr(4), &body);
+        let mut unknown_kind = body.clone();
+        unknown_kind[0] = 250;
+        let (node, actions, stats) = deliver(&lan, &header, addr(4), &body);
         assert_eq!(stats.ignored_unknown - before.ignored_unknown, u64::from(!known));
         if !known {
-            let (same, without, _) = after(&lan, &header, addr(4), &skipped);
-            assert_eq!((node, actions), (same, without));
+            let (baseline_node, baseline_actions, _) = deliver(&lan, &header, addr(4), &unknown_kind);
+            assert_eq!((node, actions), (baseline_node, baseline_actions));
         }
     }
+
     let all: Vec<u8> =
-        one_of_each().into_iter().filter(|body| (32..=35).contains(&body[0])).flatten().collect();
-    let known: Vec<u8> = one_of_each()
+        sample_messages().into_iter().filter(|body| (32..=35).contains(&body[0])).flatten().collect();
+    let known: Vec<u8> = sample_messages()
         .into_iter()
         .filter(|body| (32..=35).contains(&body[0]) && (0..5).contains(&body[3]))
         .flatten()
         .collect();
-    let (node, actions, stats) = after(&lan, &header, addr(4), &all);
-    let (same, without, _) = after(&lan, &header, addr(4), &known);
-    assert_eq!((node, actions), (same, without));
+
+    let (node, actions, stats) = deliver(&lan, &header, addr(4), &all);
+    let (baseline_node, baseline_actions, _) = deliver(&lan, &header, addr(4), &known);
+    assert_eq!((node, actions), (baseline_node, baseline_actions));
     assert_eq!(stats.ignored_unknown - before.ignored_unknown, 8);
 }
 
 #[test]
-fn records_are_gossiped_on_unless_they_stand_behind_a_delta_of_members() {
-    let lan = group(BroadcastConfig::bimodal());
+fn records_count_as_reconciled_only_after_member_table_delta() {
+    let lan = cluster(BroadcastConfig::bimodal());
     let header = header_of(&lan.nodes[&4], 1);
-    let record = one_of_each().into_iter().find(|body| body[0] == 6).expect("there is one");
+    let record = sample_messages().into_iter().find(|body| body[0] == 6).expect("an Alive message");
     let changes = lan.nodes[&1].stats().reconciled_changes;
+
     for (tables, counted) in [(vec![], 0), (vec![0], 1), (vec![2], 0), (vec![7], 0), (vec![2, 0], 1)] {
         let mut body: Vec<u8> = tables.iter().flat_map(|table| [35, 1, 0, *table]).collect();
         body.extend(&record);
-        let (_, _, stats) = after(&lan, &header, addr(4), &body);
-        assert_eq!(stats.reconciled_changes - changes, counted, "behind {tables:?}");
+        let (_, _, stats) = deliver(&lan, &header, addr(4), &body);
+        assert_eq!(stats.reconciled_changes - changes, counted, "after deltas of {tables:?}");
     }
 }
 
-/// The notices of a node to its application.
-fn told(actions: &[Action<'_>]) -> Vec<String> {
+/// Describes the deliveries, losses and seen set writes among these actions.
+fn describe_actions(actions: &[Action<'_>]) -> Vec<String> {
     let text = |action: &Action<'_>| match action {
         Action::Notify(Notice::Delivered { id, .. }) => Some(format!("{}:{}", id.epoch, id.seq)),
         Action::Notify(Notice::Lost { epoch, first, last, .. }) => {
@@ -256,40 +285,49 @@ fn told(actions: &[Action<'_>]) -> Vec<String> {
     actions.iter().filter_map(text).collect()
 }
 
-fn publishes(ids: &[(u64, u64)], errand: ForwardTask) -> Vec<u8> {
+fn encode_publishes(ids: &[(u64, u64)], errand: ForwardTask) -> Vec<u8> {
     let mut body = Vec::new();
     let item = encode_item("t", b"hi");
     for (epoch, seq) in ids {
         let id = MessageId { origin: NodeId(4), epoch: *epoch, seq: *seq };
-        let content = Content::Whole(Item::read(&item).expect("just written"));
+        let content = Content::Whole(Item::read(&item).expect("a valid encoding"));
         Message::from(Publish { id, hops: 1, errand, content }).encode(&mut body);
     }
     body
 }
 
 #[test]
-fn what_two_epochs_of_one_datagram_bring_is_told_in_order() {
+fn broadcasts_of_several_epochs_in_one_datagram_are_delivered_in_order() {
     for persist_seen in [PersistSeen::Never, PersistSeen::BeforeDelivery] {
         for order in [Order::Arrival, Order::Origin] {
             let base = BroadcastConfig::bimodal();
-            let mut lan = group(BroadcastConfig { order, persist_seen, ..base });
+            let mut lan = cluster(BroadcastConfig { order, persist_seen, ..base });
             let header = header_of(&lan.nodes[&4], 1);
-            let body =
-                publishes(&[(3, 1), (3, 3), (4, 1), (4, 2), (5, 1), (3, 2)], ForwardTask::Keep { age: 0 });
+            let body = encode_publishes(
+                &[(3, 1), (3, 3), (4, 1), (4, 2), (5, 1), (3, 2)],
+                ForwardTask::Keep { age: 0 },
+            );
             let bytes = compose(&header, &body);
+
             let now = lan.now;
-            let node = lan.nodes.get_mut(&1).expect("it runs");
-            let mut all = told(&node.handle(Event::Datagram { from: addr(4), bytes: &bytes }, now));
-            // Others had the time to tell of later messages of epoch 4.
+            let node = lan.nodes.get_mut(&1).expect("the node is running");
+            let mut all =
+                describe_actions(&node.handle(Event::Datagram { from: addr(4), bytes: &bytes }, now));
+
+            // Other members have now had time to announce later messages of epoch 4.
             let now = now + Duration::from_secs(2);
-            all.extend(told(&node.handle(Event::Tick, now)));
+            all.extend(describe_actions(&node.handle(Event::Tick, now)));
             node.check();
+
             for _ in 0..5 {
                 let serial = all.iter().rev().find_map(|text| text.strip_prefix("store "));
                 let Some(serial) = serial.and_then(|text| text.parse().ok()) else { break };
-                all.extend(told(&node.handle(Event::Stored { slot: Slot::SeenSet, serial }, now)));
+                all.extend(describe_actions(
+                    &node.handle(Event::Stored { slot: Slot::SeenSet, serial }, now),
+                ));
                 node.check();
             }
+
             let delivered: Vec<&String> =
                 all.iter().filter(|text| !text.starts_with("store") && !text.starts_with("lost")).collect();
             match order {
@@ -301,7 +339,7 @@ fn what_two_epochs_of_one_datagram_bring_is_told_in_order() {
 }
 
 #[test]
-fn a_late_tick_does_all_that_is_due_and_the_next_one_lies_ahead() {
+fn late_tick_handles_all_due_timers() {
     let presets = [
         BroadcastConfig::bimodal(),
         BroadcastConfig::push_ack(),
@@ -310,16 +348,17 @@ fn a_late_tick_does_all_that_is_due_and_the_next_one_lies_ahead() {
     ];
     for broadcast in presets {
         for late in [0, 1, 50, 900, 20_000, 600_000] {
-            let mut lan = group(broadcast.clone());
+            let mut lan = cluster(broadcast.clone());
             lan.deaf = vec![2];
             lan.command(1, Command::Broadcast(Broadcast::new("t", "x").report(Duration::from_secs(5))));
             lan.command(2, Command::Broadcast(Broadcast::new("t", "y").report(Duration::from_secs(5))));
             lan.command(3, Command::SetMeta(vec![1]));
             lan.run(30);
+
             lan.now = lan.now + Duration::from_millis(late);
             for id in 1..=4 {
                 lan.event(id, Event::Tick);
-                let wake = lan.nodes[&id].next_wake().expect("it runs");
+                let wake = lan.nodes[&id].next_wake().expect("the node is running");
                 assert!(wake > lan.now, "{wake} at {}", lan.now);
             }
         }
@@ -327,8 +366,8 @@ fn a_late_tick_does_all_that_is_due_and_the_next_one_lies_ahead() {
 }
 
 #[test]
-fn a_node_that_leaves_and_joins_again_reconciles_as_before() {
-    let mut lan = group(BroadcastConfig::bimodal());
+fn rejoined_node_still_reconciles() {
+    let mut lan = cluster(BroadcastConfig::bimodal());
     for round in 0..3 {
         lan.command(3, Command::Leave { within: Duration::from_millis(300) });
         lan.run(3_000);
@@ -336,13 +375,15 @@ fn a_node_that_leaves_and_joins_again_reconciles_as_before() {
         lan.command(3, Command::Join { seeds: vec![addr(1)] });
         lan.run(15_000);
         assert!(lan.agree(), "round {round}");
-        // What its silence has kept from it, it learns by reconciliation.
+
+        // Node 3 misses these updates, and must learn them by reconciliation.
         lan.deaf = vec![3];
         lan.command(2, Command::SetMeta(vec![round; 9]));
         lan.command(2, Command::Broadcast(Broadcast::new("t", format!("round {round}"))));
         lan.run(2_500);
         lan.deaf.clear();
         lan.run(30_000);
+
         assert!(lan.agree(), "round {round}");
         let meta = lan.nodes[&3].member(NodeId(2)).map(|member| member.meta.to_vec());
         assert_eq!(meta, Some(vec![round; 9]));
@@ -351,13 +392,13 @@ fn a_node_that_leaves_and_joins_again_reconciles_as_before() {
 
 #[test]
 #[ignore = "long"]
-fn a_group_that_is_resumed_from_bytes_all_the_time_does_the_same() {
+fn serialising_and_resuming_nodes_does_not_change_behaviour() {
     for broadcast in [BroadcastConfig::bimodal(), BroadcastConfig::relay(), BroadcastConfig::pull()] {
         let persist_seen = PersistSeen::BeforeDelivery;
-        let mut lan = group(BroadcastConfig { persist_seen, order: Order::Origin, ..broadcast.clone() });
-        let mut twin = group(BroadcastConfig { persist_seen, order: Order::Origin, ..broadcast });
+        let mut lan = cluster(BroadcastConfig { persist_seen, order: Order::Origin, ..broadcast.clone() });
+        let mut resumed = cluster(BroadcastConfig { persist_seen, order: Order::Origin, ..broadcast });
         for step in 0..400_u64 {
-            for lan in [&mut lan, &mut twin] {
+            for lan in [&mut lan, &mut resumed] {
                 match step {
                     20 => lan.command(2, Command::Broadcast(Broadcast::new("t", vec![7; 5_000]))),
                     40 => lan.deaf = vec![3],
@@ -370,37 +411,45 @@ fn a_group_that_is_resumed_from_bytes_all_the_time_does_the_same() {
                     250 => lan.command(4, Command::Join { seeds: vec![addr(1)] }),
                     _ => {}
                 }
+
                 lan.run(7);
                 let stored = mem::take(&mut lan.stored);
                 for (id, slot, serial, _) in stored {
                     lan.event(id, Event::Stored { slot, serial });
                 }
             }
-            for node in twin.nodes.values_mut() {
-                let bytes = postcard::to_allocvec(&*node).expect("plain data");
-                *node = postcard::from_bytes(&bytes).expect("just written");
+
+            for node in resumed.nodes.values_mut() {
+                let bytes = postcard::to_allocvec(&*node).expect("serialisation succeeds");
+                *node = postcard::from_bytes(&bytes).expect("a valid encoding");
             }
-            assert_eq!(lan.sent, twin.sent, "step {step}");
-            assert_eq!(lan.notices, twin.notices, "step {step}");
-            assert_eq!(lan.wires, twin.wires, "step {step}");
+
+            assert_eq!(lan.sent, resumed.sent, "step {step}");
+            assert_eq!(lan.notices, resumed.notices, "step {step}");
+            assert_eq!(lan.wires, resumed.wires, "step {step}");
         }
     }
 }
 
 #[test]
-fn a_message_that_becomes_durable_after_the_end_of_a_leave_draws_nothing_but_its_delivery() {
+fn seen_set_write_confirmed_after_leave_causes_no_traffic() {
     let broadcast =
         BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::bimodal() };
-    let mut lan = group(broadcast);
+    let mut lan = cluster(broadcast);
     let header = header_of(&lan.nodes[&4], 1);
-    let bytes = compose(&header, &publishes(&[(5, 1)], ForwardTask::Relay { tag: 1, arc: RingArc::RING }));
+    let bytes =
+        compose(&header, &encode_publishes(&[(5, 1)], ForwardTask::Relay { tag: 1, arc: RingArc::RING }));
+
     let now = lan.now;
-    let node = lan.nodes.get_mut(&1).expect("it runs");
+    let node = lan.nodes.get_mut(&1).expect("the node is running");
     let first = node.handle(Event::Datagram { from: addr(4), bytes: &bytes }, now);
-    let serial = told(&first).iter().rev().find_map(|text| text.strip_prefix("store ")?.parse().ok());
+    let serial =
+        describe_actions(&first).iter().rev().find_map(|text| text.strip_prefix("store ")?.parse().ok());
     let serial: u64 = serial.expect("the seen set is written");
+
     node.handle(Event::Command(Command::Leave { within: Duration::ZERO }), now);
     assert_eq!(node.next_wake(), None, "a node that has left waits for nothing");
+
     node.handle(Event::Stored { slot: Slot::SeenSet, serial }, now);
     let later = now + Duration::from_secs(60);
     let ticked = node.handle(Event::Tick, later);
@@ -410,39 +459,41 @@ fn a_message_that_becomes_durable_after_the_end_of_a_leave_draws_nothing_but_its
 }
 
 #[test]
-fn a_leaving_node_delivers_nothing() {
-    let mut lan = group(BroadcastConfig::bimodal());
+fn leaving_node_delivers_nothing() {
+    let mut lan = cluster(BroadcastConfig::bimodal());
     let header = header_of(&lan.nodes[&4], 1);
     let item = encode_item("t", b"hi");
     let mut body = Vec::new();
     let id = MessageId { origin: NodeId(66), epoch: 9, seq: 1 };
-    let content = Content::Whole(Item::read(&item).expect("ok"));
+    let content = Content::Whole(Item::read(&item).expect("a valid encoding"));
     Message::from(Publish { id, hops: 1, errand: ForwardTask::Push { tag: 1 }, content }).encode(&mut body);
-    let record = one_of_each().into_iter().find(|body| body[0] == 6).expect("there is one");
+    let record = sample_messages().into_iter().find(|body| body[0] == 6).expect("an Alive message");
+
     let now = lan.now;
-    let node = lan.nodes.get_mut(&1).expect("it runs");
+    let node = lan.nodes.get_mut(&1).expect("the node is running");
     node.handle(Event::Datagram { from: addr(4), bytes: &compose(&header, &body) }, now);
     node.handle(Event::Command(Command::Leave { within: Duration::from_secs(5) }), now);
+
     let actions = node.handle(Event::Datagram { from: addr(4), bytes: &compose(&header, &record) }, now);
     node.check();
-    assert!(told(&actions).is_empty());
+    assert!(describe_actions(&actions).is_empty());
 }
 
-/// The same datagram with a message of an unknown kind behind its others, which leads a probe the long way.
-fn longer(datagram: &[u8]) -> Vec<u8> {
-    let header = open_any(datagram).expect("it was sent").header;
+/// Appends a message of an unknown kind to a datagram, which forces a probe onto the slow path.
+fn force_slow_path(datagram: &[u8]) -> Vec<u8> {
+    let header = open_any(datagram).expect("a datagram was sent").header;
     let body = &datagram[HEADER_BYTES..datagram.len() - CRC_BYTES];
     compose(&header, &[body, &[31, 0, 0]].concat())
 }
 
 #[test]
-fn the_short_way_of_a_probe_does_what_the_long_one_does() {
-    // A node remembers the latest three of those that have pinged it.
+fn probe_fast_path_matches_slow_path() {
+    // A node remembers the last three members that pinged it, so the cluster must be larger than that.
     let mut lan = Lan::new(6);
     let mut compared = 0;
     for step in 0..20_000 {
         match step {
-            // Members that fail, return, move, write, and ask.
+            // Members fail, write, recover, change their metadata, ping and leave.
             1_500 => lan.deaf.push(3),
             2_600 => lan.command(2, Command::Kv(std::vec![Write::put("key", "value")])),
             3_000 => lan.deaf.clear(),
@@ -451,21 +502,27 @@ fn the_short_way_of_a_probe_does_what_the_long_one_does() {
             5_000 => lan.command(4, Command::Leave { within: Duration::from_secs(1) }),
             _ => {}
         }
+
         let next = lan.now + Duration::from_millis(1);
         for ((at, _), (from, to, bytes)) in lan.wires.range(..(next, u64::MAX)) {
             let is_probe = open_any(bytes).is_ok_and(|datagram| datagram.messages.lone_probe().is_some());
-            let Some(node) = lan.nodes.values().find(|node| node.addr() == *to).filter(|_| is_probe) else {
+            let Some(node) = lan.nodes.values().find(|node| node.addr() == *to) else {
                 continue;
             };
-            let after = |bytes: &[u8]| {
+            if !is_probe {
+                continue;
+            }
+
+            let deliver = |bytes: &[u8]| {
                 let mut node = node.clone();
                 let actions = node.handle(Event::Datagram { from: *from, bytes }, *at);
-                (actions, postcard::to_allocvec(node.machines()).expect("plain data"))
+                (actions, postcard::to_allocvec(node.machines()).expect("serialisation succeeds"))
             };
-            assert_eq!(after(bytes), after(&longer(bytes)), "step {step}");
+            assert_eq!(deliver(bytes), deliver(&force_slow_path(bytes)), "step {step}");
             compared += 1;
         }
         lan.run(1);
     }
+
     assert!(compared > 30, "{compared} probes");
 }

@@ -15,7 +15,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 
 /// The slots whose latest write is not confirmed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Unconfirmed(Vec<PendingWrite>);
+pub(crate) struct UnconfirmedWrites(Vec<PendingWrite>);
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct PendingWrite {
@@ -32,7 +32,7 @@ impl PendingWrite {
     }
 }
 
-impl Unconfirmed {
+impl UnconfirmedWrites {
     /// Whether these settings need a disk. Otherwise a driver may ignore all writes.
     pub(super) fn is_needed(config: &Config) -> bool {
         config.election.durable || config.broadcast.persist_seen == PersistSeen::BeforeDelivery
@@ -45,7 +45,8 @@ impl Unconfirmed {
         }
     }
 
-    /// Handles a confirmation. If it is that of an earlier write, the disk works and the time starts again.
+    /// Handles a confirmation. Confirming an earlier write shows that the disk works, so it restarts the
+    /// timeout.
     pub(super) fn on_stored(&mut self, slot: Slot, serial: u64, now: Time) {
         self.0.retain(|write| write.slot != slot || serial < write.serial);
         if let Some(write) = self.0.iter_mut().find(|write| write.slot == slot) {
@@ -59,8 +60,11 @@ impl Unconfirmed {
 
     /// Returns the next slot that must be reported to the application.
     pub(super) fn pop_due(&mut self, now: Time) -> Option<Slot> {
-        // At the end of time, the next report would be due immediately.
-        self.0.retain(|_| now < Time::MAX);
+        // At `Time::MAX`, the next report would be due immediately, and the caller would loop forever.
+        if now == Time::MAX {
+            self.0.clear();
+        }
+
         let write = self.0.iter_mut().find(|write| write.report_at <= now)?;
         write.report_at = now + REPORT_EVERY;
         Some(write.slot)

@@ -48,26 +48,26 @@ pub(crate) struct UpperLayers {
 /// The upper layers with their idle summary. Any mutable access invalidates the summary.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CachedUpperLayers {
-    /// Present while they rest. It follows from them.
+    /// Present while the upper layers are idle. It is derived from them, so it is not serialised.
     #[serde(skip)]
-    rest: Option<IdleSummary>,
-    siblings: UpperLayers,
+    idle: Option<IdleSummary>,
+    layers: UpperLayers,
 }
 
 /// A summary of idle upper layers. While idle, they have no messages or notices pending, and an exchange with
 /// a member that has identical tables does not change them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct IdleSummary {
-    /// The time at which the first of them has something to do.
+    /// The earliest deadline of any upper layer.
     wake: Option<Time>,
-    /// Those of their tables; that of membership is 0.
+    /// The root hashes of the tables. The entry for the member table is 0.
     roots: [u64; TABLES],
     kv: KvSummary,
 }
 
 impl CachedUpperLayers {
     pub(super) fn new(boot: &Boot, epoch: u64, config: &Config, now: Time) -> Result<Self, ConfigError> {
-        let siblings = UpperLayers {
+        let layers = UpperLayers {
             broadcast: Broadcast::new(boot, epoch, config)?,
             store: Store::new(boot, epoch, config)?,
             kv: Kv::new(boot, epoch, config, now)?,
@@ -79,29 +79,29 @@ impl CachedUpperLayers {
             locks: Locks::new(boot),
             has_summaries: true,
         };
-        Ok(Self { rest: None, siblings })
+        Ok(Self { idle: None, layers })
     }
 
     pub(crate) const fn get(&self) -> &UpperLayers {
-        &self.siblings
+        &self.layers
     }
 
-    /// The siblings, to change them.
-    pub(crate) const fn change(&mut self) -> &mut UpperLayers {
-        self.rest = None;
-        &mut self.siblings
+    /// Returns the upper layers for modification, and invalidates the idle summary.
+    pub(crate) const fn get_mut(&mut self) -> &mut UpperLayers {
+        self.idle = None;
+        &mut self.layers
     }
 
-    /// Notes at the end of an event whether the siblings rest from now on.
-    pub(super) fn settle(&mut self, config: &Config) {
-        if self.rest.is_none() {
-            self.rest = self.siblings.rest(config);
+    /// Recomputes the idle summary at the end of an event.
+    pub(super) fn refresh_idle_summary(&mut self, config: &Config) {
+        if self.idle.is_none() {
+            self.idle = self.layers.idle_summary(config);
         }
     }
 
-    /// Checks the invariants of the siblings, and that who rests has not changed.
+    /// Checks the invariants of the upper layers, and that the idle summary is current.
     pub(crate) fn check(&self, config: &Config) {
-        let UpperLayers { broadcast, store, kv, queries, quorum, election, locks, .. } = &self.siblings;
+        let UpperLayers { broadcast, store, kv, queries, quorum, election, locks, .. } = &self.layers;
         broadcast.check(config);
         store.check();
         kv.check();
@@ -109,42 +109,46 @@ impl CachedUpperLayers {
         quorum.check();
         election.check();
         locks.check();
-        self.siblings.shards.check();
-        assert!(self.rest.is_none() || self.rest == self.siblings.rest(config), "who rests does not change");
+        self.layers.shards.check();
+
+        assert!(
+            self.idle.is_none() || self.idle == self.layers.idle_summary(config),
+            "the idle summary is current"
+        );
     }
 
-    pub(super) const fn rests(&self) -> bool {
-        self.rest.is_some()
+    pub(super) const fn is_idle(&self) -> bool {
+        self.idle.is_some()
     }
 
     pub(super) fn next_wake(&self) -> Option<Time> {
-        self.rest.map_or_else(|| self.siblings.next_wake(), |rest| rest.wake)
+        self.idle.map_or_else(|| self.layers.next_wake(), |idle| idle.wake)
     }
 
-    /// The roots (fingerprints) of their tables, by table number; 0 for that of membership.
+    /// Returns the root hashes by table number. The entry for the member table is 0.
     pub(super) fn roots(&self) -> [u64; TABLES] {
-        self.rest.map_or_else(|| self.siblings.roots(), |rest| rest.roots)
+        self.idle.map_or_else(|| self.layers.roots(), |idle| idle.roots)
     }
 
     /// Returns the KV summary that this node advertises.
     pub(crate) fn kv_root(&self) -> KvSummary {
-        self.rest.map_or_else(|| self.siblings.kv.root(), |rest| rest.kv)
+        self.idle.map_or_else(|| self.layers.kv.root(), |idle| idle.kv)
     }
 
-    /// Whether the siblings rest, and hear nothing new from a ping or an ack that tells this.
-    pub(super) fn rest_after(&self, roots: [u64; TABLES], kv: KvSummary) -> bool {
-        self.rest.is_some_and(|rest| {
-            let knows_keys = rest.kv == KvSummary::Silent || kv == KvSummary::Silent || kv == rest.kv;
-            knows_keys && rest.roots[1..] == roots[1..]
+    /// Whether the upper layers are idle, and stay idle after a ping or an ack with these root hashes.
+    pub(super) fn stays_idle_after(&self, roots: [u64; TABLES], kv: KvSummary) -> bool {
+        self.idle.is_some_and(|idle| {
+            let is_kv_in_sync = idle.kv == KvSummary::Silent || kv == KvSummary::Silent || kv == idle.kv;
+            is_kv_in_sync && idle.roots[1..] == roots[1..]
         })
     }
 }
 
 impl UpperLayers {
-    fn rest(&self, config: &Config) -> Option<IdleSummary> {
+    fn idle_summary(&self, config: &Config) -> Option<IdleSummary> {
         let Self { broadcast, store, kv, quorum, .. } = self;
-        // With a roster or an election they look at the members after each event.
-        let rests = !quorum.has_roster()
+        // With a roster or an election, the upper layers must inspect the view after each event.
+        let is_idle = !quorum.has_roster()
             && !quorum.is_bootstrapping()
             && self.shards.is_idle()
             && self.leave.is_none()
@@ -152,18 +156,18 @@ impl UpperLayers {
             && broadcast.rests()
             && store.rests()
             && kv.rests();
-        rests.then(|| IdleSummary { wake: self.next_wake(), roots: self.roots(), kv: kv.root() })
+        is_idle.then(|| IdleSummary { wake: self.next_wake(), roots: self.roots(), kv: kv.root() })
     }
 
     fn next_wake(&self) -> Option<Time> {
         let tables = soonest(self.store.next_wake(), self.kv.next_wake());
         let messages = soonest(self.broadcast.next_wake(), self.queries.next_wake());
         let work = soonest(self.shards.next_wake(), self.leave.and_then(Leave::next_wake));
-        soonest(soonest(messages, tables), soonest(work, self.next_vote()))
+        soonest(soonest(messages, tables), soonest(work, self.next_coordination_wake()))
     }
 
-    /// The time at which the quorum or the election has something to do.
-    pub(super) fn next_vote(&self) -> Option<Time> {
+    /// Returns the earliest deadline of the locks, the quorum and the election.
+    pub(super) fn next_coordination_wake(&self) -> Option<Time> {
         soonest(self.locks.next_wake(), soonest(self.quorum.next_wake(), self.election.next_wake()))
     }
 
@@ -171,7 +175,7 @@ impl UpperLayers {
         [0, self.store.root(), self.broadcast.marks_root()]
     }
 
-    /// Gives a message to the machine that it is for.
+    /// Passes a message to its subsystem.
     pub(super) fn on_message(
         &mut self,
         from: Partner,
@@ -209,7 +213,7 @@ impl UpperLayers {
         }
     }
 
-    /// Compares the tables with those of the sender of a ping or an ack.
+    /// Compares the local root hashes with those in a ping or an ack.
     pub(super) fn on_roots(
         &mut self,
         from: Partner,
@@ -223,7 +227,8 @@ impl UpperLayers {
         self.kv_mut(cx.now).on_root(from, message.kv_root(), peers, cx);
     }
 
-    /// Returns the KV store for an event that can start an exchange, which transfers postpone (rule C17).
+    /// Returns the KV store for an event that can start a reconciliation. The store is first informed of
+    /// running transfers, which postpone reconciliation (rule C17).
     fn kv_mut(&mut self, now: Time) -> &mut Kv {
         self.kv.follow_transfers(self.broadcast.is_being_repaired(now), self.broadcast.flow(now), now);
         &mut self.kv
@@ -231,7 +236,7 @@ impl UpperLayers {
 
     pub(crate) fn drop_summaries(&mut self) {
         self.has_summaries = false;
-        self.election.forget_past();
+        self.election.forget_prior_state();
         self.locks.ignore_ttls();
     }
 
@@ -246,7 +251,8 @@ impl UpperLayers {
     }
 
     /// Returns the locks, after checking them against the lease and the clock. A lease can expire during a
-    /// pause and can be given up in the middle of an event, so no decision may use an earlier check (rule E19).
+    /// pause and can be given up in the middle of an event, so no decision may use an earlier check (rule
+    /// E19).
     pub(super) fn locks_mut(&mut self, cx: &mut Ctx<'_>) -> &mut Locks {
         self.locks.expire(self.lease(cx), cx);
         &mut self.locks
@@ -260,13 +266,17 @@ impl UpperLayers {
     ) -> (&'a mut Shards, Services<'a>) {
         self.locks_mut(cx);
         let Self { shards, quorum, store, locks, .. } = self;
-        let has_leader = locks.knows_leader() && quorum.rosters.must_grant_leases().is_ok();
+        let has_leader = locks.knows_leader() && quorum.rosters.require_leases().is_ok();
         (shards, Services { membership, quorum, store, locks, has_leader })
     }
 
-    /// The token of this node's lease, if it has one now. A bully leader has no lease.
+    /// Returns the token of this node's lease if it is valid now. A bully leader has no lease.
     fn lease(&self, cx: &Ctx<'_>) -> Option<u64> {
-        self.election.leads(cx.config, cx.now).filter(|_| cx.config.election.mode == ElectionMode::Lease)
+        if cx.config.election.mode == ElectionMode::Lease {
+            self.election.leads(cx.config, cx.now)
+        } else {
+            None
+        }
     }
 
     pub(super) fn lock(
@@ -276,21 +286,23 @@ impl UpperLayers {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
-        self.shards.must_not_own_lock(name)?;
-        self.quorum.must_take_locks(peers, cx)?;
+        self.shards.reject_reserved_lock(name)?;
+        self.quorum.require_lock_support(peers, cx)?;
         self.locks_mut(cx).lock(name, ttl, peers, cx)
     }
 
-    /// Passes the current leader to the locks, if they need it. On the leader, it also passes the summary of the
-    /// locks to the election, and the voters' acknowledgement back (rule E24).
+    /// Passes the current leader to the locks, if they need it. On the leader, it also passes the summary of
+    /// the locks to the election, and the voters' acknowledgement back (rule E24).
     pub(super) fn follow_leader(&mut self, is_needed: bool, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let lease = self.lease(cx);
         if is_needed || lease.is_some() || !self.locks.is_idle() || !self.shards.is_idle() {
             let leader = self.election.leader(peers, cx);
-            let inherited = || self.election.take_inherited().map(|it| (it.summary, it.age));
+            let inherited =
+                || self.election.take_inherited().map(|inherited| (inherited.summary, inherited.age));
             self.locks.follow(lease, inherited, cx);
             self.locks.follow_leader(leader, peers, cx);
         }
+
         // A sole voter acknowledges immediately, and its grants can change the summary again.
         while lease.is_some() {
             self.pass_summary(cx);
@@ -321,6 +333,7 @@ impl UpperLayers {
         if peers.phase() != Phase::Idle || self.quorum.rosters.is_restored || self.election.has_ballot() {
             return Err(Rejected::NotNew);
         }
+
         if self.has_summaries {
             self.election.declare_new_cluster(cx.now);
         }
