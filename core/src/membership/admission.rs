@@ -1,7 +1,7 @@
-//! The local view: which members the application is shown, and which of their changes it is told of (rule B5).
+//! The local view: which members the application sees, and which changes it is notified of (rule B5).
 //!
-//! The view is a filter over the table. A member that the application has vetoed, or has not admitted yet, is held and
-//! relayed like any other, so that the fingerprints of all nodes agree.
+//! The view is a filter over the table. A member that is vetoed or not yet admitted is still stored and
+//! gossiped, so that the fingerprints of all nodes agree.
 
 use alloc::vec::Vec;
 
@@ -17,18 +17,21 @@ use crate::context::{Ctx, Signal};
 use crate::error::Rejected;
 
 impl Members {
-    /// Reports to the application and to the other machines how a member has changed since it was in the state
-    /// `before`.
+    /// Notifies the application and the other subsystems of a member's change from the state `before`.
     pub(super) fn announce(&mut self, id: NodeId, before: MemberState, cx: &mut Ctx<'_>) {
         self.note_roster(id, cx);
-        self.report(id, before, cx);
+        self.report_change(id, before, cx);
         if self.table.get(id).is_some_and(|entry| entry.shown_state().is_live()) {
             self.obituaries.remove(&id);
         }
     }
 
-    fn report(&mut self, id: NodeId, before: MemberState, cx: &mut Ctx<'_>) {
-        let Some(entry) = self.table.get(id).filter(|_| id != self.own.id) else { return };
+    fn report_change(&mut self, id: NodeId, before: MemberState, cx: &mut Ctx<'_>) {
+        if id == self.local.id {
+            return;
+        }
+        let Some(entry) = self.table.get(id) else { return };
+
         if entry.state() == MemberState::Left && before != MemberState::Left {
             cx.signals.push(Signal::MemberLeft(id));
         }
@@ -39,25 +42,32 @@ impl Members {
             self.sync.forget(id);
             cx.signals.push(Signal::MemberGone(id));
         }
-        if self.is_kept_on_probation(id, before, cx) {
+
+        if self.apply_flap_damping(id, before, cx) {
             return;
         }
+
         let Some(entry) = self.table.get(id).filter(|entry| entry.is_shown()) else { return };
         let visibility = entry.visibility();
         let changes = rules::changes(before, entry.state(), visibility);
         if changes.first() == Some(&MemberChange::Up) {
-            if visibility == Visibility::New && (self.filter(id, cx) || self.ask_admission(id, cx)) {
+            if visibility == Visibility::New
+                && (self.apply_roster_filter(id, cx) || self.request_admission(id, cx))
+            {
                 return;
             }
             self.table.set_visibility(id, Visibility::Announced);
             cx.signals.push(Signal::MemberShown(id));
         }
-        changes.iter().for_each(|change| self.notify(id, *change, cx));
+
+        for change in changes {
+            self.notify(id, *change, cx);
+        }
     }
 
-    /// Asks the application whether to admit a new member, if the settings say so, and hides the member until the answer.
-    /// Returns whether the application was asked.
-    fn ask_admission(&mut self, id: NodeId, cx: &mut Ctx<'_>) -> bool {
+    /// Requests admission of a new member if the policy requires it, and hides the member until the
+    /// application decides. Returns whether a request was made.
+    fn request_admission(&mut self, id: NodeId, cx: &mut Ctx<'_>) -> bool {
         let AdmissionPolicy::Ask(within) = cx.config.membership.admission else { return false };
         self.table.set_visibility(id, Visibility::Hidden);
         cx.out.notify(Notice::AdmissionAsked { id });
@@ -65,8 +75,8 @@ impl Members {
         true
     }
 
-    /// Withdraws the questions of admission that are open, because the node stops. They are asked again at its next start.
-    pub(super) fn withdraw_questions(&mut self) {
+    /// Cancels the pending admission requests when the node stops. They are repeated at the next start.
+    pub(super) fn cancel_admission_requests(&mut self) {
         for timer in self.deadlines.keys() {
             if let Timer::Admit(id) = timer {
                 self.table.set_visibility(id, Visibility::New);
@@ -78,38 +88,44 @@ impl Members {
     /// again. Flap damping restarts (rule B12).
     pub(super) fn announce_new(&mut self, cx: &mut Ctx<'_>) {
         let is_new = |entry: &Entry<'_>| {
-            let is_untold = matches!(entry.visibility(), Visibility::New | Visibility::Admitted);
-            entry.is_on_probation() || is_untold && entry.is_live()
+            let is_unannounced = matches!(entry.visibility(), Visibility::New | Visibility::Admitted);
+            entry.is_on_probation() || is_unannounced && entry.is_live()
         };
         let new: Vec<_> = self.table.iter().filter(is_new).map(|entry| (entry.id(), entry.state())).collect();
-        new.into_iter().for_each(|(id, state)| self.announce(id, state, cx));
+        for (id, state) in new {
+            self.announce(id, state, cx);
+        }
     }
 
-    /// Reports one change of a member to the application, if the application has been told of the member. Of several changes
-    /// at once each shows the state to which it leads.
+    /// Notifies the application of one change to an announced member. If several changes are reported
+    /// together, each notice shows the state after its own change.
     pub(super) fn notify(&self, id: NodeId, change: MemberChange, cx: &mut Ctx<'_>) {
         let Some(entry) = self.table.get(id).filter(|entry| entry.is_shown()) else { return };
-        if let Some(record) = entry.parts().filter(|_| entry.visibility() == Visibility::Announced) {
+        if entry.visibility() == Visibility::Announced
+            && let Some(record) = entry.parts()
+        {
             let state = if change == MemberChange::Up { MemberState::Alive } else { entry.state() };
             cx.out.notify_member(change, &record, entry.incarnation(), state);
         }
     }
 
-    /// Handles the application's answer about a member. A veto may come at any time, and a later acceptance ends it.
+    /// Applies the application's admission decision. A veto is possible at any time, and a later acceptance
+    /// lifts it.
     pub(crate) fn admit(
         &mut self,
         id: NodeId,
         admission: Admission,
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
-        self.must_have_started()?;
-        if id == self.own.id {
+        self.ensure_started()?;
+        if id == self.local.id {
             return Err(Rejected::Oneself);
         }
         if self.table.get(id).is_none() {
             return Err(Rejected::UnknownMember(id));
         }
-        self.must_be_listed(id, admission)?;
+        self.ensure_listed(id, admission)?;
+
         match admission {
             Admission::Accept => self.accept(id, cx),
             Admission::Veto => self.hide(id, cx),
@@ -117,26 +133,28 @@ impl Members {
         Ok(Answer::Done)
     }
 
-    /// Hides a member, because the application refuses it or the roster does not name it.
+    /// Hides a member that the application has vetoed, or that a closed roster does not list.
     pub(super) fn hide(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
         if self.table.get(id).is_some_and(Entry::is_on_probation) {
             self.end_probation(id, Visibility::Announced);
         }
+
         let Some(entry) = self.table.get(id) else { return };
         let change = if entry.is_live() { MemberChange::Left } else { MemberChange::Forgotten };
         self.notify(id, change, cx);
+
         self.deadlines.cancel(Timer::Admit(id));
         cx.signals.push(Signal::MemberGone(id));
         self.table.set_visibility(id, Visibility::Hidden);
     }
 
-    /// Shows a member that was hidden or on probation, because the application admits it or has not answered in time.
+    /// Shows a hidden or flap-damped member, after the application has admitted it or a timeout has expired.
     pub(crate) fn accept(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
         self.deadlines.cancel(Timer::Admit(id));
         let hidden = |entry: &Entry<'_>| entry.visibility() == Visibility::Hidden || entry.is_on_probation();
         if let Some(state) = self.table.get(id).filter(hidden).map(Entry::state) {
             self.end_probation(id, Visibility::Admitted);
-            // Who waits for its id is told of the members when it has it.
+            // A node that is waiting for its id announces members only after it has claimed the id.
             if self.phase == Phase::Running {
                 self.announce(id, state, cx);
             }

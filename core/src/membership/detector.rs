@@ -1,7 +1,8 @@
-//! The failure detector: it finds out who answers.
+//! The failure detector.
 //!
-//! Files: [`probe`] (the pings of each period), [`relay`] (pings for others), [`ping`] (pings for the application), [`suspicion`] (from the
-//! first doubt to the verdict), [`damping`] (members that come and go) and [`health`] (of this node).
+//! Files: [`probe`] (periodic probes), [`relay`] (indirect probes for other members), [`ping`] (on-demand
+//! pings), [`suspicion`] (from suspicion to verdict), [`damping`] (flap damping), [`backoff`] (slowing down
+//! while acks are late) and [`health`] (local health).
 
 mod backoff;
 pub(super) mod damping;
@@ -18,7 +19,7 @@ use crate::config::Config;
 use health::Health;
 use probe::Prober;
 
-/// The state of the detector. The suspicions are with the [members](super::Members).
+/// The failure detector's state, except for the suspicions, which are in [`Members`](super::Members).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Detector {
     pub(super) prober: Prober,

@@ -14,7 +14,8 @@ use crate::reconcile::MEMBERS;
 use crate::wire::{Ack, Header, LoneProbe, Trust};
 
 impl Membership {
-    /// Whether a datagram brings only this probe. If so, its sender is heard, and else nothing changes.
+    /// Returns whether a probe qualifies for the fast path. If it does, this updates the sender's last-heard
+    /// time; otherwise it has no effect.
     pub(crate) fn hears_settled(
         &mut self,
         header: &Header,
@@ -27,11 +28,11 @@ impl Membership {
             && members.root() == probe.roots[usize::from(MEMBERS)]
             && members.sync.rests()
             && self.contacts.joined
-            && header.sender != members.own.id
-            && members.table.hear_settled(header, from, cx.now)
+            && header.sender != members.local.id
+            && members.table.touch_if_steady(header, from, cx.now)
     }
 
-    /// Handles such a probe.
+    /// Handles a probe that qualifies for the fast path.
     pub(crate) fn on_settled_probe(
         &mut self,
         header: &Header,
@@ -41,19 +42,26 @@ impl Membership {
     ) {
         let Self { members, detector, .. } = self;
         members.table.note_agreement();
-        if detector.health.on_heard(cx.now) {
+        if detector.health.on_received(cx.now) {
             members.extend_suspicions(cx);
         }
+
         if probe.is_ping {
             let kv = cx.kv.to_answer(probe.kv.is_some());
             let mut datagram = cx.datagram(from, header.sender);
             datagram.push_known(&Ack { seq: probe.seq, roots: Some(probe.roots), kv });
             datagram.send();
-            members.note_caller(header.sender);
+            members.note_pinger(header.sender);
         } else {
-            let (sender, boot, standing) = (header.sender, header.boot, Trust::Validated);
-            let source = Source { from, sender, boot, standing, delta: false, answers_join: false };
-            self.on_own_ack(&source, probe.seq, cx);
+            let source = Source {
+                from,
+                sender: header.sender,
+                boot: header.boot,
+                trust: Trust::Validated,
+                delta: false,
+                answers_join: false,
+            };
+            self.on_ack_with_roots(&source, probe.seq, cx);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Messages to one member, and their way through another member when the direct link fails (rule B24).
+//! Unicast messages, which are forwarded through another member when the direct link fails (rule B24).
 
 use alloc::collections::VecDeque;
 
@@ -16,7 +16,7 @@ use crate::wire::{Forward, Forwarded, Forwarding, Message, forwardable};
 /// The number of members whose last forwarder is remembered.
 const FORWARDERS_MAX: usize = 64;
 
-/// The members from which forwarded messages have arrived, each with its last forwarder, oldest first.
+/// Pairs of a sender and the member that last forwarded a message from it, oldest first.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Forwarders(VecDeque<(NodeId, NodeId)>);
 
@@ -29,7 +29,7 @@ impl Forwarders {
         self.0.push_back((sender, forwarder));
     }
 
-    fn of(&self, sender: NodeId) -> Option<NodeId> {
+    fn last_for(&self, sender: NodeId) -> Option<NodeId> {
         self.0.iter().find(|(id, _)| *id == sender).map(|(_, forwarder)| *forwarder)
     }
 }
@@ -50,7 +50,7 @@ impl Attempt {
 }
 
 impl Peers<'_> {
-    /// Sends a message directly, and also through another member if the direct link is in doubt. The direct
+    /// Sends a message directly, and also through another member if the direct link may be broken. The direct
     /// copy is always sent, because members of earlier releases neither forward nor read envelopes.
     pub(crate) fn send(
         self,
@@ -65,12 +65,14 @@ impl Peers<'_> {
             return;
         }
 
-        // While acks arrive late, the response is probably late too, and more copies would delay it (rule B27).
-        let is_spared = attempt == Attempt::Retry && cx.backoff > 1 && rng.below(cx.backoff as usize) > 0;
+        // While acks arrive late, the response is probably late too, and more copies would delay it (rule
+        // B27).
+        let is_throttled = attempt == Attempt::Retry && cx.backoff > 1 && rng.below(cx.backoff as usize) > 0;
         let forwarders = match attempt {
-            Attempt::Retry | Attempt::Urgent if !is_spared => self.retry_forwarders(to.id, rng),
+            Attempt::Retry | Attempt::Urgent if !is_throttled => self.retry_forwarders(to.id, rng),
             Attempt::First | Attempt::Retry | Attempt::Urgent => self.bridge_to(to.id).into_iter().collect(),
         };
+
         for id in forwarders {
             if let Some(addr) = self.receiver(id) {
                 cx.send_through(addr, id, to.id, message);
@@ -83,7 +85,7 @@ impl Peers<'_> {
     fn retry_forwarders(self, to: NodeId, rng: &mut Rng) -> SmallVec<[NodeId; 3]> {
         let is_usable = |id| id != to && self.is_responsive(id);
         let bridge = self.membership.detector.prober.bridge.map(|(bridge, _)| bridge);
-        let known = self.membership.forwarders.of(to).into_iter().chain(bridge);
+        let known = self.membership.forwarders.last_for(to).into_iter().chain(bridge);
 
         let mut chosen: SmallVec<[NodeId; 3]> = known.filter(|id| is_usable(*id)).collect();
         chosen.dedup();
@@ -92,8 +94,8 @@ impl Peers<'_> {
         chosen
     }
 
-    /// Handles an envelope from the process `boot` of a member. Returns the message in it, with its original
-    /// sender, if it is for this node. `cx.forwarded` is set then, and the caller must clear it.
+    /// Handles an envelope from the process `boot` of a member. If the enclosed message is for this node,
+    /// returns it with its original sender and sets `cx.forwarded`, which the caller must clear.
     pub(crate) fn on_envelope<'m>(
         self,
         (from, boot): (Partner, u64),
@@ -106,21 +108,27 @@ impl Peers<'_> {
             cx.stats.dropped_invalid += 1;
             return None;
         };
+
         match envelope {
             Forwarding::Forward(Forward { to, .. }) => {
-                let addr = self.receiver(to).filter(|_| self.is_in_group())?;
+                if !self.is_in_group() {
+                    return None;
+                }
+                let addr = self.receiver(to)?;
                 cx.send(addr, to, &Forwarded { from: from.id, boot, message: bytes }.into());
                 None
             }
             Forwarding::Forwarded(Forwarded { from: sender, boot, .. }) => {
                 let members = &self.membership.members;
-                // The same test as for a direct message: the sender must be the current process of a live member.
+                // As for a direct message, the sender must be the current process of a live member.
                 let is_current = |entry: &Entry<'_>| entry.is_live() && entry.boot() == Some(boot);
-                let entry = members.table.get(sender).filter(is_current).filter(|_| sender != members.own.id);
-                let Some(addr) = entry.and_then(Entry::reached_at) else {
+                let entry =
+                    members.table.get(sender).filter(|entry| is_current(entry) && sender != members.local.id);
+                let Some(addr) = entry.and_then(Entry::send_addr) else {
                     cx.stats.ignored_unknown_sender += 1;
                     return None;
                 };
+
                 cx.forwarded = Some(ReturnPath { sender, forwarder: from.id, forwarder_addr: from.addr });
                 Some((Partner { id: sender, addr }, message))
             }

@@ -1,8 +1,8 @@
-//! The presence of this node among the others: how it comes, what it says of itself, and how it goes.
+//! The local member's lifecycle: joining, publishing its record, and leaving.
 //!
-//! Files: [`local`] (the local record and incarnation), [`contacts`] (the addresses to join through), [`join`],
-//! [`multicast`] (joining without an address), [`hints`] (members remembered across restarts),
-//! [`first_contact`], [`heal`] (finding those again who were lost) and [`leave`].
+//! Files: [`local`] (the local record and incarnation), [`contacts`] (the addresses to join through),
+//! [`discovery`] (address lookups), [`join`], [`multicast`] (joining without an address), [`hints`] (members
+//! remembered across restarts), [`first_contact`], [`heal`] (partition healing) and [`leave`].
 
 pub(super) mod contacts;
 pub(super) mod discovery;

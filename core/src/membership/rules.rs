@@ -1,9 +1,9 @@
-//! Which news of a member wins: pure functions over values, so that each rule can be read and tested alone.
+//! The merge rules for member updates, as pure functions that can be read and tested in isolation.
 //!
-//! A record is merged by (incarnation, boot, bytes) and the state of its member by (incarnation, state). The two are
-//! separate lattices (rule B2), so neither the order nor the number of deliveries matters. There is one exception: a Down
-//! that is heard about a member held Alive becomes a suspicion first, so that the member can refute it (rule B1), unless
-//! the settings say that it is believed.
+//! Records are merged by (incarnation, boot, bytes), and member states by (incarnation, state). These are
+//! separate lattices (rule B2), so reordered or duplicated updates give the same result. There is one
+//! exception: a second-hand Down about an Alive member first becomes a suspicion, so that the member can
+//! refute it (rule B1). `Hearsay::Believe` disables this exception.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,8 +11,7 @@ use crate::api::action::MemberChange;
 use crate::base::id::{Incarnation, MemberState};
 use crate::wire::Record;
 
-/// The state of a member at an incarnation, as this node holds it or as another one tells it. The order is the one in
-/// which claims override each other (SWIM §4.2).
+/// A member's state at an incarnation. A greater claim overrides a smaller one (SWIM §4.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Claim {
     pub(super) incarnation: Incarnation,
@@ -25,114 +24,116 @@ impl Claim {
     }
 }
 
-/// The reason, if any, to believe a Down about a member that this node does not hold terminal.
+/// The reason, if any, to accept a second-hand Down about a live member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Witness {
-    /// There is no reason: the Down may be wrong, or be from a time before a partition healed.
+pub(super) enum Evidence {
+    /// There is no evidence. The Down may be wrong, or may date from a partition that has healed.
     Nothing,
-    /// This node suspects the member itself, and has done so for long enough (rule B1).
+    /// This node has suspected the member for long enough itself (rule B1).
     Silence,
     /// The settings accept a Down from any member (`Hearsay::Believe`).
     Hearsay,
-    /// The member uses no protocol version of this node, so this node does not judge it and accepts the verdicts of
-    /// others (rule B5).
-    Foreign,
+    /// The member's protocol range is incompatible, so this node does not probe it and accepts other members'
+    /// verdicts (rule B5).
+    Incompatible,
 }
 
 /// The timeout with which a suspicion begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Timeout {
-    /// The timeout begins at the greatest value and shrinks with each confirmation (Lifeguard §IV-B).
+    /// The timeout starts at the maximum and shrinks with each confirmation (Lifeguard §IV-B).
     Shrinking,
-    /// The timeout has the least value from the start, because a member has passed a Down already (rule B1).
-    Least,
+    /// The timeout starts at the minimum, because another member has already issued a Down verdict (rule B1).
+    Minimum,
 }
 
-/// The effect of a heard claim on the one that is held.
+/// The effect of a received claim on the stored claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// The held claim stays.
+    /// The stored claim is unchanged.
     Ignored,
-    /// The heard claim equals the held one, which is terminal. The greater of the two ages counts (rule B3).
+    /// Both claims are the same Down or Left verdict. The tombstone takes the greater age (rule B3).
     Repeated,
-    /// The heard claim replaces the held one.
-    Taken,
-    /// The member is to be suspected at the heard incarnation, or the suspicion of it is confirmed.
+    /// The received claim replaces the stored claim.
+    Accepted,
+    /// The claim starts or confirms a suspicion at the received incarnation.
     Suspected(Timeout),
 }
 
-/// Decides the effect of a claim that was heard about another member on the claim that is held.
-pub(super) fn merge(held: Claim, heard: Claim, witness: Witness) -> Outcome {
-    let held_is_live = held.state.is_live();
-    match heard.state {
-        MemberState::Alive if heard.incarnation > held.incarnation => Outcome::Taken,
-        MemberState::Suspect if witness == Witness::Foreign => Outcome::Ignored,
+/// Decides how a received claim about another member affects the stored claim.
+pub(super) fn merge(stored: Claim, received: Claim, evidence: Evidence) -> Outcome {
+    let stored_is_live = stored.state.is_live();
+    match received.state {
+        MemberState::Alive if received.incarnation > stored.incarnation => Outcome::Accepted,
+        MemberState::Suspect if evidence == Evidence::Incompatible => Outcome::Ignored,
         MemberState::Suspect
-            if heard.incarnation > held.incarnation
-                || (heard.incarnation == held.incarnation && held_is_live) =>
+            if received.incarnation > stored.incarnation
+                || (received.incarnation == stored.incarnation && stored_is_live) =>
         {
             Outcome::Suspected(Timeout::Shrinking)
         }
         MemberState::Alive | MemberState::Suspect => Outcome::Ignored,
-        MemberState::Down | MemberState::Left if held == heard => Outcome::Repeated,
-        MemberState::Down | MemberState::Left if heard < held => Outcome::Ignored,
-        MemberState::Down if held_is_live && witness == Witness::Nothing => {
-            Outcome::Suspected(Timeout::Least)
+        MemberState::Down | MemberState::Left if stored == received => Outcome::Repeated,
+        MemberState::Down | MemberState::Left if received < stored => Outcome::Ignored,
+        MemberState::Down if stored_is_live && evidence == Evidence::Nothing => {
+            Outcome::Suspected(Timeout::Minimum)
         }
-        MemberState::Down | MemberState::Left => Outcome::Taken,
+        MemberState::Down | MemberState::Left => Outcome::Accepted,
     }
 }
 
-/// Whether what is held refutes a doubt that was heard: the member lives at a higher incarnation.
-pub(super) fn is_refuted(heard: Claim, held: Claim) -> bool {
-    heard.state != MemberState::Alive
-        && held.state == MemberState::Alive
-        && held.incarnation > heard.incarnation
+/// Returns whether the stored claim refutes a received accusation: the member is Alive at a higher
+/// incarnation.
+pub(super) fn is_refuted(received: Claim, stored: Claim) -> bool {
+    received.state != MemberState::Alive
+        && stored.state == MemberState::Alive
+        && stored.incarnation > received.incarnation
 }
 
-/// Whether a record replaces the one that is held: by its version, then by its bytes (rules A2, B2 and B4).
-pub(super) fn is_newer(heard: Record<'_>, held: Option<Record<'_>>) -> bool {
-    held.is_none_or(|held| (version(heard), heard) > (version(held), held))
+/// Returns whether a received record replaces the stored one. Versions are compared first, then bytes (rules
+/// A2, B2 and B4).
+pub(super) fn is_newer(received: Record<'_>, stored: Option<Record<'_>>) -> bool {
+    stored.is_none_or(|stored| (version(received), received) > (version(stored), stored))
 }
 
-/// Whether two records have the same version and differ. No correct member publishes both (rule B4).
-pub(super) fn are_two_contents(one: Record<'_>, other: Record<'_>) -> bool {
+/// Returns whether two different records have the same version. A correct member never publishes both (rule
+/// B4).
+pub(super) fn are_conflicting(one: Record<'_>, other: Record<'_>) -> bool {
     version(one) == version(other) && one != other
 }
 
 /// The change that the application sees when the record of a live member is replaced.
-pub(super) fn content_change(held: Record<'_>, new: Record<'_>) -> Option<MemberChange> {
-    if held.boot() != new.boot() {
+pub(super) fn content_change(stored: Record<'_>, new: Record<'_>) -> Option<MemberChange> {
+    if stored.boot() != new.boot() {
         Some(MemberChange::Restarted)
-    } else if held.described() != new.described() {
+    } else if stored.described() != new.described() {
         Some(MemberChange::Updated)
     } else {
         None
     }
 }
 
-/// The version of a record: its incarnation, and then its boot, which orders two processes with one incarnation (rule
-/// A2).
+/// Returns a record's version. The boot number breaks ties between two processes with the same incarnation
+/// (rule A2).
 fn version(record: Record<'_>) -> (Incarnation, u64) {
     (record.incarnation(), record.boot())
 }
 
-/// The knowledge that the application has of a member, and whether it may be told more.
+/// What the application knows about a member, and whether it is notified of changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Visibility {
-    /// The application has not been told of the member, nor asked about it.
+    /// The member has not been announced, and its admission has not been requested.
     #[default]
     New,
-    /// The application has been asked to admit the member and has not answered, or it has vetoed it. The local view does
-    /// not show the member.
+    /// The member's admission is pending or was vetoed. The local view does not show the member.
     Hidden,
-    /// The application has admitted the member, or knew it until its tombstone was held back; it has not been told of
-    /// the member since.
+    /// The member needs no admission, but must be announced. Either the application has admitted it, or it
+    /// was announced before its tombstone was held back.
     Admitted,
-    /// The application has been told that the member is up, and is told of each change.
+    /// The application has received `Up` for the member, and is notified of each change.
     Announced,
-    /// The application has been told that the member is Down. The member is alive again, and the local view goes on showing
-    /// it as Down, because it has returned too often (rule B14).
+    /// Flap damping applies: the member is live again, but the local view still shows it as Down because it
+    /// has returned too often (rule B14).
     Probation,
 }
 
@@ -144,13 +145,14 @@ pub(super) fn changes(
 ) -> &'static [MemberChange] {
     let known = visibility == Visibility::Announced;
     let was_live = before.is_live();
+
     match now {
         MemberState::Alive if !known || !was_live => &[MemberChange::Up],
         MemberState::Suspect if !known || !was_live => &[MemberChange::Up, MemberChange::Suspected],
         MemberState::Alive if before == MemberState::Suspect => &[MemberChange::Refuted],
         MemberState::Suspect if before == MemberState::Alive => &[MemberChange::Suspected],
         MemberState::Down if known && was_live => &[MemberChange::Down],
-        // It has returned, and has failed, while this node did not hear of it.
+        // The member has rejoined and then failed, and this node missed the rejoin.
         MemberState::Down if known && before == MemberState::Left => &[MemberChange::Up, MemberChange::Down],
         MemberState::Left if known && before != MemberState::Left => &[MemberChange::Left],
         MemberState::Alive | MemberState::Suspect | MemberState::Down | MemberState::Left => &[],
@@ -161,7 +163,7 @@ pub(super) fn changes(
 mod tests {
     use super::*;
 
-    /// Reads a claim such as `down 3`.
+    /// Parses a claim such as `down 3`.
     fn claim(text: &str) -> Claim {
         let (state, epoch) = text.split_once(' ').expect("a state and an epoch");
         let state = match state {
@@ -175,24 +177,25 @@ mod tests {
     }
 
     #[track_caller]
-    fn check_with(witness: Witness, held: &str, heard: &str, kept: &str) {
-        let (held, heard) = (claim(held), claim(heard));
-        let after = match merge(held, heard, witness) {
-            Outcome::Ignored | Outcome::Repeated => held,
-            Outcome::Taken => heard,
-            Outcome::Suspected(_) => Claim::new(heard.incarnation, MemberState::Suspect),
+    fn check_with(evidence: Evidence, stored: &str, received: &str, expected: &str) {
+        let stored = claim(stored);
+        let received = claim(received);
+        let after = match merge(stored, received, evidence) {
+            Outcome::Ignored | Outcome::Repeated => stored,
+            Outcome::Accepted => received,
+            Outcome::Suspected(_) => Claim::new(received.incarnation, MemberState::Suspect),
         };
-        assert_eq!(after, claim(kept));
+        assert_eq!(after, claim(expected));
     }
 
     #[track_caller]
-    fn check(held: &str, heard: &str, kept: &str) {
-        check_with(Witness::Nothing, held, heard, kept);
+    fn check(stored: &str, received: &str, expected: &str) {
+        check_with(Evidence::Nothing, stored, received, expected);
     }
 
     #[test]
-    fn precedence_of_claims() {
-        //    we hold      we hear      we keep
+    fn claims_merge_by_incarnation_then_state() {
+        //    stored     received   result
         check("alive 1", "alive 2", "alive 2");
         check("alive 2", "alive 1", "alive 2");
         check("alive 1", "suspect 1", "suspect 1");
@@ -213,40 +216,45 @@ mod tests {
     }
 
     #[test]
-    fn a_heard_down_is_a_suspicion_unless_this_node_has_a_reason_to_believe_it() {
+    fn second_hand_down_without_evidence_is_only_a_suspicion() {
         check("alive 1", "down 1", "suspect 1");
         check("alive 1", "down 2", "suspect 2");
         check("suspect 1", "down 1", "suspect 1");
         check("alive 2", "down 1", "alive 2");
-        check_with(Witness::Silence, "suspect 1", "down 1", "down 1");
-        check_with(Witness::Hearsay, "alive 1", "down 1", "down 1");
-        check_with(Witness::Hearsay, "alive 1", "down 2", "down 2");
-        check_with(Witness::Hearsay, "alive 2", "down 1", "alive 2");
-        check_with(Witness::Foreign, "alive 1", "down 1", "down 1");
-        check_with(Witness::Foreign, "alive 1", "suspect 1", "alive 1");
-        let heard = |text| merge(claim("alive 1"), claim(text), Witness::Nothing);
-        assert_eq!(heard("down 1"), Outcome::Suspected(Timeout::Least));
-        assert_eq!(heard("suspect 1"), Outcome::Suspected(Timeout::Shrinking));
+        check_with(Evidence::Silence, "suspect 1", "down 1", "down 1");
+        check_with(Evidence::Hearsay, "alive 1", "down 1", "down 1");
+        check_with(Evidence::Hearsay, "alive 1", "down 2", "down 2");
+        check_with(Evidence::Hearsay, "alive 2", "down 1", "alive 2");
+        check_with(Evidence::Incompatible, "alive 1", "down 1", "down 1");
+        check_with(Evidence::Incompatible, "alive 1", "suspect 1", "alive 1");
+
+        let received = |text| merge(claim("alive 1"), claim(text), Evidence::Nothing);
+        assert_eq!(received("down 1"), Outcome::Suspected(Timeout::Minimum));
+        assert_eq!(received("suspect 1"), Outcome::Suspected(Timeout::Shrinking));
     }
 
     #[test]
-    fn only_a_repeated_terminal_claim_is_told_apart_from_an_ignored_one() {
-        let outcome = |text| merge(claim(text), claim(text), Witness::Silence);
+    fn only_duplicate_down_or_left_counts_as_repeated() {
+        let outcome = |text| merge(claim(text), claim(text), Evidence::Silence);
         assert_eq!(["alive 1", "down 1", "left 1"].map(outcome), {
             [Outcome::Ignored, Outcome::Repeated, Outcome::Repeated]
         });
     }
 
     #[test]
-    fn claims_that_are_taken_are_greater_so_any_order_ends_the_same() {
+    fn merge_accepts_only_greater_claims() {
         let all = ["alive 1", "suspect 1", "down 1", "left 1", "alive 2", "suspect 2", "down 2", "left 2"];
-        for (held, heard) in all.iter().flat_map(|held| all.iter().map(move |heard| (held, heard))) {
-            let (held, heard) = (claim(held), claim(heard));
-            for witness in [Witness::Nothing, Witness::Silence, Witness::Hearsay, Witness::Foreign] {
-                match merge(held, heard, witness) {
-                    Outcome::Taken => assert!(heard > held, "{held:?} {heard:?}"),
-                    Outcome::Repeated => assert_eq!(heard, held),
-                    Outcome::Ignored if witness == Witness::Silence => assert!(heard <= held),
+        for (stored, received) in
+            all.iter().flat_map(|stored| all.iter().map(move |received| (stored, received)))
+        {
+            let stored = claim(stored);
+            let received = claim(received);
+            for evidence in [Evidence::Nothing, Evidence::Silence, Evidence::Hearsay, Evidence::Incompatible]
+            {
+                match merge(stored, received, evidence) {
+                    Outcome::Accepted => assert!(received > stored, "{stored:?} {received:?}"),
+                    Outcome::Repeated => assert_eq!(received, stored),
+                    Outcome::Ignored if evidence == Evidence::Silence => assert!(received <= stored),
                     Outcome::Ignored | Outcome::Suspected(_) => {}
                 }
             }
@@ -254,13 +262,14 @@ mod tests {
     }
 
     #[test]
-    fn the_application_is_told_each_change_once() {
+    fn each_state_change_is_notified_once() {
         use MemberState::{Alive, Down, Left, Suspect};
         use Visibility::{Admitted, Announced, New};
-        let check = |before, now, visibility, told: &[MemberChange]| {
-            assert_eq!(changes(before, now, visibility), told, "{before:?} {now:?} {visibility:?}");
+        let check = |before, now, visibility, expected: &[MemberChange]| {
+            assert_eq!(changes(before, now, visibility), expected, "{before:?} {now:?} {visibility:?}");
         };
-        //    before   now      the application   is told
+
+        // Columns: previous state, new state, visibility, expected notices.
         check(Alive, Alive, New, &[MemberChange::Up]);
         check(Alive, Alive, Announced, &[]);
         check(Alive, Suspect, Announced, &[MemberChange::Suspected]);

@@ -1,4 +1,4 @@
-//! The source of a datagram, and the answer that it is owed.
+//! The state that is collected while a datagram is processed: its source and the pending response.
 
 use core::net::SocketAddr;
 
@@ -7,17 +7,17 @@ use crate::base::id::NodeId;
 use crate::reconcile::Partner;
 use crate::wire::{self, Accused, Trust};
 
-/// The sender of a datagram, and how far it is believed.
+/// The sender of a datagram, and its trust level.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source {
     pub(super) from: SocketAddr,
     pub(super) sender: NodeId,
-    /// The boot of the sender's process.
+    /// The sender's boot number.
     pub(super) boot: u64,
-    pub(super) standing: Trust,
-    /// Whether the updates of the sender answer a reconciliation or a Join. Such updates are not spread further.
+    pub(super) trust: Trust,
+    /// Whether the following updates respond to a reconciliation or a Join. Such updates are not gossiped.
     pub(super) delta: bool,
-    /// Whether the datagram answers a Join of this node. Its records are believed then, whatever the standing.
+    /// Whether the datagram responds to this node's Join. Its records are then accepted at any trust level.
     pub(super) answers_join: bool,
 }
 
@@ -34,17 +34,17 @@ pub(crate) struct Arrival {
     pub(super) reply: Reply,
     /// The length of the datagram in bytes.
     pub(super) len: usize,
-    /// Whether the sender may say how it holds this node. A process that waits for its id holds nobody, and a datagram that has come
-    /// before names no incarnation either (rule F5).
-    pub(super) accuses: bool,
+    /// Whether the sender's accusations are used. This is false if the header has no incarnation, because the
+    /// sender is waiting for its id or the datagram is a replay (rule F5).
+    pub(super) can_accuse: bool,
 }
 
 impl Arrival {
     pub(crate) const fn standing(&self) -> Trust {
-        self.source.standing
+        self.source.trust
     }
 
-    /// The boot of the sender's process.
+    /// Returns the sender's boot number.
     pub(crate) const fn boot(&self) -> u64 {
         self.source.boot
     }
@@ -55,40 +55,40 @@ impl Arrival {
     }
 }
 
-/// The answer to a datagram. It is one datagram, and is sent only if it has at least one part.
+/// The pending response to a datagram. It is sent as one datagram, unless it is empty.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reply {
     /// The sequence number of the ping to be acked.
     pub(super) ack: Option<u32>,
-    /// Whether the ping had a fourth root, so that the ack may have one.
+    /// Whether the ping carried a KV root hash, so that the ack may carry one too.
     pub(super) has_kv: bool,
-    /// The state in which this node holds the sender, if the sender must be told.
+    /// The accusation to send, if the sender's table entry contradicts its header.
     pub(super) accused: Option<Accused>,
-    /// What the sender is to learn of this node itself.
-    pub(super) own: Option<Update>,
-    /// The number that the sender must send back from the address in its record, before its record is taken
-    /// (rule B10). It is sent only if the sender is owed no ack: an ack that shows that it is not known here
-    /// makes it introduce itself again.
+    /// The update about this node that the sender needs.
+    pub(super) local_update: Option<Update>,
+    /// The cookie that the sender must echo from its advertised address before its record is accepted (rule
+    /// B10). It is omitted if an ack is due, because an ack without root hashes makes the sender introduce
+    /// itself again.
     pub(super) challenge: Option<Challenge>,
     /// Whether this node requests the sender's record.
     pub(super) wants_record: bool,
-    /// A member of which this node knows better than the sender: the sender holds it Alive although this node has a
-    /// tombstone that overrides that (rule B3), or does not although the member has refuted that (rule B1).
+    /// A member whose verdict the sender has missed: either a tombstone that overrides the sender's Alive
+    /// (rule B3), or a refutation (rule B1).
     pub(super) verdict: Option<NodeId>,
-    /// The member that the datagram has just called Down or Left as this node does, so that the record behind that verdict
-    /// needs no answer.
-    pub(super) gone: Option<NodeId>,
+    /// The subject of the datagram's latest verdict, if that verdict equals the local tombstone. The record
+    /// that follows the verdict then needs no correction.
+    pub(super) known_tombstone: Option<NodeId>,
 }
 
-/// A number for an address, which is to come back in a Join from there.
+/// A cookie that a Join must echo to validate the address `to`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Challenge {
     pub(super) to: SocketAddr,
     pub(super) cookie: u64,
 }
 
-/// The number of message bytes in the longest answer to a datagram of `len` bytes whose sender's address is not proven
-/// (rule F6).
-pub(super) const fn answer_room(len: usize) -> usize {
+/// Returns the maximum number of message bytes in a response to `len` bytes from an unvalidated address (rule
+/// F6).
+pub(super) const fn response_limit(len: usize) -> usize {
     len - wire::HEADER_BYTES - wire::CRC_BYTES
 }

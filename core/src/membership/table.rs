@@ -1,12 +1,13 @@
 //! The member table: the record and the state of every known member, this node included (rules B2–B5).
 //!
-//! An entry has a place in [`rows`], and is found through the [`index`]. The ids in order for reading, the shuffled [`order`] for
-//! probing, the [`queue`] of updates to send, the [`expiries`] of tombstones and the sums for the reconciliation name only places.
-//! All of them change through this file and nowhere else, and [`Table::check`] says what holds between them. Outside, an entry is
-//! read through [`Entry`].
+//! Each entry occupies one row in [`rows`] and is found through the [`index`]. The id order, the shuffled
+//! probe [`order`], the update [`queue`], the tombstone [`expiries`] and the fingerprint sums only refer to
+//! entries. All changes go through this file, and [`Table::check`] asserts the invariants. Other modules read
+//! an entry through [`Entry`].
 //!
-//! An entry is a *member* once it has been live here, also after it has gone. A tombstone of an id that was never live
-//! here is a *guard*. The two have limits of their own (rule B11).
+//! An entry counts as a *member* once it has been live on this node, even after it fails or leaves. A
+//! tombstone for an id that was never live on this node is a *guard*. Members and guards have separate limits
+//! (rule B11).
 
 mod entry;
 mod expiries;
@@ -41,7 +42,7 @@ use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::wire::{Header, Record};
 
-use expiries::{Expiries, Spare};
+use expiries::{Evictable, Expiries};
 use fingerprints::FingerprintSums;
 use head::{Flags, Head, Processes};
 use index::{ById, ByPosition, OrderedIndex};
@@ -52,22 +53,23 @@ use rows::Rows;
 
 pub(super) use entry::Entry;
 pub(super) use queue::{PackResult, Update};
-pub(super) use reach::{Answers, Reach};
+pub(super) use reach::{ProbeAcks, Reach};
 
-/// From so many entries on a table does not fit the nearest caches of a processor. It reads ahead, keeps finer sums,
-/// grows in larger steps, and draws the next member to probe only when its turn comes.
+/// The number of entries at which a table outgrows the fastest CPU caches. A large table prefetches, keeps a
+/// second level of fingerprint sums, grows in larger steps, and shuffles its probe order lazily.
 const LARGE: usize = 1_024;
 
 /// All known members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Table {
     /// The id of this node.
-    own: NodeId,
+    local_id: NodeId,
     rows: Rows,
-    line: OrderedIndex<ByPosition>,
+    by_position: OrderedIndex<ByPosition>,
     by_id: OrderedIndex<ById>,
-    /// The cell in `by_id` of this node, or the one where it belongs; `None` if entries may have moved since it was looked for.
-    own_at: Option<usize>,
+    /// Caches this node's cell or insertion point in `by_id`. Reset to `None` whenever entries may have
+    /// moved.
+    local_cell: Option<usize>,
     order: Order,
     queue: Queue,
     sums: FingerprintSums,
@@ -75,29 +77,30 @@ pub(super) struct Table {
     expiries: Expiries,
     /// The Down members whose address is known.
     down: BTreeSet<NodeId>,
-    /// Rises whenever the members of the local view that are alive change, or the record of one, or one that has failed leaves.
+    /// Increases when the view's set of live members changes, when a record changes, and when a Down member
+    /// becomes Left.
     version: u64,
     #[serde(skip)]
-    near: LookupCache,
+    lookup_cache: LookupCache,
 }
 
-/// What [`Table::renew`] has done with a record.
+/// The result of [`Table::renew`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Renewal {
-    /// Nothing: the held one says the same, and is not older.
+    /// The stored record has the same content and is at least as new. Nothing was changed.
     Known,
-    /// It has taken the new number.
+    /// The stored record now has the new incarnation.
     Renewed,
-    /// Nothing: there is more to do.
+    /// The record needs the general path. Nothing was changed.
     Differs,
 }
 
-/// The numbers of entries of some kinds.
+/// Entry counts by category.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Counts {
     /// Tombstones.
-    terminal: usize,
-    /// Tombstones of ids that were never live here.
+    tombstones: usize,
+    /// Tombstones for ids that were never live on this node.
     guards: usize,
     /// Members that the local view shows as alive or suspected.
     shown: usize,
@@ -107,28 +110,28 @@ impl Counts {
     /// Counts one entry.
     fn of(head: &Head) -> Self {
         Self {
-            terminal: usize::from(!head.is_live()),
+            tombstones: usize::from(!head.is_live()),
             guards: usize::from(head.is_guard()),
             shown: usize::from(head.is_counted()),
         }
     }
 
-    /// Counts one entry that was counted as `before` and is now counted as `now`.
+    /// Replaces one entry's contribution `before` with `now`.
     const fn replace(&mut self, before: Self, now: Self) {
-        self.terminal = self.terminal + now.terminal - before.terminal;
+        self.tombstones = self.tombstones + now.tombstones - before.tombstones;
         self.guards = self.guards + now.guards - before.guards;
         self.shown = self.shown + now.shown - before.shown;
     }
 }
 
 impl Table {
-    pub(super) fn new(own: NodeId) -> Self {
+    pub(super) fn new(local_id: NodeId) -> Self {
         Self {
-            own,
+            local_id,
             rows: Rows::default(),
-            line: OrderedIndex::default(),
+            by_position: OrderedIndex::default(),
             by_id: OrderedIndex::default(),
-            own_at: None,
+            local_cell: None,
             order: Order::default(),
             queue: Queue::default(),
             sums: FingerprintSums::default(),
@@ -136,7 +139,7 @@ impl Table {
             expiries: Expiries::default(),
             down: BTreeSet::new(),
             version: 0,
-            near: LookupCache::default(),
+            lookup_cache: LookupCache::default(),
         }
     }
 
@@ -146,26 +149,26 @@ impl Table {
 
     #[inline(always)]
     fn find(&self, id: NodeId) -> Option<u32> {
-        self.near.find(id).or_else(|| self.find_far(id))
+        self.lookup_cache.find(id).or_else(|| self.find_uncached(id))
     }
 
     #[inline(never)]
-    fn find_far(&self, id: NodeId) -> Option<u32> {
-        if self.near.lacks(id) { None } else { self.line.find(id, &self.rows) }
+    fn find_uncached(&self, id: NodeId) -> Option<u32> {
+        if self.lookup_cache.lacks(id) { None } else { self.by_position.find(id, &self.rows) }
     }
 
-    /// Finds an entry that will be looked for again.
+    /// Finds an entry's row, and caches the result for later lookups.
     #[inline]
     pub(super) fn seek(&mut self, id: NodeId) -> Option<u32> {
-        self.near.find(id).or_else(|| self.seek_far(id))
+        self.lookup_cache.find(id).or_else(|| self.seek_uncached(id))
     }
 
     #[inline(never)]
-    fn seek_far(&mut self, id: NodeId) -> Option<u32> {
-        let row = self.find_far(id);
+    fn seek_uncached(&mut self, id: NodeId) -> Option<u32> {
+        let row = self.find_uncached(id);
         match row {
-            Some(row) => self.near.note(id, row),
-            None => self.near.note_absent(id),
+            Some(row) => self.lookup_cache.note(id, row),
+            None => self.lookup_cache.note_absent(id),
         }
         row
     }
@@ -179,24 +182,30 @@ impl Table {
         Some(self.entry(self.find(id)?))
     }
 
-    /// Changes the head of an entry, and updates what depends on it.
+    /// Changes an entry's head, and updates the derived state.
     fn edit(&mut self, row: u32, change: impl FnOnce(&mut Head)) {
         let before = *self.rows.head(row);
         change(self.rows.head_mut(row));
-        self.follow(row, &before);
+        self.update_derived(row, &before);
     }
 
-    /// Updates the counts, the list of Down members and the version after a change of an entry that was like `before`.
-    fn follow(&mut self, row: u32, before: &Head) {
+    /// Updates the counts, the Down set and the version after an entry's head has changed from `before`.
+    fn update_derived(&mut self, row: u32, before: &Head) {
         let head = self.rows.head_mut(row);
         if head.is_live() {
-            head.set(Flags::KNOWN, true);
+            head.set(Flags::WAS_LIVE, true);
         }
-        let (was, is) = (Counts::of(before), Counts::of(head));
-        self.counts.replace(was, is);
-        let reached = |head: &Head| head.is_live() && head.is_shown();
+
+        let old_counts = Counts::of(before);
+        let new_counts = Counts::of(head);
+        self.counts.replace(old_counts, new_counts);
+
+        let is_receiver = |head: &Head| head.is_live() && head.is_shown();
         let has_left = !before.is_live() && !head.is_live() && before.state != head.state;
-        self.version += u64::from(reached(before) != reached(head) || was.shown != is.shown || has_left);
+        self.version += u64::from(
+            is_receiver(before) != is_receiver(head) || old_counts.shown != new_counts.shown || has_left,
+        );
+
         if before.is_down() != head.is_down() {
             if head.is_down() {
                 self.down.insert(head.id)
@@ -206,22 +215,22 @@ impl Table {
         }
     }
 
-    /// All entries, by id.
+    /// Returns all entries, sorted by id.
     pub(super) fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
         self.by_id.iter().map(|row| self.entry(row))
     }
 
-    /// All entries in the order in which they lie in memory, on which nothing may depend.
+    /// Returns all entries in storage order. Behaviour must not depend on this order.
     pub(super) fn unordered(&self) -> impl Iterator<Item = Entry<'_>> {
-        self.rows.places().map(|row| self.entry(row))
+        self.rows.occupied().map(|row| self.entry(row))
     }
 
-    /// The number of members that are alive or suspected, this node included while it runs.
+    /// Returns the number of Alive and Suspect members, including this node while it is running.
     pub(super) const fn live(&self) -> usize {
-        self.by_id.len() - self.counts.terminal
+        self.by_id.len() - self.counts.tombstones
     }
 
-    /// The number of members that the local view shows as alive or suspected, this node included while it runs.
+    /// Returns the number of live members in the local view, including this node while it is running.
     pub(super) const fn shown(&self) -> usize {
         self.counts.shown
     }
@@ -231,96 +240,125 @@ impl Table {
         self.by_id.len() - self.counts.guards
     }
 
-    /// The number of tombstones of ids that were never live here.
+    /// Returns the number of tombstones for ids that were never live on this node.
     pub(super) const fn guards(&self) -> usize {
         self.counts.guards
     }
 
-    /// The number of members that can be probed: alive or suspected others within the protocol range.
+    /// Returns the length of the probe order, which contains all other live members with a compatible
+    /// protocol.
     pub(super) const fn probed(&self) -> usize {
         self.order.len()
     }
 
-    /// Adds an entry without a record. The caller has made sure that the id is new.
-    pub(super) fn insert(&mut self, id: NodeId, claim: Claim, stamp: u64) {
+    /// Adds an entry without a record. Panics if the id is already present.
+    pub(super) fn insert(&mut self, id: NodeId, claim: Claim, timestamp: u64) {
         assert!(self.seek(id).is_none(), "an id is added once");
-        let row = self.rows.insert(Head::new(id, claim, stamp));
-        self.near.note_added(id, row);
-        self.line.insert(row, &self.rows);
+
+        let row = self.rows.insert(Head::new(id, claim, timestamp));
+        self.lookup_cache.note_added(id, row);
+        self.by_position.insert(row, &self.rows);
         self.by_id.insert(row, &self.rows);
-        self.own_at = None;
+        self.local_cell = None;
+
         self.counts.replace(Counts::default(), Counts::of(self.rows.head(row)));
-        self.hash(row);
-        if self.line.len() == LARGE {
+        self.update_leaf(row);
+        if self.by_position.len() == LARGE {
             self.refine_sums();
         }
     }
 
-    /// Replaces the record, and notes whether the member uses a protocol version of this node.
-    pub(super) fn set_content(&mut self, id: NodeId, record: Record<'_>, foreign: bool) {
+    /// Replaces a member's record. `incompatible` is true if the member shares no protocol version with this
+    /// node.
+    pub(super) fn set_content(&mut self, id: NodeId, record: Record<'_>, incompatible: bool) {
         let Some(row) = self.seek(id) else { return };
         let before = *self.rows.head(row);
-        let Processes { record: replaced, heard, other } = self.rows.processes(&before);
+        let Processes { record: replaced, header_boot, other_boot } = self.rows.processes(&before);
         let incarnation = record.incarnation();
         let is_other = before.has(Flags::RECORD) && replaced == incarnation && before.boot != record.boot();
         let addr = self.entry(row).addr();
         self.rows.set_record(row, &record.parts());
-        // The former address in the record may be where the member still is.
+
+        // An address change invalidates what earlier probes have shown.
         let reach = self.entry(row).reach();
         if addr != Some(record.addr()) {
-            // It may be the one at which the member is reached already.
-            let has_answered = reach.uses_path && reach.silent == 0 && reach.path == Some(record.addr());
+            // The new address may be the path at which the member already responds.
+            let has_answered =
+                reach.uses_path && reach.failed_probes == 0 && reach.path == Some(record.addr());
             self.rows.head_mut(row).set(Flags::ANSWERED, has_answered);
             if reach != Reach::default() {
                 self.rows.set_reach(row, reach.moved_to(record.addr()));
             }
         }
-        let other = if is_other { before.boot } else { other };
-        self.rows.set_processes(row, Processes { record: incarnation, heard, other });
-        self.rows.head_mut(row).set(Flags::FOREIGN, foreign);
-        self.follow(row, &before);
+
+        let other_boot = if is_other { before.boot } else { other_boot };
+        self.rows.set_processes(row, Processes { record: incarnation, header_boot, other_boot });
+        self.rows.head_mut(row).set(Flags::INCOMPATIBLE, incompatible);
+        self.update_derived(row, &before);
         self.version += 1;
-        self.list(row, hash64(record.bytes()));
-        if before.has(Flags::FOREIGN) != foreign {
-            self.regroup(row);
+
+        self.set_record_leaf(row, hash64(record.bytes()));
+        if before.has(Flags::INCOMPATIBLE) != incompatible {
+            self.prune_order(row);
         }
     }
 
-    /// Takes the record of a member that is alive, if nothing in it is new but its number. Most records are like that: somebody has
-    /// told of them already, or the member has moved to another incarnation. They are compared as bytes and not read. `own` is the
-    /// roster that this node holds; the record is queued if it `spreads`.
-    pub(super) fn renew(&mut self, record: &[u8], own: RosterRef, spreads: bool, now: Time) -> Renewal {
+    /// Fast path for an Alive member's record that differs from the stored one at most in its incarnation.
+    ///
+    /// This covers most records, which are duplicates or follow an incarnation change. They are compared as
+    /// bytes, without decoding. A renewed record is queued for gossip if `should_gossip` is true.
+    pub(super) fn renew(
+        &mut self,
+        record: &[u8],
+        local_roster: RosterRef,
+        should_gossip: bool,
+        now: Time,
+    ) -> Renewal {
         let Some((id, incarnation)) = Record::peek(record) else { return Renewal::Differs };
-        let Some(row) = self.seek(id).filter(|_| id != self.own) else { return Renewal::Differs };
+        let Some(row) = self.seek(id) else { return Renewal::Differs };
+        if id == self.local_id {
+            return Renewal::Differs;
+        }
+
         let head = self.rows.head(row);
-        let is_plain = head.state == MemberState::Alive
+        let is_eligible = head.state == MemberState::Alive
             && head.visibility == Visibility::Announced
             && head.has(Flags::RECORD)
-            && !head.has(Flags::FOREIGN)
+            && !head.has(Flags::INCOMPATIBLE)
             && !head.has(Flags::HAS_PROCESSES)
             && head.epoch == incarnation.epoch
             && incarnation.refutations() == 0
             && incarnation.is_sane();
-        if !is_plain {
+        if !is_eligible {
             return Renewal::Differs;
         }
+
         let profile = self.rows.profile(head);
-        if !self.rows.says_as_much_as(head, profile, record) {
+        if !self.rows.matches_record(head, profile, record) {
             return Renewal::Differs;
         }
         if incarnation.counter <= head.counter {
             return Renewal::Known;
         }
+
         // Other subsystems are notified on every change to a member whose roster differs from the local one.
-        if if own.is_some() { RosterRef::of(profile).seen_by(own) != own } else { profile.roster() != 0 } {
+        let roster_differs = if local_roster.is_some() {
+            RosterRef::of(profile).seen_by(local_roster) != local_roster
+        } else {
+            profile.roster() != 0
+        };
+        if roster_differs {
             return Renewal::Differs;
         }
+
         let head = self.rows.head_mut(row);
-        (head.counter, head.stamp) = (incarnation.counter, now.as_nanos());
-        head.set(Flags::HEARD, false);
+        head.counter = incarnation.counter;
+        head.timestamp = now.as_nanos();
+        head.set(Flags::HEADER_SEEN, false);
         self.version += 1;
-        self.list(row, hash64(record));
-        if spreads {
+        self.set_record_leaf(row, hash64(record));
+
+        if should_gossip {
             self.queue.push_record(row, record, &mut self.rows)
         } else {
             self.queue.cancel(self.rows.head_mut(row))
@@ -328,25 +366,28 @@ impl Table {
         Renewal::Renewed
     }
 
-    /// Replaces the state and the incarnation, and all that depends on them (rule A7).
-    pub(super) fn set_verdict(&mut self, id: NodeId, claim: Claim, stamp: u64) {
+    /// Replaces a member's state and incarnation, and updates the derived state (rule A7).
+    pub(super) fn set_verdict(&mut self, id: NodeId, claim: Claim, timestamp: u64) {
         let Some(row) = self.seek(id) else { return };
         let before = *self.rows.head(row);
         let mut processes = self.rows.processes(&before);
-        let held = Claim::new(before.incarnation(), before.state);
-        // The rest of a record that a held-back tombstone has kept serves for its address only.
-        if held != claim && before.has(Flags::HELD_BACK) {
+        let stored = Claim::new(before.incarnation(), before.state);
+
+        // A held-back tombstone keeps only a stripped record, which must not be mistaken for a complete one.
+        if stored != claim && before.has(Flags::HELD_BACK) {
             self.rows.drop_record(row);
         }
-        if held.incarnation != claim.incarnation {
-            processes.heard = 0;
+        if stored.incarnation != claim.incarnation {
+            processes.header_boot = 0;
         }
-        if held.incarnation.published() != claim.incarnation.published() {
-            processes.other = 0;
+        if stored.incarnation.published() != claim.incarnation.published() {
+            processes.other_boot = 0;
         }
+
         let head = self.rows.head_mut(row);
-        if held != claim {
-            // A removal is part of one verdict and does not carry over to the next. The next one is young and is spread.
+        if stored != claim {
+            // A removal applies to one verdict only. The new verdict is recent, so it is not held back
+            // either.
             head.set(Flags::REMOVED, false);
             head.set(Flags::HELD_BACK, false);
         }
@@ -354,24 +395,27 @@ impl Table {
             head.set(Flags::ANSWERED, false);
         }
         Incarnation { epoch: head.epoch, counter: head.counter } = claim.incarnation;
-        (head.state, head.stamp) = (claim.state, stamp);
+        head.state = claim.state;
+        head.timestamp = timestamp;
         self.rows.set_processes(row, processes);
-        self.follow(row, &before);
+        self.update_derived(row, &before);
+
         if before.has(Flags::HAS_EXPIRY) {
-            self.date_again(row);
+            self.update_expiry(row);
         }
-        // The leaf of a live member is its record alone, so the sums need not change.
+        // A live member's fingerprint covers only its record, so a change between Alive and Suspect does not
+        // affect the sums.
         if !(before.is_live() && claim.state.is_live()) {
-            self.hash(row);
-            self.regroup(row);
+            self.update_leaf(row);
+            self.prune_order(row);
         }
     }
 
-    /// Notes the process whose header has shown the incarnation of the entry.
-    pub(super) fn set_heard_boot(&mut self, id: NodeId, boot: u64) {
+    /// Records the boot number of the header that carried the entry's incarnation.
+    pub(super) fn set_header_boot(&mut self, id: NodeId, boot: u64) {
         if let Some(row) = self.seek(id) {
             let processes = self.rows.processes(self.rows.head(row));
-            self.rows.set_processes(row, Processes { heard: boot, ..processes });
+            self.rows.set_processes(row, Processes { header_boot: boot, ..processes });
         }
     }
 
@@ -379,7 +423,7 @@ impl Table {
     pub(super) fn set_removed(&mut self, id: NodeId) {
         if let Some(row) = self.seek(id) {
             self.edit(row, |head| head.set(Flags::REMOVED, true));
-            self.hash(row);
+            self.update_leaf(row);
         }
     }
 
@@ -389,8 +433,8 @@ impl Table {
         }
     }
 
-    /// Stops sharing a tombstone. Its record is dropped, except for the address of a Down member, which healing needs
-    /// (rules B3 and B11).
+    /// Stops sharing a tombstone. Its record is dropped, except for the address of a Down member, which
+    /// healing needs (rules B3 and B11).
     pub(super) fn hold_back(&mut self, id: NodeId) {
         let Some(row) = self.seek(id) else { return };
         let before = *self.rows.head(row);
@@ -401,19 +445,21 @@ impl Table {
             self.rows.drop_record(row);
         }
         self.rows.set_processes(row, processes);
+
         let head = self.rows.head_mut(row);
         head.set(Flags::HELD_BACK, true);
         if head.visibility == Visibility::Announced {
             head.visibility = Visibility::Admitted;
         }
-        self.follow(row, &before);
-        self.hash(row);
+
+        self.update_derived(row, &before);
+        self.update_leaf(row);
     }
 
-    /// Notes that a member was heard that is alive at this incarnation, and whose process is the only one
-    /// known to be at it. Returns whether the member has proven to be at the address `from`; `None` if this
-    /// is not how the member is held.
-    pub(super) fn hear(
+    /// Updates the last-heard time if the member is Alive at `incarnation` and `boot` is the only process
+    /// known at that incarnation. Returns whether `from` is a validated address, or `None` if the entry does
+    /// not match.
+    pub(super) fn touch_if_current(
         &mut self,
         id: NodeId,
         incarnation: Incarnation,
@@ -423,73 +469,76 @@ impl Table {
     ) -> Option<bool> {
         let row = self.seek(id)?;
         let entry = self.entry(row);
-        let is_as_held = entry.incarnation() == incarnation && entry.state() == MemberState::Alive;
-        if !is_as_held || !entry.is_alone(boot) {
+        let matches_entry = entry.incarnation() == incarnation && entry.state() == MemberState::Alive;
+        if !matches_entry || !entry.is_only_process(boot) {
             return None;
         }
+
         let is_at = entry.is_at(from);
-        self.rows.head_mut(row).stamp = now.as_nanos();
+        self.rows.head_mut(row).timestamp = now.as_nanos();
         Some(is_at)
     }
 
-    /// Notes that a member was heard of which everything is known, at the address in its record. Returns false, and notes nothing, if
-    /// it is held in any other way.
-    pub(super) fn hear_settled(&mut self, header: &Header, from: SocketAddr, now: Time) -> bool {
+    /// Updates the last-heard time if the entry is in the steady state, the header matches it, and `from` is
+    /// the advertised address. Otherwise returns false without changing the entry.
+    pub(super) fn touch_if_steady(&mut self, header: &Header, from: SocketAddr, now: Time) -> bool {
         let Some(row) = self.seek(header.sender) else { return false };
         let head = self.rows.head(row);
-        let is_as_held = head.is_settled()
+        let matches_entry = head.is_steady()
             && head.incarnation() == header.incarnation
             && head.boot == header.boot
             && self.rows.addr(head) == from;
-        if is_as_held {
-            self.rows.head_mut(row).stamp = now.as_nanos();
+
+        if matches_entry {
+            self.rows.head_mut(row).timestamp = now.as_nanos();
         }
-        is_as_held
+        matches_entry
     }
 
-    /// Notes that a live member was heard. Returns whether it has proven to be at the address `from`; `None`
-    /// if the member is not live.
-    pub(super) fn heard(&mut self, id: NodeId, from: SocketAddr, now: Time) -> Option<bool> {
+    /// Updates a live member's last-heard time. Returns whether `from` is a validated address, or `None` if
+    /// the member is not live.
+    pub(super) fn touch_live(&mut self, id: NodeId, from: SocketAddr, now: Time) -> Option<bool> {
         self.touch(id, now);
         self.get(id).filter(|entry| entry.is_live()).map(|entry| entry.is_at(from))
     }
 
-    /// Notes that a live member was heard.
+    /// Updates a live member's last-heard time.
     pub(super) fn touch(&mut self, id: NodeId, now: Time) {
         if let Some(row) = self.seek(id)
             && let head = self.rows.head_mut(row)
             && head.is_live()
         {
-            head.stamp = now.as_nanos();
+            head.timestamp = now.as_nanos();
         }
     }
 
-    /// Notes that a member was heard from this address, if that tells more about how it is reached.
+    /// Records that a member with reachability problems has sent from its advertised address, if `from` is
+    /// that address.
     pub(super) fn note_source(&mut self, id: NodeId, from: SocketAddr) {
-        if !self.rows.are_any_astray() {
+        if !self.rows.has_reach_state() {
             return;
         }
         let Some(entry) = self.get(id) else { return };
         let reach = entry.reach();
-        if reach != Reach::default() && !reach.is_heard && entry.addr() == Some(from) {
-            self.set_reach(id, reach.heard_at_record());
+        if reach != Reach::default() && !reach.heard_during_probe && entry.addr() == Some(from) {
+            self.set_reach(id, reach.after_datagram_from_advertised());
         }
     }
 
-    /// Records a member's ack from this address, regardless of who requested the ping.
+    /// Records a member's ack from this address, regardless of the reason for the ping.
     pub(super) fn note_ack(&mut self, id: NodeId, from: SocketAddr) {
         let Some(reach) = self.get(id).map(Entry::reach) else { return };
-        if reach.uses_path && reach.silent > 0 && reach.path == Some(from) {
-            self.set_reach(id, Reach { silent: 0, ..reach });
+        if reach.uses_path && reach.failed_probes > 0 && reach.path == Some(from) {
+            self.set_reach(id, Reach { failed_probes: 0, ..reach });
         }
     }
 
-    /// Whether some members are reached in another way than at the address in their record.
-    pub(super) fn are_any_astray(&self) -> bool {
-        self.rows.are_any_astray()
+    /// Returns whether any member has a non-default [`Reach`].
+    pub(super) fn has_reach_state(&self) -> bool {
+        self.rows.has_reach_state()
     }
 
-    /// Notes that a member has answered a probe from the address in its record.
+    /// Records that a member has acknowledged a probe at its advertised address.
     pub(super) fn set_answered(&mut self, id: NodeId) {
         if let Some(row) = self.seek(id) {
             self.rows.head_mut(row).set(Flags::ANSWERED, true);
@@ -505,51 +554,56 @@ impl Table {
     /// Removes an entry.
     pub(super) fn remove(&mut self, id: NodeId) {
         let Some(row) = self.seek(id) else { return };
-        self.near.forget(id);
+        self.lookup_cache.forget(id);
         let head = self.rows.head_mut(row);
         self.queue.cancel(head);
         self.counts.replace(Counts::of(head), Counts::default());
         self.version += 1;
         self.expiries.clear(id);
         self.down.remove(&id);
-        self.unlist(row);
+
+        self.clear_leaf(row);
         self.leave_order(row);
         self.by_id.remove(row, &self.rows);
-        self.own_at = None;
-        self.line.remove(row, &self.rows);
+        self.local_cell = None;
+        self.by_position.remove(row, &self.rows);
         self.rows.remove(row);
     }
 
     /// Removes a member from the probe order if it must no longer be probed.
-    fn regroup(&mut self, row: u32) {
+    fn prune_order(&mut self, row: u32) {
         let head = self.rows.head(row);
-        if !head.is_live() || head.has(Flags::FOREIGN) {
+        if !head.is_live() || head.has(Flags::INCOMPATIBLE) {
             self.leave_order(row);
         }
     }
 
     fn leave_order(&mut self, row: u32) {
         let head = self.rows.head_mut(row);
-        if head.has(Flags::ORDERED) {
-            head.set(Flags::ORDERED, false);
+        if head.has(Flags::IN_PROBE_ORDER) {
+            head.set(Flags::IN_PROBE_ORDER, false);
             self.order.leave(row);
         }
     }
 
-    /// Gives a member that is to be probed a random place in the order (SWIM §4.3).
+    /// Inserts a member at a random position in the probe order, if it should be probed (SWIM §4.3).
     pub(super) fn enter_order(&mut self, id: NodeId, rng: &mut Rng) {
         let Some(row) = self.seek(id) else { return };
         let head = self.rows.head_mut(row);
-        if id == self.own || !head.is_live() || head.has(Flags::FOREIGN) || head.has(Flags::ORDERED) {
+        if id == self.local_id
+            || !head.is_live()
+            || head.has(Flags::INCOMPATIBLE)
+            || head.has(Flags::IN_PROBE_ORDER)
+        {
             return;
         }
-        head.set(Flags::ORDERED, true);
+        head.set(Flags::IN_PROBE_ORDER, true);
         self.order.enter(row, rng);
     }
 
-    /// The number of members that have not answered the last probes of this node.
-    pub(super) fn silent(&self) -> usize {
-        self.rows.silent()
+    /// Returns the number of members that have missed at least two consecutive probes.
+    pub(super) fn unresponsive_count(&self) -> usize {
+        self.rows.unresponsive_count()
     }
 
     /// Whether some member responds at its path and has failed a probe at its advertised address.
@@ -562,58 +616,63 @@ impl Table {
         self.order.next(rng).map(|row| self.rows.head(row).id)
     }
 
-    /// The next member in the order of ids that can be probed, after this node and round to it again.
-    pub(super) fn next_on_ring(&mut self) -> Option<NodeId> {
-        let own_at = *self.own_at.get_or_insert_with(|| self.by_id.search(self.own, &self.rows));
-        let mut heads = self.by_id.round(own_at).map(|row| self.rows.head(row));
-        heads.find(|head| head.has(Flags::ORDERED)).map(|head| head.id)
+    /// Returns this node's successor on the id ring, among the members that can be probed.
+    pub(super) fn ring_successor(&mut self) -> Option<NodeId> {
+        let local_cell = *self.local_cell.get_or_insert_with(|| self.by_id.search(self.local_id, &self.rows));
+        let mut heads = self.by_id.iter_wrapping(local_cell).map(|row| self.rows.head(row));
+        heads.find(|head| head.has(Flags::IN_PROBE_ORDER)).map(|head| head.id)
     }
 
-    /// The last member before `id` in the order of ids that can be probed, unless this node is that one. Nobody
-    /// else pings `id` as often.
-    pub(super) fn watcher_of(&self, id: NodeId) -> Option<Entry<'_>> {
-        let mut entries = self.by_id.round(self.by_id.search(id, &self.rows)).rev().map(|at| self.entry(at));
+    /// Returns the predecessor of `id` on the id ring, which is the member that probes it most often. Returns
+    /// `None` if the predecessor is this node.
+    pub(super) fn ring_predecessor(&self, id: NodeId) -> Option<Entry<'_>> {
+        let mut entries =
+            self.by_id.iter_wrapping(self.by_id.search(id, &self.rows)).rev().map(|at| self.entry(at));
         entries
-            .find(|entry| entry.id() == self.own || entry.head.has(Flags::ORDERED) && entry.id() != id)
-            .filter(|entry| entry.id() != self.own)
+            .find(|entry| {
+                entry.id() == self.local_id || entry.head.has(Flags::IN_PROBE_ORDER) && entry.id() != id
+            })
+            .filter(|entry| entry.id() != self.local_id)
     }
 
-    /// Appends to `chosen` up to `count` distinct members that can be probed, none of them `except`. Those
-    /// that have not answered this node come last.
+    /// Appends up to `count` distinct random members from the probe order to `chosen`, excluding `except`.
+    /// Responsive members are preferred.
     pub(super) fn choose(&self, count: usize, except: NodeId, rng: &mut Rng, chosen: &mut Vec<NodeId>) {
-        let (start, is_silent) = (chosen.len(), |entry: Entry<'_>| entry.reach().silent > 0);
+        let start = chosen.len();
+        let is_silent = |entry: Entry<'_>| entry.reach().failed_probes > 0;
         self.choose_where(count, rng, chosen, |entry| entry.id() != except && !is_silent(entry));
+
         let missing = count - (chosen.len() - start);
-        if missing > 0 && self.rows.are_any_astray() {
+        if missing > 0 && self.rows.has_reach_state() {
             self.choose_where(missing, rng, chosen, |entry| entry.id() != except && is_silent(entry));
         }
     }
 
-    /// Appends to `chosen` up to `count` distinct members that can be probed and for which `welcome` is true.
+    /// Appends up to `count` distinct random members from the probe order that satisfy `is_eligible` to
+    /// `chosen`.
     pub(super) fn choose_where(
         &self,
         count: usize,
         rng: &mut Rng,
         chosen: &mut Vec<NodeId>,
-        welcome: impl Fn(Entry<'_>) -> bool,
+        is_eligible: impl Fn(Entry<'_>) -> bool,
     ) {
         let start = chosen.len();
-        // With few members a draw often repeats. With this number of tries a member is left out less than once in a
-        // thousand.
+        // Random picks often repeat in a small cluster. This many attempts miss a member less than once in a
+        // thousand calls.
         for _ in 0..count * 8 + 8 {
             if chosen.len() - start == count {
                 return;
             }
             let Some(row) = self.order.any(rng) else { return };
             let entry = self.entry(row);
-            if welcome(entry) && !chosen[start..].contains(&entry.id()) {
+            if is_eligible(entry) && !chosen[start..].contains(&entry.id()) {
                 chosen.push(entry.id());
             }
         }
     }
 
-    /// The Down member whose turn it is, among those whose address is known, and this address. The members take turns in
-    /// the order of their ids (rule B8).
+    /// Selects a Down member with a known address, round-robin in id order (rule B8).
     pub(super) fn choose_down(&self, turn: usize) -> Option<(NodeId, SocketAddr)> {
         let id = self.down.iter().nth(turn % self.down.len().max(1))?;
         Some((*id, self.get(*id)?.addr()?))
@@ -645,12 +704,12 @@ impl Table {
         }
     }
 
-    /// Notes that a member has shown the root of this table.
+    /// Records that a member's root hash matched this table's.
     pub(super) fn note_agreement(&mut self) {
-        self.queue.note_agreement(self.own, &mut self.rows);
+        self.queue.note_agreement(self.local_id, &mut self.rows);
     }
 
-    /// Offers the queued updates to `pack`, each at most `limit` times in all.
+    /// Offers the queued updates to `pack`. Each update is transmitted at most `limit` times in total.
     pub(super) fn pack(
         &mut self,
         limit: u32,
@@ -662,22 +721,22 @@ impl Table {
         self.queue.pack(limit, &mut self.rows, pack);
     }
 
-    /// Makes [`Table::pop_expiry`] return the entry at the time `at`, and not at the time that was set before.
+    /// Sets or replaces the time at which [`Table::pop_expiry`] returns the entry.
     pub(super) fn expire_at(&mut self, id: NodeId, at: Time) {
         let Some(row) = self.seek(id) else { return };
         let head = self.rows.head_mut(row);
         head.set(Flags::HAS_EXPIRY, true);
-        let is_spare = head.has(Flags::HELD_BACK) && head.has(Flags::KNOWN);
-        let spare = Spare { is_down: head.state == MemberState::Down };
-        self.expiries.set(id, at, is_spare.then_some(spare));
+        let is_evictable = head.has(Flags::HELD_BACK) && head.has(Flags::WAS_LIVE);
+        let evictable = Evictable { is_down: head.state == MemberState::Down };
+        self.expiries.set(id, at, is_evictable.then_some(evictable));
     }
 
-    /// Keeps the expiry of an entry right after a change of its state. A live member does not expire, unless nobody of this protocol
-    /// range judges it.
-    fn date_again(&mut self, row: u32) {
+    /// Updates an entry's expiry after a state change. A live member expires only if its protocol is
+    /// incompatible, because this node does not probe it.
+    fn update_expiry(&mut self, row: u32) {
         let head = self.rows.head_mut(row);
         let id = head.id;
-        if head.is_live() && !head.has(Flags::FOREIGN) {
+        if head.is_live() && !head.has(Flags::INCOMPATIBLE) {
             head.set(Flags::HAS_EXPIRY, false);
             self.expiries.clear(id);
         } else if let Some(at) = self.expiries.at(id) {
@@ -689,7 +748,7 @@ impl Table {
         self.expiries.first().map(|(at, _)| at)
     }
 
-    /// Removes and returns an entry whose expiry has come.
+    /// Removes the earliest expiry if it is due, and returns its member.
     pub(super) fn pop_expiry(&mut self, now: Time) -> Option<NodeId> {
         let (_, id) = self.expiries.first().filter(|(at, _)| *at <= now)?;
         self.expiries.clear(id);
@@ -699,42 +758,57 @@ impl Table {
         Some(id)
     }
 
-    /// The member to forget if room is needed for a new one: only one whose tombstone is held back (rule B11).
-    pub(super) fn first_to_spare(&self) -> Option<NodeId> {
-        self.expiries.first_to_spare()
+    /// Returns the member to evict from a full table. Only held-back tombstones qualify (rule B11).
+    pub(super) fn first_evictable(&self) -> Option<NodeId> {
+        self.expiries.first_evictable()
     }
 
     /// Checks the invariants between the parts of the table.
     pub(super) fn check(&self) {
-        assert_eq!(self.by_id.len(), self.line.len(), "every entry stands on the line");
-        self.line.check(&self.rows);
+        assert_eq!(self.by_id.len(), self.by_position.len(), "both indexes contain every entry");
+        self.by_position.check(&self.rows);
         self.by_id.check(&self.rows);
-        let own_at = self.by_id.search(self.own, &self.rows);
-        assert!(self.own_at.is_none_or(|known| known == own_at), "the local row is known");
+        let local_cell = self.by_id.search(self.local_id, &self.rows);
+        assert!(self.local_cell.is_none_or(|known| known == local_cell), "the cached local cell is correct");
+
         let mut counts = Counts::default();
-        self.iter().for_each(|entry| counts.replace(Counts::default(), Counts::of(entry.head)));
+        for entry in self.iter() {
+            counts.replace(Counts::default(), Counts::of(entry.head));
+        }
         assert_eq!(counts, self.counts, "tombstones, guards and shown members are counted");
-        let dated = self.iter().filter(|entry| entry.head.has(Flags::HAS_EXPIRY)).count();
-        assert_eq!(dated, self.expiries.len(), "what expires is marked");
+
+        let expiring = self.iter().filter(|entry| entry.head.has(Flags::HAS_EXPIRY)).count();
+        assert_eq!(expiring, self.expiries.len(), "every entry with an expiry is flagged");
         self.expiries.check(|id| self.get(id).is_some_and(Entry::is_held_back));
+
         let down = self.iter().filter(|entry| entry.head.is_down()).map(Entry::id);
         assert!(down.eq(self.down.iter().copied()), "the Down members are listed");
-        let ordered = self.iter().filter(|entry| entry.head.has(Flags::ORDERED)).count();
-        assert_eq!(ordered, self.order.len(), "the probe order holds nobody else");
+        let ordered = self.iter().filter(|entry| entry.head.has(Flags::IN_PROBE_ORDER)).count();
+        assert_eq!(ordered, self.order.len(), "the probe order contains exactly the flagged entries");
         self.order.check();
-        self.iter().for_each(|entry| self.check_entry(entry));
+
+        for entry in self.iter() {
+            self.check_entry(entry);
+        }
         self.check_sums();
     }
 
     fn check_entry(&self, entry: Entry<'_>) {
-        let (id, state, head) = (entry.id(), entry.state(), entry.head);
+        let id = entry.id();
+        let state = entry.state();
+        let head = entry.head;
         assert_eq!(self.find(id), self.by_id.find(id, &self.rows), "{id} is found");
         let older = entry.published().is_none_or(|record| record <= entry.incarnation());
         assert!(older, "no record of {id} is newer than its verdict");
-        let probed = entry.is_live() && !entry.is_foreign() && id != self.own;
-        assert_eq!(head.has(Flags::ORDERED), probed, "{id} is in the probe order if it is to be probed");
+
+        let probed = entry.is_live() && !entry.is_incompatible() && id != self.local_id;
+        assert_eq!(
+            head.has(Flags::IN_PROBE_ORDER),
+            probed,
+            "{id} is in the probe order if it is to be probed"
+        );
         assert!(!entry.is_held_back() || !entry.is_live(), "{id} is a tombstone if it is held back");
-        assert!(head.has(Flags::KNOWN) || !entry.is_live(), "{id} is known if it is live");
+        assert!(head.has(Flags::WAS_LIVE) || !entry.is_live(), "{id} is known if it is live");
         assert!(!entry.is_removed() || state == MemberState::Left, "{id} has left if it was removed");
         let announced = entry.visibility() == Visibility::Announced;
         assert!(!entry.is_held_back() || !announced, "{id} is announced again if it is held back");
@@ -742,16 +816,18 @@ impl Table {
     }
 }
 
-/// Makes room for more elements by a part of them rather than by doubling, which would leave a third of a table unused.
+/// Reserves space for `more` elements. It grows by an eighth, because doubling would leave a third of a table
+/// unused.
 fn grow<T>(vec: &mut Vec<T>, more: usize) {
     if vec.len() + more > vec.capacity() {
         let len = vec.len();
-        vec.reserve_exact(room(len, len + (len / 8).max(more).max(16)) - len);
+        vec.reserve_exact(capacity_for(len, len + (len / 8).max(more).max(16)) - len);
     }
 }
 
-/// The capacity for what has `len` elements and is to hold `needed`. Large ones have few sizes: the allocator of a simulation with
-/// thousands of tables walks a list of all sizes that are free.
-const fn room(len: usize, needed: usize) -> usize {
+/// Returns the capacity for a vector that grows from `len` to `needed` elements. Large capacities are rounded
+/// to a few sizes, because the allocator scans a list of all free sizes, which is slow in a simulation with
+/// thousands of tables.
+const fn capacity_for(len: usize, needed: usize) -> usize {
     if len < LARGE { needed } else { needed.next_multiple_of(LARGE) }
 }

@@ -1,16 +1,16 @@
-//! The tests of membership, by topic. Each promise of the rules is tried in the order of events that is hardest on it.
+//! Membership unit tests, by topic. Each guarantee is tested with its worst-case order of events.
 
+mod addresses;
+mod cluster;
 mod forged;
-mod group;
 mod hints;
 mod hostile;
+mod id_claim;
+mod isolated_duplicate;
 mod leaves;
 mod limits;
-mod name;
-mod namesakes;
 mod net;
 mod paths;
-mod places;
 mod processes;
 mod random;
 mod rules;

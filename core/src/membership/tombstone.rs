@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! verdict ── forget_after / 2 ──► held back ── forget_after / 2 ──► forgotten
-//!   hashed, spread, shown           only answers an Alive that it beats
+//!   hashed, spread, shown           only sent in response to an older Alive
 //! ```
 //!
-//! Every verdict carries its age, so the tombstones of one member expire everywhere at about the same time.
+//! Every verdict carries its age, so a member's tombstone expires at about the same time on all nodes.
 
 use core::time::Duration;
 
@@ -43,16 +43,17 @@ fn until_next_stage(age: u64, forget_after: Duration) -> Duration {
 }
 
 impl Members {
-    /// Sets the time at which a tombstone that is `age` nanoseconds old reaches its next stage, and holds it back if it is
-    /// so old that others do.
+    /// Schedules the next stage of a tombstone that is `age` nanoseconds old. A tombstone past half of its
+    /// lifetime is held back immediately, as it is on the other members.
     pub(super) fn schedule_expiry(&mut self, id: NodeId, age: u64, cx: &mut Ctx<'_>) {
-        let spreads = self.table.get(id).is_some_and(|entry| !entry.is_held_back());
-        if spreads && stage(age, cx.config.membership.forget_after) != Stage::Spreading {
+        let is_spreading = self.table.get(id).is_some_and(|entry| !entry.is_held_back());
+        if is_spreading && stage(age, cx.config.membership.forget_after) != Stage::Spreading {
             self.notify(id, MemberChange::Forgotten, cx);
             cx.signals.push(Signal::MemberExpired(id));
             self.table.hold_back(id);
             self.table.cancel_update(id);
         }
+
         self.table.expire_at(id, cx.now + until_next_stage(age, cx.config.membership.forget_after));
         self.arm_expiry(cx);
     }
@@ -63,36 +64,41 @@ impl Members {
         }
     }
 
-    /// Holds back, or forgets, the tombstones that have reached their next stage.
+    /// Holds back or purges the tombstones that have reached their next stage.
     pub(super) fn expire(&mut self, cx: &mut Ctx<'_>) {
         while let Some(id) = self.table.pop_expiry(cx.now) {
-            let Some(entry) = self.table.get(id).filter(|_| id != self.own.id) else { continue };
-            if entry.is_live() {
-                self.expire_foreign(id, cx);
+            if id == self.local.id {
                 continue;
             }
+            let Some(entry) = self.table.get(id) else { continue };
+            if entry.is_live() {
+                self.expire_incompatible(id, cx);
+                continue;
+            }
+
             let age = entry.age(cx.now);
             match stage(age, cx.config.membership.forget_after) {
                 Stage::Forgotten => self.forget(id, cx),
                 Stage::HeldBack | Stage::Spreading => self.schedule_expiry(id, age, cx),
             }
         }
+
         self.arm_expiry(cx);
     }
 
-    /// Forgets a member of another protocol range that was not heard for `forget_after`: no node of this protocol range
-    /// judges it, so nothing else would remove its entry (rule B5).
-    fn expire_foreign(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
-        let Some(entry) = self.table.get(id).filter(|entry| entry.is_foreign()) else { return };
+    /// Purges a member with an incompatible protocol after `forget_after` without an update. No compatible
+    /// node probes that member, so nothing else would remove its entry (rule B5).
+    fn expire_incompatible(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
+        let Some(entry) = self.table.get(id).filter(|entry| entry.is_incompatible()) else { return };
         let end = entry.last_heard() + cx.config.membership.forget_after;
         if end <= cx.now { self.forget(id, cx) } else { self.table.expire_at(id, end) }
     }
 
-    /// Makes room for one more member, if there is none, by forgetting one whose tombstone is held back. Returns false,
-    /// and counts it, if there is no room (rule B11).
-    pub(super) fn has_room(&mut self, cx: &mut Ctx<'_>) -> bool {
+    /// Makes room for one more member by evicting held-back tombstones. If the table remains full, counts the
+    /// event and returns false (rule B11).
+    pub(super) fn make_room(&mut self, cx: &mut Ctx<'_>) -> bool {
         while self.table.members() >= cx.config.membership.members_max as usize {
-            let Some(id) = self.table.first_to_spare() else {
+            let Some(id) = self.table.first_evictable() else {
                 cx.stats.ignored_table_full += 1;
                 return false;
             };
@@ -101,19 +107,20 @@ impl Members {
         true
     }
 
-    /// Whether a member may become live: it has been live here before, or there is room for one more.
+    /// Returns whether a member may become live: either it already counts towards `members_max`, or there is
+    /// room for it.
     pub(super) fn may_be_live(&mut self, id: NodeId, cx: &mut Ctx<'_>) -> bool {
-        self.table.get(id).is_some_and(|entry| !entry.is_guard()) || self.has_room(cx)
+        self.table.get(id).is_some_and(|entry| !entry.is_guard()) || self.make_room(cx)
     }
 
-    /// Removes all that is known of a member.
+    /// Purges all state of a member.
     fn forget(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
         self.notify(id, MemberChange::Forgotten, cx);
         cx.signals.push(Signal::MemberExpired(id));
         self.table.remove(id);
         self.obituaries.remove(&id);
-        self.returns.forget(id);
-        self.unlist(id);
+        self.flap_counts.forget(id);
+        self.forget_unlisted(id);
         self.deadlines.cancel(Timer::Admit(id));
         self.deadlines.cancel(Timer::Probation(id));
     }
@@ -124,13 +131,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tombstone_is_spread_then_held_back_then_forgotten() {
+    fn tombstone_is_spread_then_held_back_then_purged() {
         let forget_after = Duration::from_secs(100);
         let check = |age, expected, next| {
             let age = nanos(Duration::from_secs(age));
             assert_eq!(stage(age, forget_after), expected);
             assert_eq!(until_next_stage(age, forget_after), Duration::from_secs(next));
         };
+
         check(0, Stage::Spreading, 50);
         check(49, Stage::Spreading, 1);
         check(50, Stage::HeldBack, 50);

@@ -1,9 +1,9 @@
-//! News of other members, and its consequences. Which news wins is decided in [`rules`]; this file applies it (rule B1).
+//! Applies received records and verdicts to the member table, as decided by [`rules`] (rule B1).
 
 use core::net::SocketAddr;
 
-use super::id_claim::identity::Signed;
-use super::rules::{self, Claim, Outcome, Visibility, Witness};
+use super::id_claim::identity::SignedUpdate;
+use super::rules::{self, Claim, Evidence, Outcome, Visibility};
 use super::table::{Entry, Renewal, Update};
 use super::{Arrival, Members, Membership, Reply, Source, Timer};
 use crate::api::action::{Member, MemberChange, Notice};
@@ -16,108 +16,126 @@ use crate::reconcile::{Fingerprints as _, MEMBERS};
 use crate::wire::{Alive, Delta, Messages, Record, RecordBuffer, Trust, Verdict};
 
 impl Members {
-    /// Prepares the table for the records among these messages.
+    /// Prefetches the table entries for the records in `messages`.
     #[inline]
     pub(crate) fn expect_records(&self, messages: &Messages<'_>) {
         self.table.read_ahead(messages.records().filter_map(Record::peek).map(|(id, _)| id));
     }
 
-    /// Takes the records that come next, as far as nothing in them is new but their numbers. Returns how many there were.
+    /// Consumes the leading records that differ from the stored ones at most in their incarnation. Returns
+    /// their number.
     pub(crate) fn take_repeated(
         &mut self,
         arrival: &Arrival,
         messages: &mut Messages<'_>,
         cx: &mut Ctx<'_>,
     ) -> usize {
-        let spreads = !arrival.source.delta;
-        let (mut taken, mut renewed) = (0, 0);
-        while let Some((record, behind)) = messages.next_record() {
-            match self.table.renew(record, self.own.held, spreads, cx.now) {
+        let should_gossip = !arrival.source.delta;
+        let mut consumed = 0;
+        let mut renewed = 0;
+        while let Some((record, rest)) = messages.next_record() {
+            match self.table.renew(record, self.local.roster_ref, should_gossip, cx.now) {
                 Renewal::Known => {}
                 Renewal::Renewed => renewed += 1,
                 Renewal::Differs => break,
             }
-            (*messages, taken) = (behind, taken + 1);
+            *messages = rest;
+            consumed += 1;
         }
-        if spreads && renewed > 0 {
+
+        if should_gossip && renewed > 0 {
             self.schedule_gossip(cx);
         } else {
-            (0..renewed).for_each(|_| self.note_found(cx));
+            for _ in 0..renewed {
+                self.note_reconciled_change(cx);
+            }
         }
-        taken
+        consumed
     }
 
-    /// Whether the address in this record must first send back a number that this node sends there: the address is new
-    /// here, and the sender is not a member whose own address is known (rule B10).
-    fn is_to_be_echoed(&self, record: Record<'_>, source: &Source) -> bool {
-        let (held, mut buffer) = (self.table.get(record.id()), RecordBuffer::new());
-        source.standing < Trust::Validated
+    /// Returns whether the record's address must echo a cookie before the record is accepted. That applies to
+    /// a new address from a sender that is not validated (rule B10).
+    fn needs_validation(&self, record: Record<'_>, source: &Source) -> bool {
+        let stored = self.table.get(record.id());
+        let mut buffer = RecordBuffer::new();
+        source.trust < Trust::Validated
             && !source.answers_join
-            && held.and_then(Entry::addr) != Some(record.addr())
-            && rules::is_newer(record, held.and_then(|held| held.record(&mut buffer)))
+            && stored.and_then(Entry::addr) != Some(record.addr())
+            && rules::is_newer(record, stored.and_then(|stored| stored.record(&mut buffer)))
     }
 
     /// Adds a member that was not known, unless the table is full.
     fn add_member(&mut self, record: Record<'_>, source: &Source, cx: &mut Ctx<'_>) {
         let id = record.id();
-        if !self.has_room(cx) {
+        if !self.make_room(cx) {
             return;
         }
         let claim = Claim::new(record.incarnation(), MemberState::Alive);
         self.table.insert(id, claim, cx.now.as_nanos());
-        self.take_content(record, MemberState::Alive, cx);
-        self.enqueue_heard(id, Update::Record, source, cx);
+        self.apply_record(record, MemberState::Alive, cx);
+        self.enqueue_received(id, Update::Record, source, cx);
     }
 
-    /// Replaces the record of a member, and reports to the application what has changed since the member was in the state
-    /// `before`.
-    fn take_content(&mut self, record: Record<'_>, before: MemberState, cx: &mut Ctx<'_>) {
+    /// Replaces a member's record, and notifies the application of the changes since the state `before`.
+    fn apply_record(&mut self, record: Record<'_>, before: MemberState, cx: &mut Ctx<'_>) {
         let id = record.id();
         let mut buffer = RecordBuffer::new();
-        let held = self.table.get(id).and_then(|entry| entry.record(&mut buffer));
-        if held.is_none_or(|held| held.incarnation().epoch != record.incarnation().epoch) {
+        let stored = self.table.get(id).and_then(|entry| entry.record(&mut buffer));
+        if stored.is_none_or(|stored| stored.incarnation().epoch != record.incarnation().epoch) {
             cx.signals.push(Signal::MemberKnown(id));
         }
-        let change = held.and_then(|held| rules::content_change(held, record)).filter(|_| before.is_live());
-        let mismatch = held.map(Record::shared) != Some(record.shared());
-        let (least, greatest) = cx.config.membership.protocol;
+
+        let change = match stored {
+            Some(stored) if before.is_live() => rules::content_change(stored, record),
+            _ => None,
+        };
+        let mismatch = stored.map(Record::shared) != Some(record.shared());
+
+        let (min_version, max_version) = cx.config.membership.protocol;
         let theirs = record.protocol();
-        let foreign = theirs.1 < least || theirs.0 > greatest;
-        if foreign && held.map(Record::protocol) != Some(theirs) {
+        let incompatible = theirs.1 < min_version || theirs.0 > max_version;
+        if incompatible && stored.map(Record::protocol) != Some(theirs) {
             let Member { name, addr, protocol, .. } =
                 Member::new(&record.parts(), record.incarnation(), before).into_owned();
             cx.out.notify(Notice::OtherProtocol { id, name, addr, protocol });
         }
-        if foreign && before.is_live() {
-            self.hide_foreign(id, cx);
+        if incompatible && before.is_live() {
+            self.hide_incompatible(id, cx);
         }
-        self.table.set_content(id, record, foreign);
+
+        self.table.set_content(id, record, incompatible);
         self.table.enter_order(id, &mut self.rng);
-        if foreign {
+        if incompatible {
+            // An incompatible member is not probed, so only an expiry can remove it (rule B5).
             self.table.touch(id, cx.now);
             self.table.expire_at(id, cx.now + cx.config.membership.forget_after);
             self.arm_expiry(cx);
         }
-        if mismatch && record.shared() != self.own.shared() {
+        if mismatch && record.shared() != self.local.shared() {
             self.compare_settings(id, record.shared(), cx);
         }
-        change.into_iter().for_each(|change| self.notify(id, change, cx));
+
+        if let Some(change) = change {
+            self.notify(id, change, cx);
+        }
         self.announce(id, before, cx);
     }
 
-    /// Reports a member as Left that the application knows, and that speaks no protocol version of this node from now on: the
-    /// view does not show it any more (rule B5). If it returns to one, it is reported as Up.
-    fn hide_foreign(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
-        let Some(entry) = self.table.get(id).filter(|entry| !entry.is_foreign()) else { return };
+    /// Reports an announced member as Left because its protocol has become incompatible, which removes it
+    /// from the view (rule B5). If it becomes compatible again, it is reported as Up.
+    fn hide_incompatible(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
+        let Some(entry) = self.table.get(id).filter(|entry| !entry.is_incompatible()) else { return };
         if entry.is_on_probation() || entry.visibility() == Visibility::Announced {
             self.notify(id, MemberChange::Left, cx);
             self.end_probation(id, Visibility::Admitted);
         }
     }
 
-    /// Reports each setting that must be equal on all members and differs between the member and this node (rule G4).
+    /// Reports each setting that must be equal on all members and differs between the member and this node
+    /// (rule G4).
     fn compare_settings(&self, id: NodeId, shared: u64, cx: &mut Ctx<'_>) {
-        let (ours, theirs) = (self.own.shared().to_le_bytes(), shared.to_le_bytes());
+        let ours = self.local.shared().to_le_bytes();
+        let theirs = shared.to_le_bytes();
         for (field, (ours, theirs)) in SHARED_FIELDS.into_iter().zip(ours.into_iter().zip(theirs)) {
             if ours != theirs {
                 cx.out.notify(Notice::ConfigMismatch { id, field });
@@ -125,44 +143,46 @@ impl Members {
         }
     }
 
-    /// Notes what the sender of a verdict is owed for it. If it does not hold a member alive that has refuted that, it has
-    /// missed the refutation, which is the answer: the copies that reach it on their own may all be sent already.
-    pub(super) fn answer_verdict(&self, verdict: &Verdict, reply: &mut Reply, config: &Config) {
-        let heard = Claim::new(verdict.incarnation, verdict.state);
-        reply.gone = None;
+    /// Prepares the response to a verdict. A sender that spreads a refuted verdict has missed the refutation,
+    /// and is sent it directly because gossip about it may have ended.
+    pub(super) fn prepare_verdict_response(&self, verdict: &Verdict, reply: &mut Reply, config: &Config) {
+        let received = Claim::new(verdict.incarnation, verdict.state);
+        reply.known_tombstone = None;
         let Some(entry) = self.table.get(verdict.id) else { return };
-        if !entry.is_live() && entry.claim() == heard {
-            reply.gone = Some(verdict.id);
-        } else if config.membership.hearsay == Hearsay::Doubt && rules::is_refuted(heard, entry.claim()) {
+        if !entry.is_live() && entry.claim() == received {
+            reply.known_tombstone = Some(verdict.id);
+        } else if config.membership.hearsay == Hearsay::Doubt && rules::is_refuted(received, entry.claim()) {
             reply.verdict = Some(verdict.id);
         }
     }
 
-    /// Whether a correct member with this id can be at this incarnation, as far as this node can tell (rule A3).
-    pub(super) fn is_credible(&self, id: NodeId, incarnation: Incarnation) -> bool {
-        let held = self.table.get(id).map_or(0, |entry| entry.incarnation().epoch);
-        incarnation.is_sane() && self.own.identity.is_credible(incarnation.epoch, held)
+    /// Returns whether a correct member with this id could plausibly have this incarnation (rule A3).
+    pub(super) fn is_plausible(&self, id: NodeId, incarnation: Incarnation) -> bool {
+        let stored = self.table.get(id).map_or(0, |entry| entry.incarnation().epoch);
+        incarnation.is_sane() && self.local.identity.is_plausible(incarnation.epoch, stored)
     }
 
-    /// The reason to believe a Down about this member that was passed `age` nanoseconds ago.
-    fn witness(&self, entry: Entry<'_>, age: u64, cx: &Ctx<'_>) -> Witness {
-        let asks = cx.config.membership.last_word;
+    /// Returns the evidence for accepting a Down verdict that was issued `age` nanoseconds ago.
+    fn evidence(&self, entry: Entry<'_>, age: u64, cx: &Ctx<'_>) -> Evidence {
+        let uses_final_pings = cx.config.membership.last_word;
         let suspicion = self.suspicions.get(&entry.id());
-        let silent =
-            suspicion.is_some_and(|suspicion| suspicion.bears_out(age, entry.last_heard(), asks, cx.now));
-        if entry.is_foreign() {
-            Witness::Foreign
+        let is_corroborated = suspicion.is_some_and(|suspicion| {
+            suspicion.corroborates(age, entry.last_heard(), uses_final_pings, cx.now)
+        });
+
+        if entry.is_incompatible() {
+            Evidence::Incompatible
         } else if cx.config.membership.hearsay == Hearsay::Believe {
-            Witness::Hearsay
-        } else if silent {
-            Witness::Silence
+            Evidence::Hearsay
+        } else if is_corroborated {
+            Evidence::Silence
         } else {
-            Witness::Nothing
+            Evidence::Nothing
         }
     }
 
-    /// Keeps a terminal verdict about a member that is not known, so that an older Alive is not accepted later (rules
-    /// B2, B3 and B11).
+    /// Stores a Down or Left verdict about an unknown member, so that an older Alive is not accepted later
+    /// (rules B2, B3 and B11).
     fn keep_tombstone(&mut self, verdict: &Verdict, age: u64, source: &Source, cx: &mut Ctx<'_>) {
         let Verdict { id, incarnation, state, removed, .. } = *verdict;
         if state.is_live() || age >= nanos(cx.config.membership.forget_after) / 2 {
@@ -172,38 +192,43 @@ impl Members {
             cx.stats.ignored_table_full += 1;
             return;
         }
+
         self.table.insert(id, Claim::new(incarnation, state), cx.now.as_nanos().wrapping_sub(age));
         if removed && state == MemberState::Left {
             self.table.set_removed(id);
         }
         self.schedule_expiry(id, age, cx);
-        self.enqueue_heard(id, Update::Verdict, source, cx);
+        self.enqueue_received(id, Update::Verdict, source, cx);
     }
 
-    /// Sets the state and incarnation of a member and does all that follows from it, except queueing it for spreading (rule B14).
-    pub(super) fn set_verdict(&mut self, id: NodeId, claim: Claim, stamp: u64, cx: &mut Ctx<'_>) {
+    /// Sets a member's state and incarnation, notifies the application and schedules the expiry. It does not
+    /// queue the verdict for gossip (rule B14).
+    pub(super) fn set_verdict(&mut self, id: NodeId, claim: Claim, timestamp: u64, cx: &mut Ctx<'_>) {
         let Some(before) = self.table.get(id).map(Entry::state) else { return };
-        self.hold_verdict(id, claim, stamp, cx);
+        self.store_verdict(id, claim, timestamp, cx);
         self.announce(id, before, cx);
         if !claim.state.is_live() {
-            self.schedule_expiry(id, cx.now.as_nanos().wrapping_sub(stamp), cx);
+            self.schedule_expiry(id, cx.now.as_nanos().wrapping_sub(timestamp), cx);
         }
     }
 
-    /// Sets the state and incarnation of a member, and ends a suspicion of it. The application is not told yet.
-    fn hold_verdict(&mut self, id: NodeId, claim: Claim, stamp: u64, cx: &mut Ctx<'_>) {
+    /// Sets a member's state and incarnation, and ends an obsolete suspicion, without notifying the
+    /// application.
+    fn store_verdict(&mut self, id: NodeId, claim: Claim, timestamp: u64, cx: &mut Ctx<'_>) {
         let Some(before) = self.table.get(id).map(Entry::claim) else { return };
         if before.incarnation.epoch != claim.incarnation.epoch {
             cx.signals.push(Signal::MemberEpoch(id));
         }
-        self.table.set_verdict(id, claim, stamp);
+
+        self.table.set_verdict(id, claim, timestamp);
         if claim.state != MemberState::Suspect && self.suspicions.remove(&id).is_some() {
             self.deadlines.cancel(Timer::Suspicion(id));
-            self.deadlines.cancel(Timer::Hearer(id));
+            self.deadlines.cancel(Timer::ConfirmSuspicion(id));
         }
+
         if claim.state.is_live() {
             if before.state == MemberState::Down {
-                self.returns.note(id, cx.config.membership.flap_half_life, cx.now);
+                self.flap_counts.note(id, cx.config.membership.flap_half_life, cx.now);
             }
             self.table.enter_order(id, &mut self.rng);
         }
@@ -211,7 +236,7 @@ impl Members {
 }
 
 impl Membership {
-    /// Handles the record of a member, which says that the member is alive at the record's incarnation.
+    /// Handles a record, which implies that its member is Alive at the record's incarnation.
     pub(super) fn on_record(
         &mut self,
         record: Record<'_>,
@@ -221,26 +246,32 @@ impl Membership {
     ) {
         let id = record.id();
         self.members.table.seek(id);
-        let heard = Claim::new(record.incarnation(), MemberState::Alive);
-        if !self.members.is_credible(id, heard.incarnation) {
+        let received = Claim::new(record.incarnation(), MemberState::Alive);
+        if !self.members.is_plausible(id, received.incarnation) {
             return cx.stats.count_misbehavior(Misbehavior::Incarnation);
         }
-        if id == self.members.own.id {
-            let (boot, incarnation, rank) = (record.boot(), record.incarnation(), Some(record.rank()));
+
+        if id == self.members.local.id {
+            let boot = record.boot();
+            let incarnation = record.incarnation();
+            let rank = Some(record.rank());
             let route = self.route(source, Some(record.addr()));
-            let differs = record.bytes() != self.members.own.record();
+            let differs = record.bytes() != self.members.local.record();
             return self.on_signed(
-                Signed { boot, incarnation, rank, state: MemberState::Alive, differs, route },
+                SignedUpdate { boot, incarnation, rank, state: MemberState::Alive, differs, route },
                 cx,
             );
         }
-        // A member that is known proves where it is heard (rule B16). Its new address may be out of reach here.
+
+        // For a known member, validate the source address, because its newly advertised address may be
+        // unreachable from this node (rule B16).
         let is_elsewhere =
-            id == source.sender && record.addr() != source.from && self.members.takes_path(source);
+            id == source.sender && record.addr() != source.from && self.members.accepts_path_from(source);
         if is_elsewhere {
             reply.challenge = Some(self.challenge_at(source.from, record, cx));
         }
-        if self.members.is_to_be_echoed(record, source) {
+
+        if self.members.needs_validation(record, source) {
             if id != source.sender {
                 cx.stats.ignored_unknown_sender += 1;
             } else if !is_elsewhere {
@@ -248,122 +279,150 @@ impl Membership {
             }
             return;
         }
+
         let Some(entry) = self.members.table.get(id) else {
             return self.members.add_member(record, source, cx);
         };
         let before = entry.state();
-        let revives = rules::merge(entry.claim(), heard, Witness::Nothing) == Outcome::Taken;
+        let revives = rules::merge(entry.claim(), received, Evidence::Nothing) == Outcome::Accepted;
         if !revives && entry.is_held_back() {
-            if reply.gone != Some(id) {
+            // Held-back tombstones are not gossiped, so the sender must be corrected directly (rule B3).
+            if reply.known_tombstone != Some(id) {
                 reply.verdict = Some(id);
             }
             return;
         }
+
         let mut buffer = RecordBuffer::new();
-        let held = entry.record(&mut buffer);
-        let newer = rules::is_newer(record, held);
-        if let Some(held) = held.filter(|held| rules::are_two_contents(*held, record)) {
+        let stored = entry.record(&mut buffer);
+        let newer = rules::is_newer(record, stored);
+        if let Some(stored) = stored.filter(|stored| rules::are_conflicting(*stored, record)) {
             cx.stats.count_misbehavior(Misbehavior::TwoContents);
-            let is_loser = !newer && id == source.sender;
-            if source.standing == Trust::Validated {
-                let to = if is_loser { Some(source.from) } else { entry.reached_at().filter(|_| newer) };
-                to.into_iter().for_each(|to| tell_other_record(held, to, cx));
-            } else if is_loser && !is_elsewhere {
-                // The record comes again in a Join, which proves the address.
+            let sender_lost = !newer && id == source.sender;
+            if source.trust == Trust::Validated {
+                let to = if sender_lost {
+                    Some(source.from)
+                } else if newer {
+                    entry.send_addr()
+                } else {
+                    None
+                };
+                if let Some(to) = to {
+                    send_conflicting_record(stored, to, cx);
+                }
+            } else if sender_lost && !is_elsewhere {
+                // The sender will repeat the record in a Join, which validates its address.
                 reply.challenge = Some(self.challenge(record, source.from, cx));
             }
         }
+
         if revives && !self.members.may_be_live(id, cx) {
             return;
         }
-        let mut told = before;
+        let mut announced_state = before;
         if revives {
-            self.members.hold_verdict(id, heard, cx.now.as_nanos(), cx);
+            self.members.store_verdict(id, received, cx.now.as_nanos(), cx);
             // A member that returns is reported together with its new record.
             if before.is_live() || !newer {
                 self.members.announce(id, before, cx);
-                told = MemberState::Alive;
+                announced_state = MemberState::Alive;
             }
         }
         if newer {
-            self.members.take_content(record, told, cx);
+            self.members.apply_record(record, announced_state, cx);
         }
+
         if !revives && !newer {
             return;
         }
-        // A member that is not alive is spread as its verdict, and so is one whose newest record is still missing. The
-        // verdict was queued when it was taken.
-        let spreads =
-            |entry: Entry<'_>| entry.state() == MemberState::Alive && (revives || !entry.lacks_content());
-        if self.members.table.get(id).is_some_and(spreads) {
-            self.members.enqueue_heard(id, if newer { Update::Record } else { Update::Verdict }, source, cx);
+
+        // Only the verdict is gossiped for a member that is not Alive or whose newest record is missing. That
+        // verdict was queued when it was accepted.
+        let should_gossip =
+            |entry: Entry<'_>| entry.state() == MemberState::Alive && (revives || !entry.needs_record());
+        if self.members.table.get(id).is_some_and(should_gossip) {
+            self.members.enqueue_received(
+                id,
+                if newer { Update::Record } else { Update::Verdict },
+                source,
+                cx,
+            );
         } else if source.delta {
             self.members.sync.find(cx);
         }
     }
 
-    /// Handles the verdict that `source` holds or passes on about a member.
+    /// Handles a verdict that `source` has issued or relayed.
     pub(super) fn on_verdict(&mut self, verdict: &Verdict, source: &Source, cx: &mut Ctx<'_>) {
         let Verdict { id, incarnation, state, removed, age, author } = *verdict;
         self.members.table.seek(id);
-        if !self.members.is_credible(id, incarnation) {
+        if !self.members.is_plausible(id, incarnation) {
             return cx.stats.count_misbehavior(Misbehavior::Incarnation);
         }
-        let heard = Claim::new(incarnation, state);
-        if id == self.members.own.id {
-            if removed && incarnation == self.members.own.incarnation() {
+
+        let received = Claim::new(incarnation, state);
+        if id == self.members.local.id {
+            if removed && incarnation == self.members.local.incarnation() {
                 return self.on_removed(cx);
             }
-            return self.on_unsigned(heard, cx);
+            return self.on_unsigned(received, cx);
         }
-        if source.standing == Trust::Unknown && !source.answers_join {
+        if source.trust == Trust::Unknown && !source.answers_join {
             cx.stats.ignored_unknown_sender += 1;
             return;
         }
+
         let age = if state.is_live() { 0 } else { u64::from(age) * 1_000_000 };
         let Some(entry) = self.members.table.get(id) else {
             return self.members.keep_tombstone(verdict, age, source, cx);
         };
-        let (was_live, held_age) = (entry.is_live(), entry.age(cx.now));
-        // Who is said to live needs no witness.
-        let witness =
-            if state == MemberState::Alive { Witness::Nothing } else { self.members.witness(entry, age, cx) };
-        let outcome = rules::merge(entry.claim(), heard, witness);
+        let was_live = entry.is_live();
+        let stored_age = entry.age(cx.now);
+        // Evidence is irrelevant for an Alive verdict.
+        let evidence = if state == MemberState::Alive {
+            Evidence::Nothing
+        } else {
+            self.members.evidence(entry, age, cx)
+        };
+        let outcome = rules::merge(entry.claim(), received, evidence);
+
         let author = if author == NodeId::NOBODY { source.sender } else { author };
-        let stamp = cx.now.as_nanos().wrapping_sub(age);
+        let timestamp = cx.now.as_nanos().wrapping_sub(age);
         match outcome {
             Outcome::Ignored => {}
-            Outcome::Repeated if held_age < age => {
-                self.members.table.set_verdict(id, heard, stamp);
+            Outcome::Repeated if stored_age < age => {
+                self.members.table.set_verdict(id, received, timestamp);
                 self.members.schedule_expiry(id, age, cx);
             }
             Outcome::Repeated => {}
-            Outcome::Taken if state.is_live() && !self.members.may_be_live(id, cx) => {}
-            Outcome::Taken => {
+            Outcome::Accepted if state.is_live() && !self.members.may_be_live(id, cx) => {}
+            Outcome::Accepted => {
                 if was_live && state == MemberState::Down {
-                    self.members.record_obituary(id, incarnation, author, stamp, cx);
+                    self.members.record_obituary(id, incarnation, author, timestamp, cx);
                 }
-                self.members.set_verdict(id, heard, stamp, cx);
+                self.members.set_verdict(id, received, timestamp, cx);
                 if self.members.table.get(id).is_some_and(|entry| !entry.is_held_back()) {
-                    self.members.enqueue_heard(id, Update::Verdict, source, cx);
+                    self.members.enqueue_received(id, Update::Verdict, source, cx);
                 }
             }
             Outcome::Suspected(timeout) => {
                 self.detector.suspect(&mut self.members, id, incarnation, author, timeout, cx)
             }
         }
+
         if removed
             && state == MemberState::Left
-            && self.members.table.get(id).map(Entry::claim) == Some(heard)
+            && self.members.table.get(id).map(Entry::claim) == Some(received)
         {
             self.members.table.set_removed(id);
         }
     }
 }
 
-/// Sends a member the one of its two records that was held here, as a difference that is not spread. A process that has gone on from a
-/// snapshot knows nothing of it, and must move above both (rule A2c).
-fn tell_other_record(record: Record<'_>, to: SocketAddr, cx: &mut Ctx<'_>) {
+/// Sends a member the previously stored one of its two conflicting records, in a Delta so that it is not
+/// gossiped. A process that resumed from a snapshot does not know that record, and must move above both (rule
+/// A2c).
+fn send_conflicting_record(record: Record<'_>, to: SocketAddr, cx: &mut Ctx<'_>) {
     let mut datagram = cx.datagram(to, record.id());
     datagram.push(&Delta { table: MEMBERS }.into());
     datagram.push(&Alive(record).into());

@@ -17,19 +17,19 @@ use crate::reconcile::{MEMBERS, TABLES};
 
 impl Members {
     pub(crate) const fn id(&self) -> NodeId {
-        self.own.id
+        self.local.id
     }
 
     pub(crate) const fn incarnation(&self) -> Incarnation {
-        self.own.incarnation()
+        self.local.incarnation()
     }
 
     pub(crate) const fn boot(&self) -> u64 {
-        self.own.boot()
+        self.local.boot()
     }
 
     pub(crate) const fn addr(&self) -> SocketAddr {
-        self.own.addr
+        self.local.addr
     }
 
     pub(crate) const fn phase(&self) -> Phase {
@@ -49,7 +49,7 @@ impl Members {
         self.table.get(id).filter(|entry| entry.is_shown()).map(Entry::shown_state)
     }
 
-    /// The number of members in the local view that are alive or suspected, this node included once it has its id.
+    /// Returns the number of live members in the local view, including this node once it has claimed its id.
     pub(crate) const fn member_count(&self) -> usize {
         self.table.shown()
     }
@@ -69,7 +69,7 @@ impl Members {
         self.table.get(id).filter(|entry| entry.is_live()).and_then(view).map(|member| member.boot)
     }
 
-    /// The time at which the probation of a member ends, unless it is suspected before.
+    /// Returns when a member's flap damping ends, unless the member is suspected again before then.
     pub(crate) fn probation(&self, id: NodeId) -> Option<Time> {
         self.deadlines.at(Timer::Probation(id))
     }
@@ -82,8 +82,8 @@ impl Members {
         self.obituaries.get(&id)
     }
 
-    /// The roots that pings and acks carry: the current root of the members, and the roots that the other tables had
-    /// when the call began.
+    /// Returns the root hashes for pings and acks. The member table's hash is current, and the others date
+    /// from the start of the event.
     pub(super) const fn roots(&self, cx: &Ctx<'_>) -> [u64; TABLES] {
         let mut roots = cx.roots;
         roots[MEMBERS as usize] = self.root();
@@ -96,23 +96,24 @@ impl Members {
 }
 
 impl Membership {
-    /// The datagrams of the last call that leave from a new port.
+    /// Returns the last event's datagrams that must be sent from a new source port.
     pub(crate) fn sends_anew(&self) -> &[FromNewPort] {
-        &self.contacts.anew
+        &self.contacts.new_port_joins
     }
 
-    /// Replaces the datagrams that leave from a new port by the forms in which their receivers may read them. All forms of one
-    /// leave from one port.
+    /// Replaces each datagram for a new source port with its encrypted variants. All variants of one datagram
+    /// use the same port.
     pub(crate) fn seal_anew(&mut self, sealed: impl Fn(&[u8]) -> Vec<Vec<u8>>) {
-        let forms = |send: FromNewPort| {
+        let variants = |send: FromNewPort| {
             let FromNewPort { to, bytes, again } = send;
-            let forms = sealed(&bytes).into_iter().enumerate();
-            forms.map(move |(i, bytes)| FromNewPort { to, bytes, again: again || i > 0 })
+            let variants = sealed(&bytes).into_iter().enumerate();
+            variants.map(move |(i, bytes)| FromNewPort { to, bytes, again: again || i > 0 })
         };
-        self.contacts.anew = core::mem::take(&mut self.contacts.anew).into_iter().flat_map(forms).collect();
+        self.contacts.new_port_joins =
+            core::mem::take(&mut self.contacts.new_port_joins).into_iter().flat_map(variants).collect();
     }
 
-    /// Whether this node has had its id for so long.
+    /// Returns whether this node is running and claimed its id at least `time` ago.
     pub(crate) fn runs_for(&self, time: Duration, now: Time) -> bool {
         self.members.phase == Phase::Running && now.since(self.contacts.since) >= time
     }
@@ -133,12 +134,14 @@ impl Membership {
 
     pub(crate) fn check(&self, now: Time, config: &Config) {
         self.members.table.check();
+
         let suspects = self.members.table.iter().filter(|entry| entry.state() == MemberState::Suspect);
         assert!(
             suspects.map(|entry| entry.id()).eq(self.members.suspicions.keys().copied()),
             "every suspect has its suspicion, and no other member has one"
         );
-        // A leaving node passes no verdicts; a rejoin resumes its suspicions.
+
+        // A leaving node issues no verdicts. A rejoin restarts its suspicions.
         if self.members.phase == Phase::Running {
             for id in self.members.suspicions.keys() {
                 assert!(
@@ -148,19 +151,27 @@ impl Membership {
             }
         }
         if self.members.phase == Phase::Running {
-            let quiet = |entry: Entry<'_>| self.members.deadlines.at(Timer::Probation(entry.id())).is_some();
+            let has_timer =
+                |entry: Entry<'_>| self.members.deadlines.at(Timer::Probation(entry.id())).is_some();
             let on_probation = |entry: &Entry<'_>| entry.is_on_probation();
-            assert!(self.members.table.iter().filter(on_probation).all(quiet), "every probation ends");
+            assert!(self.members.table.iter().filter(on_probation).all(has_timer), "every probation ends");
         }
+
         if self.members.is_running() {
-            let mine = self.members.table.get(self.members.own.id).expect("this node is in the table");
-            assert_eq!(mine.incarnation(), self.members.own.incarnation(), "the local entry is current");
+            let local_entry =
+                self.members.table.get(self.members.local.id).expect("this node is in the table");
+            assert_eq!(
+                local_entry.incarnation(),
+                self.members.local.incarnation(),
+                "the local entry is current"
+            );
         } else if self.members.phase != Phase::Waiting {
-            assert_eq!(self.next_wake(), None, "a stopped node sleeps");
+            assert_eq!(self.next_wake(), None, "a stopped node has no timers");
         }
+
         assert!(
-            self.members.returns.ids().all(|id| self.members.table.get(id).is_some()),
-            "only members are remembered"
+            self.members.flap_counts.ids().all(|id| self.members.table.get(id).is_some()),
+            "flap counts exist only for table entries"
         );
         self.detector.health.check(now);
         let settings = &config.membership;

@@ -1,7 +1,7 @@
 //! Slows down membership traffic while acks arrive late (rule B27).
 //!
-//! Local health counts missing acks, which can mean loss or a crash. A *late* ack can only mean delay. Suspicions,
-//! gossip and reconciliation would add to the queues that cause it, and so sustain themselves.
+//! Local health counts missing acks, which can mean loss or a crash. A *late* ack can only mean delay.
+//! Suspicions, gossip and reconciliation would add to the queues that cause it, and so sustain themselves.
 
 use alloc::collections::VecDeque;
 

@@ -1,17 +1,18 @@
-//! Flap damping: a member that comes and goes is judged more slowly each time (as routes are in BGP, RFC 2439).
+//! Flap damping for members that repeatedly fail and return (as for routes in BGP, RFC 2439).
 //!
-//! A link that fails and recovers at the pace of the detector makes its member Down and Alive in turn, and each turn is
-//! news for the whole group. So a member that has returned gets a longer suspicion time, and is merely suspected while
-//! its link is down for a short time. A member that has really crashed is found at the latest after the greatest
-//! suspicion time, which is what every bound assumes.
+//! A flapping link makes its member alternate between Down and Alive, and each change is gossiped to the
+//! whole cluster. Each return therefore lengthens the member's suspicion timeout, so that a short outage
+//! causes only a suspicion. A real crash is still detected within the maximum suspicion timeout, which all
+//! bounds assume.
 //!
-//! A member that goes on returning is put on *probation*: it is a member like all others, but the local view shows it as Down
-//! until nobody has suspected it for a while. So an application that moves work at each change is left alone.
+//! A member that keeps returning is put on *probation*. The protocol treats it normally, but the local view
+//! shows it as Down until it has not been suspected for some time. This protects applications that rebalance
+//! work on every change.
 //!
 //! ```text
 //! Down ── returns, too often ──► on probation, shown as Down ── quiet for long enough ──► shown as Up
 //!  ▲                                │   ▲          │
-//!  └───────── fails again ──────────┘   └ suspected: the time begins anew
+//!  └───────── fails again ──────────┘   └ suspected: the timer restarts
 //! ```
 
 use core::time::Duration;
@@ -39,23 +40,23 @@ pub(in crate::membership) struct FlapCounts {
 /// The flap count of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct FlapCount {
-    /// The number of returns at the time `at`. It is halved in each half-life since.
+    /// The number of returns as of `at`. It halves with every half-life after that.
     count: u8,
     at: Time,
 }
 
 impl FlapCounts {
-    /// The number of returns of a member that still count. A `half_life` of zero counts none.
-    pub(in crate::membership) fn of(&self, id: NodeId, half_life: Duration, now: Time) -> u8 {
+    /// Returns a member's decayed flap count, which is zero if `half_life` is zero.
+    pub(in crate::membership) fn count(&self, id: NodeId, half_life: Duration, now: Time) -> u8 {
         let Some(FlapCount { count, at }) = self.counts.get(&id).copied() else { return 0 };
         let halvings = nanos(now.since(at)).checked_div(nanos(half_life)).unwrap_or(u64::MAX);
         u32::try_from(halvings).ok().and_then(|halvings| count.checked_shr(halvings)).unwrap_or(0)
     }
 
-    /// Notes that a member has returned.
+    /// Records that a member has returned from Down.
     pub(in crate::membership) fn note(&mut self, id: NodeId, half_life: Duration, now: Time) {
         if !half_life.is_zero() {
-            let count = (self.of(id, half_life, now) + 1).min(RETURNS_MAX);
+            let count = (self.count(id, half_life, now) + 1).min(RETURNS_MAX);
             self.counts.insert(id, FlapCount { count, at: now });
         }
     }
@@ -64,25 +65,26 @@ impl FlapCounts {
         self.counts.remove(&id);
     }
 
-    /// The members that are remembered.
+    /// Returns the members that have a flap count.
     pub(in crate::membership) fn ids(&self) -> impl Iterator<Item = NodeId> {
         self.counts.keys().copied()
     }
 }
 
-/// The longest time for which a member on probation must be quiet.
-const QUIET_MAX: Duration = Duration::from_secs(600);
+/// The upper bound of [`probation_period`].
+const PROBATION_MAX: Duration = Duration::from_secs(600);
 
-/// How long a member with this many returns must not have been suspected: one greatest suspicion time, doubled for each.
-fn quiet(config: &Config, members: u32, returns: u8) -> Duration {
+/// Returns how long a member on probation must remain unsuspected: the maximum suspicion timeout, doubled for
+/// each return.
+fn probation_period(config: &Config, members: u32, returns: u8) -> Duration {
     let longest = suspicion_min(config, members) * u32::from(config.membership.suspicion_max_mult);
-    longest.saturating_mul(1 << returns.min(RETURNS_MAX)).min(QUIET_MAX)
+    longest.saturating_mul(1 << returns.min(RETURNS_MAX)).min(PROBATION_MAX)
 }
 
 impl Members {
-    /// Whether the application is not told of a member's change from the state `before`, because the member is on probation
-    /// or is put on it by this return (rule B14).
-    pub(in crate::membership) fn is_kept_on_probation(
+    /// Updates a member's probation after a change from the state `before`. Returns whether flap damping
+    /// suppresses the notice (rule B14).
+    pub(in crate::membership) fn apply_flap_damping(
         &mut self,
         id: NodeId,
         before: MemberState,
@@ -90,38 +92,44 @@ impl Members {
     ) -> bool {
         let settings = &cx.config.membership;
         let Some(entry) = self.table.get(id) else { return false };
-        let (state, was_on) = (entry.state(), entry.is_on_probation());
-        if was_on && !state.is_live() {
-            // The application was told of a Down already, and is told of a leave.
+        let state = entry.state();
+        let was_on_probation = entry.is_on_probation();
+        if was_on_probation && !state.is_live() {
+            // The application already sees the member as Down, so only a leave is reported.
             self.end_probation(id, Visibility::Announced);
             return state == MemberState::Down;
         }
-        let returns = self.returns.of(id, settings.flap_half_life, cx.now);
+
+        let returns = self.flap_counts.count(id, settings.flap_half_life, cx.now);
         let returned = before == MemberState::Down && state.is_live();
         let is_known = entry.is_shown() && entry.visibility() == Visibility::Announced;
-        let begins = returned && is_known && (1..=returns).contains(&settings.probation_returns);
-        if begins {
+        let starts_probation = returned && is_known && (1..=returns).contains(&settings.probation_returns);
+        if starts_probation {
             self.table.set_visibility(id, Visibility::Probation);
         }
-        if begins
-            || was_on && (state == MemberState::Suspect || self.deadlines.at(Timer::Probation(id)).is_none())
+
+        // Every new suspicion restarts the timer.
+        if starts_probation
+            || was_on_probation
+                && (state == MemberState::Suspect || self.deadlines.at(Timer::Probation(id)).is_none())
         {
-            let until = cx.now + quiet(cx.config, self.group_size(), returns);
+            let until = cx.now + probation_period(cx.config, self.cluster_size(), returns);
             self.deadlines.arm(Timer::Probation(id), until, cx.now);
         }
-        begins || was_on
+
+        starts_probation || was_on_probation
     }
 
-    /// Shows a member as Up that was quiet for long enough.
+    /// Ends the probation of a member that is Alive, or restarts the timer if it is suspected.
     pub(in crate::membership) fn on_probation_due(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
         match self.table.get(id).filter(|entry| entry.is_on_probation()).map(Entry::state) {
             Some(MemberState::Alive) => self.accept(id, cx),
-            Some(state) => _ = self.is_kept_on_probation(id, state, cx),
+            Some(state) => _ = self.apply_flap_damping(id, state, cx),
             None => {}
         }
     }
 
-    /// Ends the probation of a member, if it is on one, and sets what the application knows of it.
+    /// Ends a member's probation, if any, and sets its visibility.
     pub(in crate::membership) fn end_probation(&mut self, id: NodeId, visibility: Visibility) {
         self.deadlines.cancel(Timer::Probation(id));
         self.table.set_visibility(id, visibility);
@@ -136,17 +144,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn returns_add_up_to_a_limit_and_are_halved_in_each_half_life() {
-        let (id, half_life) = (NodeId(3), Duration::from_secs(120));
+    fn flap_count_is_capped_and_halves_every_half_life() {
+        let id = NodeId(3);
+        let half_life = Duration::from_secs(120);
         let mut returns = FlapCounts::default();
-        let at = |returns: &FlapCounts, secs| returns.of(id, half_life, Time::from_secs(secs));
+        let at = |returns: &FlapCounts, secs| returns.count(id, half_life, Time::from_secs(secs));
         assert_eq!(at(&returns, 0), 0);
-        (0..5).for_each(|turn| returns.note(id, half_life, Time::from_secs(turn)));
+
+        for turn in 0..5 {
+            returns.note(id, half_life, Time::from_secs(turn));
+        }
         assert_eq!([at(&returns, 4), at(&returns, 123), at(&returns, 124), at(&returns, 244)], [5, 5, 2, 1]);
         assert_eq!([at(&returns, 364), at(&returns, 1 << 30)], [0, 0]);
-        (0..50).for_each(|_| returns.note(id, half_life, Time::from_secs(200)));
+
+        for _ in 0..50 {
+            returns.note(id, half_life, Time::from_secs(200));
+        }
         assert_eq!(at(&returns, 200), RETURNS_MAX);
+
         returns.note(NodeId(4), Duration::ZERO, Time::from_secs(1));
-        assert_eq!(returns.ids().collect::<std::vec::Vec<_>>(), [id], "damping is off for the other");
+        assert_eq!(returns.ids().collect::<std::vec::Vec<_>>(), [id], "a zero half-life disables damping");
     }
 }

@@ -1,11 +1,10 @@
-//! The failure detector: one member a period is pinged directly, then again and through k helpers (SWIM §3.1). The timing
-//! follows Lifeguard's local health (LHA-Probe), and the helpers send nacks. After a probe that failed
-//! several members are probed in a period: when a whole site goes, one at a time would take minutes
-//! (rule C11).
+//! Periodic probes. In each period, one member is pinged directly, and after a timeout again and through k
+//! helpers (SWIM §3.1). The timing follows Lifeguard's local health (LHA-Probe), and helpers send nacks.
+//! After a failed probe, several members are probed per period, because detecting the loss of a whole site
+//! one member at a time would take minutes (rule C11).
 //!
-//! SWIM probes all members in shuffled rounds, so for some periods after a failure nobody may have the turn of the member
-//! that failed. Here most probes go to the next living member in the order of ids (`ring_probes`): every member is watched
-//! by one other nearly all the time.
+//! SWIM probes in shuffled rounds, so a failed member may go unprobed for several periods. Here, most probes
+//! go to the live successor on the id ring (`ring_probes`), so every member is monitored almost continuously.
 //!
 //! ```text
 //! period ─► ping ── probe_timeout ─► ping again, k × ping-req ── … ─► ping again ── end of period ─► suspect
@@ -28,41 +27,41 @@ use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::error::Misbehavior;
 use crate::membership::rules::{Claim, Timeout};
-use crate::membership::table::{Answers, Entry, Reach, Update};
+use crate::membership::table::{Entry, ProbeAcks, Reach, Update};
 use crate::membership::updates::accusation_of;
 use crate::membership::{Detector, Members, Membership, Source, Timer, send};
 use crate::wire::{Accused, Ping, PingReq, RelayedAck, Trust};
 
-/// The most members that wait to be probed out of their turn.
+/// The maximum number of members that are queued for an out-of-order probe.
 const URGENT_MAX: usize = 16;
 
-/// Each failed probe lets so many members be probed in the next period, up to [`PROBES_MAX`]. So their number
-/// grows while more than a quarter of them fail.
-const PROBES_FOR_FAILED: usize = 4;
+/// The number of probes in the next period for each failed probe, up to [`PROBES_MAX`]. The number of probes
+/// therefore grows while more than a quarter of them fail.
+const PROBES_PER_FAILURE: usize = 4;
 const PROBES_MAX: usize = 64;
 
-/// The probes of this period, the pings for other members, and the pings of the application. All of them
-/// share one series of sequence numbers, so that the number of an ack names the ping that it answers.
+/// The current probes, relayed pings and on-demand pings. They share one sequence number space, so that an
+/// ack identifies its ping.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::membership) struct Prober {
     seq: u32,
-    /// The probes of the next living member on the ring since the last one of the shuffled round.
-    on_ring: u8,
-    /// The probes of this period. Nearly always it is one.
-    open: Vec<Probe>,
-    /// The direct pings that may follow the first one of each, and the time between those after the first
-    /// retry.
+    /// The number of probes of the ring successor since the last probe from the shuffled order.
+    ring_probes_sent: u8,
+    /// The probes of this period, usually exactly one.
+    probes: Vec<Probe>,
+    /// The number of direct retries that remain for each probe.
     retries: u8,
-    pause: Duration,
-    /// The number of probes of the last period that have failed.
+    /// The interval between retries.
+    retry_interval: Duration,
+    /// The number of failed probes in the last period.
     failed: usize,
-    /// The members that are probed next, because they have not answered another machine or the last probe.
+    /// The members to probe next, because they did not respond to another subsystem or to the last probe.
     urgent: VecDeque<NodeId>,
-    /// A helper, and the member that it has reached although that answers this node at no address (rule B17).
+    /// The bridge: a helper, and the member that it reached when this node could not (rule B17).
     pub(in crate::membership) bridge: Option<(NodeId, NodeId)>,
-    /// The time from which on the application is told again that a member does not reach this node.
-    pub(in crate::membership) tell_at: Time,
-    /// The round trips of the probes that were answered at once.
+    /// The earliest time of the next `NotReachedBy` notice.
+    pub(in crate::membership) next_notice_at: Time,
+    /// The round-trip estimate from probes that were acknowledged without a retry.
     pub(in crate::membership) round_trip: RoundTrip,
     pub(in crate::membership) recent_round_trips: RecentRoundTrips,
     backoff: Backoff,
@@ -74,15 +73,15 @@ pub(in crate::membership) struct Prober {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Probe {
     target: NodeId,
-    /// The address in the record. If the member has published another one meanwhile, its silence says nothing.
+    /// The target's advertised address when the probe started. If the address has changed since, a missing
+    /// ack proves nothing.
     addr: Option<SocketAddr>,
-    /// The number of the pings to the address in the record. Those to the path have the next one, if there
-    /// are any.
+    /// The sequence number of pings to the advertised address. Pings to the path use the next number.
     seq: u32,
     path: Option<SocketAddr>,
-    /// The time of the first ping, until another one follows.
+    /// The send time of the first ping, or `None` after a retry.
     sent: Option<Time>,
-    answers: Answers,
+    acks: ProbeAcks,
     /// The helper that has relayed an ack.
     helper: Option<NodeId>,
     helpers: u8,
@@ -90,25 +89,26 @@ struct Probe {
 }
 
 impl Probe {
-    const fn is_answered(self) -> bool {
-        self.answers.record || self.answers.path || self.helper.is_some()
+    const fn is_acked(self) -> bool {
+        self.acks.record || self.acks.path || self.helper.is_some()
     }
 
-    /// What has answered, if the record of the target names this address by now. A target that has published its path
-    /// has answered there: another path may have come in its place.
-    fn answers_at(self, addr: Option<SocketAddr>) -> Answers {
+    /// Returns the acks relative to the currently advertised address `addr`. If the target has published its
+    /// path in the meantime, an ack from there counts for the advertised address, because the path may have
+    /// been replaced.
+    fn acks_for(self, addr: Option<SocketAddr>) -> ProbeAcks {
         let is_published = self.path.is_some() && self.path == addr;
-        if self.answers.path && is_published { Answers { record: true, path: false } } else { self.answers }
+        if self.acks.path && is_published { ProbeAcks { record: true, path: false } } else { self.acks }
     }
 
-    /// The number of failures that count against the health of this node if the probe was not answered: a
-    /// helper that did not even send a nack is a sign that the fault is here (Lifeguard §IV-A).
-    const fn blame(self) -> u8 {
+    /// Returns the local health penalty if the probe fails. Each helper that did not even send a nack
+    /// suggests a local fault (Lifeguard §IV-A).
+    const fn health_penalty(self) -> u8 {
         if self.helpers > 0 { self.helpers.saturating_sub(self.nacks) } else { 1 }
     }
 }
 
-/// The steps to take when some probes are not answered in time.
+/// The action after a probe timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Retry {
     pings: bool,
@@ -122,14 +122,14 @@ impl Prober {
         self.seq
     }
 
-    /// Takes `count` consecutive sequence numbers and returns the first one.
+    /// Reserves `count` consecutive sequence numbers and returns the first.
     pub(in crate::membership) fn next_seqs(&mut self, count: u8) -> u32 {
         let first = self.next_seq();
         self.seq = self.seq.wrapping_add(u32::from(count) - 1);
         first
     }
 
-    /// Begins the probe of `target` at the address in its record, and perhaps at its `path`.
+    /// Registers a probe of `target` at its advertised address, and at its `path` if it has one.
     fn begin(
         &mut self,
         target: NodeId,
@@ -138,59 +138,73 @@ impl Prober {
         now: Time,
     ) -> Probe {
         let seq = self.next_seqs(1 + u8::from(path.is_some()));
-        let (sent, answers, helper) = (Some(now), Answers::default(), None);
-        let probe = Probe { target, addr, seq, path, sent, answers, helper, helpers: 0, nacks: 0 };
-        self.open.push(probe);
+        let probe = Probe {
+            target,
+            addr,
+            seq,
+            path,
+            sent: Some(now),
+            acks: ProbeAcks::default(),
+            helper: None,
+            helpers: 0,
+            nacks: 0,
+        };
+        self.probes.push(probe);
         probe
     }
 
-    /// Probes a member next.
-    pub(in crate::membership) fn hurry(&mut self, id: NodeId) {
+    /// Queues a member for an out-of-order probe.
+    pub(in crate::membership) fn probe_soon(&mut self, id: NodeId) {
         if self.urgent.len() < URGENT_MAX && !self.urgent.contains(&id) {
             self.urgent.push_back(id);
         }
     }
 
-    /// Gives up the probes and the relayed pings, because the node stops.
+    /// Abandons the probes and relayed pings when the node stops.
     pub(in crate::membership) fn stop(&mut self) {
-        self.open.clear();
+        self.probes.clear();
         self.relays = Relays::default();
     }
 
-    pub(in crate::membership) fn is_open(&self) -> bool {
-        self.open.iter().any(|probe| !probe.is_answered())
+    pub(in crate::membership) fn has_unacked_probes(&self) -> bool {
+        self.probes.iter().any(|probe| !probe.is_acked())
     }
 
     /// How many members are probed in the next period.
-    fn width(&self) -> usize {
-        (self.failed * PROBES_FOR_FAILED).clamp(1, PROBES_MAX)
+    fn probes_per_period(&self) -> usize {
+        (self.failed * PROBES_PER_FAILURE).clamp(1, PROBES_MAX)
     }
 
-    /// Spends one retry of the probes, unless all were answered.
+    /// Consumes one retry. Returns `None` if all probes were acknowledged.
     fn on_timeout(&mut self) -> Option<Retry> {
-        if !self.is_open() {
+        if !self.has_unacked_probes() {
             return None;
         }
-        self.open.iter_mut().for_each(|probe| probe.sent = None);
+
+        // After a retry, an ack no longer gives a reliable round trip.
+        for probe in &mut self.probes {
+            probe.sent = None;
+        }
+
         let retries = self.retries;
         self.retries = retries.saturating_sub(1);
-        Some(Retry { pings: retries > 0, next: (retries > 1).then_some(self.pause) })
+        Some(Retry { pings: retries > 0, next: (retries > 1).then_some(self.retry_interval) })
     }
 
-    /// Notes that a member has sent a number back from its path, which is as good as an ack.
-    pub(in crate::membership) fn note_proof(&mut self, target: NodeId) {
-        if let Some(probe) = self.open.iter_mut().find(|probe| probe.target == target) {
-            probe.answers.path = true;
+    /// Records that a member has echoed a cookie from its path, which counts as an ack.
+    pub(in crate::membership) fn note_path_validated(&mut self, target: NodeId) {
+        if let Some(probe) = self.probes.iter_mut().find(|probe| probe.target == target) {
+            probe.acks.path = true;
         }
     }
 
     fn probe_of(&mut self, seq: u32) -> Option<&mut Probe> {
-        self.open.iter_mut().find(|probe| probe.seq == seq)
+        self.probes.iter_mut().find(|probe| probe.seq == seq)
     }
 
-    /// Measures the round trip of a ping that was answered directly, unless it was repeated.
+    /// Measures the round trip of a directly acknowledged ping, unless the ping was retried.
     fn measure(&mut self, author: NodeId, seq: u32, cx: &Ctx<'_>) {
-        let probe = self.probe_of(seq).filter(|probe| probe.target == author && !probe.is_answered());
+        let probe = self.probe_of(seq).filter(|probe| probe.target == author && !probe.is_acked());
         if let Some(sent) = probe.and_then(|probe| probe.sent) {
             self.round_trip.measure(cx.now.since(sent));
             self.recent_round_trips.measure(author, cx.now.since(sent));
@@ -200,19 +214,20 @@ impl Prober {
         }
     }
 
-    /// Notes an ack of `author`, which a helper may have relayed. Returns whether it is the first that
-    /// answers a probe (rule A5).
+    /// Records an ack from `author`, possibly relayed by `helper`. Returns whether it is the probe's first
+    /// ack (rule A5).
     fn on_ack(&mut self, author: NodeId, seq: u32, helper: Option<NodeId>) -> bool {
-        let is_of = |probe: &&mut Probe| {
+        let matches_ack = |probe: &&mut Probe| {
             probe.target == author
                 && (probe.seq == seq || probe.path.is_some() && probe.seq.wrapping_add(1) == seq)
         };
-        let Some(probe) = self.open.iter_mut().find(is_of) else { return false };
-        let is_first = !probe.is_answered();
+        let Some(probe) = self.probes.iter_mut().find(matches_ack) else { return false };
+
+        let is_first = !probe.is_acked();
         match helper {
             Some(_) => probe.helper = probe.helper.or(helper),
-            None if probe.seq == seq => probe.answers.record = true,
-            None => probe.answers.path = true,
+            None if probe.seq == seq => probe.acks.record = true,
+            None => probe.acks.path = true,
         }
         is_first
     }
@@ -225,31 +240,35 @@ impl Prober {
 }
 
 impl Members {
-    /// Pings a member, and at both of its addresses if it is in doubt where it answers. If the member is
-    /// suspected, the same datagram carries the suspicion (Lifeguard's buddy system).
+    /// Pings a member, at both of its addresses if it is unclear which one works. A ping to a suspect also
+    /// carries the suspicion (Lifeguard's buddy system).
     pub(in crate::membership) fn ping_member(&self, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
         let Some(entry) = self.table.get(id) else { return };
-        let (to, reach) = (entry.reached_at(), entry.reach());
-        let suspicion = self.suspicions.get(&id).filter(|suspicion| suspicion.is_asked_again());
+        let to = entry.send_addr();
+        let reach = entry.reach();
+        let suspicion = self.suspicions.get(&id).filter(|suspicion| suspicion.was_pinged_repeatedly());
         let is_silent = suspicion.is_some_and(|suspicion| suspicion.is_silent(entry.last_heard()));
-        if reach.is_back && !is_silent {
-            return self.ping_at_record(id, seq, cx);
+        if reach.prefers_advertised && !is_silent {
+            return self.ping_advertised(id, seq, cx);
         }
+
         let other = if reach.uses_path { entry.addr() } else { reach.path };
-        let other = other.filter(|_| suspicion.is_some() || reach.silent > 0);
-        to.into_iter().chain(other).for_each(|to| self.ping_again(to, id, seq, cx));
+        let other = if suspicion.is_some() || reach.failed_probes > 0 { other } else { None };
+        for to in to.into_iter().chain(other) {
+            self.ping_again(to, id, seq, cx);
+        }
     }
 
-    /// Pings a member that is in doubt. If it has been declared Down meanwhile, it is told so: its answer may be too
-    /// short for an accusation in return (rules B1 and F6).
+    /// Pings a member that may have failed. If it is already marked Down, the ping includes the accusation,
+    /// because its ack may be too short to allow an accusation in response (rules B1 and F6).
     fn ping_again(&self, to: SocketAddr, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
         let down = self.table.get(id).filter(|entry| entry.state() == MemberState::Down);
         let Some(accused) = down.map(accusation_of) else { return self.ping_at(to, id, seq, cx) };
         send(to, id, &[accused.into(), Ping { seq, roots: self.roots(cx), kv: cx.kv.to_ask() }.into()], cx);
     }
 
-    /// Pings a member at the address in its record.
-    fn ping_at_record(&self, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
+    /// Pings a member at its advertised address.
+    fn ping_advertised(&self, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
         if let Some(to) = self.table.get(id).and_then(Entry::addr) {
             self.ping_at(to, id, seq, cx);
         }
@@ -257,7 +276,7 @@ impl Members {
 
     fn ping_at(&self, to: SocketAddr, id: NodeId, seq: u32, cx: &mut Ctx<'_>) {
         let ping = Ping { seq, roots: self.roots(cx), kv: cx.kv.to_ask() };
-        let suspicion = self.suspicion_to_tell(id, cx);
+        let suspicion = self.buddy_accusation(id, cx);
         let mut datagram = cx.datagram(to, id);
         if let Some(suspicion) = suspicion {
             datagram.push_known(&suspicion);
@@ -266,38 +285,49 @@ impl Members {
         datagram.send();
     }
 
-    /// Asks k other members to ping the target: the one that does so anyway, if most probes go to the next on the
-    /// ring, and random ones. A translator may let nobody else in. If k is 0, one is asked for a member that the last
-    /// probe did not reach either: perhaps only others reach it. Returns their number.
+    /// Asks k helpers to ping the target, and returns their number.
+    ///
+    /// The helpers are random, but with ring probes they include the target's predecessor, which may be the
+    /// only member that a NAT lets through. If k is 0, one helper is still used after a missed probe, because
+    /// the target may be reachable only indirectly.
     pub(in crate::membership) fn ask_helpers(&mut self, target: NodeId, seq: u32, cx: &mut Ctx<'_>) -> u8 {
         let settings = &cx.config.membership;
-        let was_silent = self.table.get(target).is_some_and(|entry| entry.reach().silent > 0);
+        let was_silent = self.table.get(target).is_some_and(|entry| entry.reach().failed_probes > 0);
         let mut chosen = self.choose(settings.indirect_probes.max(was_silent.into()).into(), target);
-        let reaches = |entry: &Entry<'_>| entry.state() == MemberState::Alive && entry.reach().silent == 0;
+
+        let is_responsive =
+            |entry: &Entry<'_>| entry.state() == MemberState::Alive && entry.reach().failed_probes == 0;
         if settings.ring_probes > 0
-            && let Some(watcher) = self.table.watcher_of(target).filter(reaches).map(|entry| entry.id())
-            && !chosen.contains(&watcher)
-            && let Some(place) = chosen.first_mut()
+            && let Some(predecessor) =
+                self.table.ring_predecessor(target).filter(is_responsive).map(|entry| entry.id())
+            && !chosen.contains(&predecessor)
+            && let Some(first) = chosen.first_mut()
         {
-            *place = watcher;
+            *first = predecessor;
         }
-        chosen.iter().for_each(|helper| self.ask_helper(*helper, target, seq, false, cx));
+
+        for helper in &chosen {
+            self.ask_helper(*helper, target, seq, false, cx);
+        }
         let helpers = u8::try_from(chosen.len()).unwrap_or(u8::MAX);
         self.chosen = chosen;
         helpers
     }
 
-    /// Asks one member to ping the target. Now and then the target is to ping this node as well, which then
-    /// learns from where it is heard.
+    /// Asks one helper to ping the target. With exponential backoff, the request also asks the target to ping
+    /// this node, which reveals the target's source address.
     fn ask_helper(&self, helper: NodeId, target: NodeId, seq: u32, relayed: bool, cx: &mut Ctx<'_>) {
-        let Some(to) = self.table.get(helper).and_then(Entry::reached_at) else { return };
-        let calls = self.table.get(target).is_some_and(|entry| entry.reach().silent.is_power_of_two());
+        let Some(to) = self.table.get(helper).and_then(Entry::send_addr) else { return };
+        let calls = self.table.get(target).is_some_and(|entry| entry.reach().failed_probes.is_power_of_two());
         send(to, helper, &[PingReq { seq, target, calls, relayed }.into()], cx);
     }
 
-    /// The suspicion of a member, if the member is suspected and the settings say that it is told.
-    pub(in crate::membership) fn suspicion_to_tell(&self, id: NodeId, cx: &Ctx<'_>) -> Option<Accused> {
-        self.suspicions.get(&id).filter(|_| cx.config.membership.buddy)?;
+    /// Returns the accusation to send with a ping, if the member is suspected and the buddy system is
+    /// enabled.
+    pub(in crate::membership) fn buddy_accusation(&self, id: NodeId, cx: &Ctx<'_>) -> Option<Accused> {
+        if !cx.config.membership.buddy || !self.suspicions.contains_key(&id) {
+            return None;
+        }
         self.table.get(id).map(accusation_of)
     }
 }
@@ -306,44 +336,54 @@ impl Detector {
     /// Ends the probes of the last period and starts the next ones.
     pub(in crate::membership) fn start_probes(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
         self.finish_probes(members, cx);
+
         let settings = &cx.config.membership;
-        let stretch = u32::from(self.health.multiplier()).max(cx.backoff);
-        // The helpers need time as well.
+        let slowdown = u32::from(self.health.multiplier()).max(cx.backoff);
+        // Leave at least a third of the period for the helpers.
         let timeout = settings.probe_timeout.min(settings.probe_interval * 2 / 3);
-        let (interval, timeout) = (settings.probe_interval * stretch, timeout * stretch);
+        let interval = settings.probe_interval * slowdown;
+        let timeout = timeout * slowdown;
         members.deadlines.arm(Timer::Probe, cx.now + interval, cx.now);
+
         let Some(target) = self.next_target(members, settings.ring_probes) else { return };
         self.prober.retries = settings.probe_retries;
-        self.prober.pause = interval.saturating_sub(timeout) / u32::from(settings.probe_retries.max(1));
+        self.prober.retry_interval =
+            interval.saturating_sub(timeout) / u32::from(settings.probe_retries.max(1));
         members.deadlines.arm(Timer::ProbeTimeout, cx.now + timeout, cx.now);
         self.probe(members, target, cx);
+
         if self.prober.failed > 0 && cx.backoff == 1 {
             self.probe_more(members, cx);
         }
     }
 
-    /// Pings a member at the address in its record, at its path if that may be needed, and through the bridge
-    /// if it was silent (rule B16).
+    /// Pings a member at its advertised address, at its path if necessary, and through the bridge if it
+    /// missed the last probe (rule B16).
     fn probe(&mut self, members: &mut Members, target: NodeId, cx: &mut Ctx<'_>) {
         members.table.seek(target);
         let Some(entry) = members.table.get(target) else { return };
         let reach = entry.reach();
         let Probe { seq, .. } = self.prober.begin(target, entry.addr(), reach.path, cx.now);
         cx.stats.probes += 1;
-        members.ping_at_record(target, seq, cx);
-        // Else a retry goes to the path.
-        let path = reach.path.filter(|_| reach.needs_path());
-        path.into_iter().for_each(|path| members.ping_at(path, target, seq.wrapping_add(1), cx));
-        if reach.silent > 0 {
+
+        members.ping_advertised(target, seq, cx);
+        // If the path is not needed now, it is tried with a retry.
+        if reach.needs_path()
+            && let Some(path) = reach.path
+        {
+            members.ping_at(path, target, seq.wrapping_add(1), cx);
+        }
+
+        if reach.failed_probes > 0 {
             self.ask_bridge(members, target, seq, false, cx);
         }
-        if reach.is_heard {
-            members.table.set_reach(target, Reach { is_heard: false, ..reach });
+        if reach.heard_during_probe {
+            members.table.set_reach(target, Reach { heard_during_probe: false, ..reach });
         }
     }
 
-    /// Asks the helper that has last reached a member that this node does not, if there is one. `relayed`
-    /// says that this node itself was asked by another member.
+    /// Asks the bridge, if there is one, to ping the target. `relayed` is true if this node is itself acting
+    /// as a helper.
     pub(in crate::membership) fn ask_bridge(
         &self,
         members: &Members,
@@ -357,58 +397,64 @@ impl Detector {
         }
     }
 
-    /// Probes further members of the shuffled round that nobody suspects, because some of the last ones have
-    /// not answered (rule B21).
+    /// Probes additional unsuspected members from the shuffled order, because recent probes have failed (rule
+    /// B21).
     fn probe_more(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
-        let width = self.prober.width();
+        let probes_per_period = self.prober.probes_per_period();
         for _ in 0..members.table.probed() {
-            if self.prober.open.len() >= width {
+            if self.prober.probes.len() >= probes_per_period {
                 return;
             }
             let Some(target) = members.table.next_probed(&mut members.rng) else { return };
             let is_alive = members.table.get(target).is_some_and(|entry| entry.state() == MemberState::Alive);
-            if is_alive && !self.prober.open.iter().any(|probe| probe.target == target) {
+            if is_alive && !self.prober.probes.iter().any(|probe| probe.target == target) {
                 self.probe(members, target, cx);
             }
         }
     }
 
-    /// The member to probe: the next living one on the ring, and after so many probes of it the next of the shuffled round (rule B20).
+    /// Selects the next probe target. Urgent members come first. Otherwise, `ring_probes` probes of the ring
+    /// successor alternate with one probe from the shuffled order (rule B20).
     fn next_target(&mut self, members: &mut Members, ring_probes: u8) -> Option<NodeId> {
         while let Some(id) = self.prober.urgent.pop_front() {
             if members
                 .table
                 .get(id)
-                .is_some_and(|entry| entry.state() == MemberState::Alive && !entry.is_foreign())
+                .is_some_and(|entry| entry.state() == MemberState::Alive && !entry.is_incompatible())
             {
                 return Some(id);
             }
         }
-        if self.prober.on_ring < ring_probes {
-            self.prober.on_ring += 1;
-            return members.table.next_on_ring();
+
+        if self.prober.ring_probes_sent < ring_probes {
+            self.prober.ring_probes_sent += 1;
+            return members.table.ring_successor();
         }
-        self.prober.on_ring = 0;
+        self.prober.ring_probes_sent = 0;
         members.table.next_probed(&mut members.rng)
     }
 
-    /// Suspects the members whose probes have not been answered.
+    /// Evaluates the period's probes, and suspects the targets that did not respond.
     fn finish_probes(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
         members.deadlines.cancel(Timer::ProbeTimeout);
-        let mut ended = core::mem::take(&mut self.prober.open);
+
+        // A failed probe proves nothing if the target has changed its address, so it is repeated.
+        let mut ended = core::mem::take(&mut self.prober.probes);
         ended.retain(|probe| {
             let addr = || members.table.get(probe.target).and_then(Entry::addr);
-            let is_judged = probe.is_answered() || addr() == probe.addr;
-            if !is_judged {
-                self.prober.hurry(probe.target);
+            let is_conclusive = probe.is_acked() || addr() == probe.addr;
+            if !is_conclusive {
+                self.prober.probe_soon(probe.target);
             }
-            is_judged
+            is_conclusive
         });
+
         for probe in ended.iter().copied() {
-            let answers = probe.answers_at(members.table.get(probe.target).and_then(Entry::addr));
-            self.note_answers(members, probe.target, answers, probe.helper, cx);
+            let acks = probe.acks_for(members.table.get(probe.target).and_then(Entry::addr));
+            self.on_probe_result(members, probe.target, acks, probe.helper, cx);
         }
-        ended.retain(|probe| !probe.is_answered());
+
+        ended.retain(|probe| !probe.is_acked());
         self.prober.failed = ended.len();
         for probe in &ended {
             let Some(entry) = members.table.get(probe.target).filter(|entry| entry.is_live()) else {
@@ -416,69 +462,72 @@ impl Detector {
             };
             let incarnation = entry.incarnation();
             cx.stats.probes_failed += 1;
-            self.health.worsen(probe.blame());
-            self.suspect(members, probe.target, incarnation, members.own.id, Timeout::Shrinking, cx);
+            self.health.worsen(probe.health_penalty());
+            self.suspect(members, probe.target, incarnation, members.local.id, Timeout::Shrinking, cx);
         }
+
+        // Reuse the allocation.
         ended.clear();
-        self.prober.open = ended;
+        self.prober.probes = ended;
     }
 
-    /// Pings the members that have not answered in time once more, and through helpers (rule B19).
+    /// Retries the unacknowledged probes, directly and through helpers (rule B19).
     pub(in crate::membership) fn on_probe_timeout(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
         let period_end = members.deadlines.at(Timer::Probe).unwrap_or(cx.now);
-        for probe in self.prober.open.iter().filter(|probe| !probe.is_answered()) {
+        for probe in self.prober.probes.iter().filter(|probe| !probe.is_acked()) {
             if let Some(sent) = probe.sent {
                 self.prober.backoff.on_overdue(probe.target, probe.seq, sent, period_end);
             }
         }
 
         let Some(Retry { pings, next }) = self.prober.on_timeout() else { return };
-        if let Some(pause) = next {
-            members.deadlines.arm(Timer::ProbeTimeout, cx.now + pause, cx.now);
+        if let Some(retry_interval) = next {
+            members.deadlines.arm(Timer::ProbeTimeout, cx.now + retry_interval, cx.now);
         }
-        for place in 0..self.prober.open.len() {
-            let probe = self.prober.open[place];
-            if probe.is_answered() {
+
+        for index in 0..self.prober.probes.len() {
+            let probe = self.prober.probes[index];
+            if probe.is_acked() {
                 continue;
             }
             let Probe { target, seq, path, helpers, .. } = probe;
-            // The two addresses take turns, or the last ping goes to the path: a member that was reached so far may
-            // just be slow.
+
             let reach = members.table.get(target).map(Entry::reach).unwrap_or_default();
             if reach.uses_path {
                 members.table.set_reach(target, Reach { is_late: true, ..reach });
                 members.invite_candidate(target, cx);
             }
+
+            // If the path is needed, retries alternate between both addresses. Otherwise only the last retry
+            // uses the path, because a previously reachable member may just be slow.
             let tries_path = if reach.needs_path() {
                 self.prober.retries.is_multiple_of(2)
             } else {
                 self.prober.retries == 0
             };
-            match path.filter(|_| tries_path) {
-                Some(path) => members.ping_again(path, target, seq.wrapping_add(1), cx),
-                None if pings => {
-                    let to = members.table.get(target).and_then(Entry::addr);
-                    to.into_iter().for_each(|to| members.ping_again(to, target, seq, cx));
-                }
-                _ => {}
+            if tries_path && let Some(path) = path {
+                members.ping_again(path, target, seq.wrapping_add(1), cx);
+            } else if pings && let Some(to) = members.table.get(target).and_then(Entry::addr) {
+                members.ping_again(to, target, seq, cx);
             }
+
             if helpers == 0 {
-                self.prober.open[place].helpers = members.ask_helpers(target, seq, cx);
+                self.prober.probes[index].helpers = members.ask_helpers(target, seq, cx);
                 self.ask_bridge(members, target, seq, false, cx);
             }
         }
     }
 
-    fn answer_probe(&mut self, members: &mut Members, author: NodeId, seq: u32, helper: Option<NodeId>) {
+    fn on_probe_ack(&mut self, members: &mut Members, author: NodeId, seq: u32, helper: Option<NodeId>) {
         if self.prober.on_ack(author, seq, helper) {
-            if !self.prober.is_open() {
+            if !self.prober.has_unacked_probes() {
                 members.deadlines.cancel(Timer::ProbeTimeout);
             }
             self.health.improve();
         }
     }
 
-    /// Handles an ack of the probe's target that a helper has relayed.
+    /// Handles an ack that a helper has relayed from the probe's target.
     pub(in crate::membership) fn on_relayed_ack(
         &mut self,
         members: &mut Members,
@@ -488,23 +537,26 @@ impl Detector {
     ) {
         let RelayedAck { seq, author, incarnation, via } = ack;
         // The helper responds again. In a large cluster, its next regular probe could be minutes away.
-        if members.table.get(helper).is_some_and(|entry| entry.reach().silent > 1) {
-            self.prober.hurry(helper);
+        if members.table.get(helper).is_some_and(|entry| entry.reach().failed_probes > 1) {
+            self.prober.probe_soon(helper);
         }
-        // Who has reached the author itself is asked from now on.
+
+        // Prefer the member that reached the author directly as the future helper.
         let helper = if via == NodeId::NOBODY { helper } else { via };
-        if !members.is_credible(author, incarnation) {
+        if !members.is_plausible(author, incarnation) {
             return cx.stats.count_misbehavior(Misbehavior::Incarnation);
         }
-        self.answer_probe(members, author, seq, Some(helper));
-        // Its answer may come after the end of the probe.
+
+        self.on_probe_ack(members, author, seq, Some(helper));
+        // The relayed ack may arrive after the probe has ended.
         self.note_bridge(members, helper, author);
-        self.answer_relay(members, author, seq, helper, cx);
+        self.relay_ack(members, author, seq, helper, cx);
+
         if let Some(suspicion) = members.suspicions.get_mut(&author) {
-            suspicion.vouched = cx.now;
+            suspicion.last_ack = cx.now;
         }
         let revives = members.table.get(author).is_some_and(|entry| incarnation > entry.incarnation());
-        if revives && author != members.own.id && members.may_be_live(author, cx) {
+        if revives && author != members.local.id && members.may_be_live(author, cx) {
             members.set_verdict(author, Claim::new(incarnation, MemberState::Alive), cx.now.as_nanos(), cx);
             members.enqueue_update(author, Update::Verdict, cx);
         }
@@ -517,31 +569,30 @@ impl Membership {
         self.detector.prober.backoff.factor()
     }
 
-    /// Probes a member next, because it has not answered another machine.
+    /// Probes a member next, because it did not respond to another subsystem.
     pub(crate) fn on_silent(&mut self, id: NodeId) {
-        self.detector.prober.hurry(id);
+        self.detector.prober.probe_soon(id);
     }
 
-    /// Handles an ack with roots: its sender holds this node alive at its address.
-    pub(in crate::membership) fn on_own_ack(&mut self, source: &Source, seq: u32, cx: &mut Ctx<'_>) {
+    /// Handles an ack with root hashes, which shows that the sender considers this node alive at its address.
+    pub(in crate::membership) fn on_ack_with_roots(&mut self, source: &Source, seq: u32, cx: &mut Ctx<'_>) {
         self.on_ack(source, seq, cx);
-        self.members.own.sights.contradict(source.sender);
-        self.members.own.introduced = 0;
+        self.members.local.observed_addr.on_advertised_addr_seen(source.sender);
+        self.members.local.unanswered_introductions = 0;
     }
 
-    /// Passes an ack to everything that may have sent its ping: the probe, the application's pings, a leave, and the
-    /// relays.
+    /// Dispatches an ack to every possible origin of its ping: probes, on-demand pings, a leave and relays.
     pub(in crate::membership) fn on_ack(&mut self, source: &Source, seq: u32, cx: &mut Ctx<'_>) {
         self.detector.prober.measure(source.sender, seq, cx);
-        self.detector.answer_probe(&mut self.members, source.sender, seq, None);
-        self.detector.answer_ping(&mut self.members, source.sender, seq, cx);
-        if source.standing == Trust::Validated {
-            if self.members.table.are_any_astray() {
+        self.detector.on_probe_ack(&mut self.members, source.sender, seq, None);
+        self.detector.complete_ping(&mut self.members, source.sender, seq, cx);
+        if source.trust == Trust::Validated {
+            if self.members.table.has_reach_state() {
                 self.members.note_ack(source, cx);
             }
             self.on_leave_ack(source.sender, seq, cx);
         }
-        self.detector.answer_relay(&mut self.members, source.sender, seq, NodeId::NOBODY, cx);
+        self.detector.relay_ack(&mut self.members, source.sender, seq, NodeId::NOBODY, cx);
     }
 }
 
@@ -552,11 +603,11 @@ mod tests {
     const TARGET: NodeId = NodeId(7);
 
     #[test]
-    fn unanswered_probes_are_repeated_until_their_retries_are_spent() {
-        let pause = Duration::from_millis(100);
-        let mut prober = Prober { retries: 2, pause, ..Prober::default() };
+    fn unacked_probe_is_retried_until_retries_are_exhausted() {
+        let retry_interval = Duration::from_millis(100);
+        let mut prober = Prober { retries: 2, retry_interval, ..Prober::default() };
         let seq = prober.begin(TARGET, None, None, Time::ZERO).seq;
-        assert_eq!(prober.on_timeout(), Some(Retry { pings: true, next: Some(pause) }));
+        assert_eq!(prober.on_timeout(), Some(Retry { pings: true, next: Some(retry_interval) }));
         assert_eq!(prober.on_timeout(), Some(Retry { pings: true, next: None }));
         assert_eq!(prober.on_timeout(), Some(Retry { pings: false, next: None }));
         assert!(prober.on_ack(TARGET, seq, None));
@@ -564,34 +615,37 @@ mod tests {
     }
 
     #[test]
-    fn missing_nacks_count_against_the_health_of_this_node() {
+    fn missing_nacks_worsen_local_health() {
         let mut prober = Prober::default();
         let seq = prober.begin(TARGET, None, None, Time::ZERO).seq;
-        assert_eq!(prober.open[0].blame(), 1, "no helper was asked");
-        prober.open[0].helpers = 3;
+        assert_eq!(prober.probes[0].health_penalty(), 1, "no helper was asked");
+
+        prober.probes[0].helpers = 3;
         prober.on_nack(seq + 1);
-        assert_eq!(prober.open[0].blame(), 3);
-        (0..2).for_each(|_| prober.on_nack(seq));
-        assert_eq!(prober.open[0].blame(), 1);
+        assert_eq!(prober.probes[0].health_penalty(), 3);
+        for _ in 0..2 {
+            prober.on_nack(seq);
+        }
+        assert_eq!(prober.probes[0].health_penalty(), 1);
     }
 
     #[test]
-    fn only_the_targets_first_ack_with_the_right_number_answers_a_probe() {
+    fn only_first_ack_with_matching_author_and_seq_completes_probe() {
         let mut prober = Prober::default();
         let seq = prober.begin(TARGET, None, None, Time::ZERO).seq;
         assert!(!prober.on_ack(NodeId(8), seq, None) && !prober.on_ack(TARGET, seq + 1, None));
         assert!(prober.on_ack(TARGET, seq, None) && !prober.on_ack(TARGET, seq, None));
-        assert!(!prober.is_open());
+        assert!(!prober.has_unacked_probes());
     }
 
     #[test]
-    fn a_target_that_has_published_its_path_has_answered_at_its_record() {
+    fn ack_from_path_counts_for_advertised_address_once_path_is_published() {
         let [addr, path] = ["10.0.0.1:7", "10.0.0.2:7"].map(|addr| addr.parse().ok());
         let mut prober = Prober::default();
         let seq = prober.begin(TARGET, addr, path, Time::ZERO).seq;
         assert!(prober.on_ack(TARGET, seq + 1, None));
-        let probe = prober.open[0];
-        assert_eq!(probe.answers_at(addr), Answers { record: false, path: true });
-        assert_eq!(probe.answers_at(path), Answers { record: true, path: false });
+        let probe = prober.probes[0];
+        assert_eq!(probe.acks_for(addr), ProbeAcks { record: false, path: true });
+        assert_eq!(probe.acks_for(path), ProbeAcks { record: true, path: false });
     }
 }

@@ -1,5 +1,5 @@
-//! Pings that this node relays for other members (SWIM §3.1), and the nacks that show that this node is reachable
-//! (Lifeguard §IV-A; rule B17).
+//! Indirect probes that this node performs as a helper (SWIM §3.1), and the nacks that prove that the helper
+//! is reachable (Lifeguard §IV-A; rule B17).
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
@@ -16,22 +16,22 @@ use crate::membership::{Detector, Members, Source, Timer, send};
 use crate::reconcile::Partner;
 use crate::wire::{Nack, PingReq, RelayedAck};
 
-/// The relayed pings that are not forgotten yet; the oldest is the first.
+/// The pending relayed pings, oldest first.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::membership) struct Relays {
-    open: VecDeque<Relay>,
+    pending: VecDeque<Relay>,
 }
 
-/// A ping that another member has asked for.
+/// A ping that this node sends on behalf of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Relay {
     /// The sequence number of the ping to the target.
     seq: u32,
     target: NodeId,
-    asker: Partner,
-    /// The sequence number of the asker's ping-req.
-    asker_seq: u32,
-    /// The time of the nack; after the nack the time at which the relay is forgotten.
+    requester: Partner,
+    /// The sequence number of the requester's ping-req.
+    requester_seq: u32,
+    /// When the nack is due. After the nack, when the relay expires.
     due: Time,
     nacked: bool,
 }
@@ -39,63 +39,68 @@ struct Relay {
 impl Relays {
     /// The time at which the next relay is due.
     fn next_due(&self) -> Option<Time> {
-        self.open.iter().map(|relay| relay.due).min()
+        self.pending.iter().map(|relay| relay.due).min()
     }
 
-    /// Removes and returns the relay that the target's ack with this number answers.
-    fn take_answered(&mut self, seq: u32, target: NodeId) -> Option<Relay> {
-        let place = self.open.iter().position(|relay| (relay.seq, relay.target) == (seq, target))?;
-        self.open.remove(place)
+    /// Removes and returns the relay that an ack matches.
+    fn take_acked(&mut self, seq: u32, target: NodeId) -> Option<Relay> {
+        let index = self.pending.iter().position(|relay| (relay.seq, relay.target) == (seq, target))?;
+        self.pending.remove(index)
     }
 
-    /// Calls `nack` with the asker and its number for each relay whose target has not answered in time, and keeps the relay
-    /// until `forget_at` for a late ack. Forgets the relays whose time for that is over.
+    /// Calls `nack` with the requester and its sequence number for each relay that has timed out, and keeps
+    /// the relay until `forget_at` in case of a late ack. Drops expired relays.
     fn on_due(&mut self, now: Time, forget_at: Time, mut nack: impl FnMut(Partner, u32)) {
-        self.open.retain(|relay| !relay.nacked || relay.due > now);
-        for relay in self.open.iter_mut().filter(|relay| relay.due <= now) {
+        self.pending.retain(|relay| !relay.nacked || relay.due > now);
+        for relay in self.pending.iter_mut().filter(|relay| relay.due <= now) {
             relay.nacked = true;
             relay.due = forget_at;
-            nack(relay.asker, relay.asker_seq);
+            nack(relay.requester, relay.requester_seq);
         }
     }
 }
 
-/// The application is told so often that a member does not reach this node.
-const TOLD_EACH: Duration = Duration::from_secs(600);
+/// The minimum interval between `NotReachedBy` notices.
+const NOTICE_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Detector {
-    /// Pings the target of a ping-req in the asker's place, at the address that this node holds for it.
+    /// Pings the target of a ping-req on behalf of the requester, at the address in the local table.
     pub(in crate::membership) fn on_ping_req(
         &mut self,
         members: &mut Members,
         source: &Source,
-        asked: PingReq,
+        request: PingReq,
         cx: &mut Ctx<'_>,
     ) {
-        let PingReq { seq: asker_seq, target, calls, relayed } = asked;
-        if asker_seq == 0 {
+        let PingReq { seq: requester_seq, target, calls, relayed } = request;
+
+        // Sequence number 0 marks a reverse request: `target` cannot reach this node and asks to be pinged.
+        if requester_seq == 0 {
             self.note_bridge(members, source.sender, target);
-            if cx.now >= self.prober.tell_at {
-                self.prober.tell_at = cx.now + TOLD_EACH;
+            if cx.now >= self.prober.next_notice_at {
+                self.prober.next_notice_at = cx.now + NOTICE_INTERVAL;
                 cx.out.notify(Notice::NotReachedBy { id: target });
             }
         }
-        if self.prober.relays.open.len() >= RELAYS_MAX {
+
+        if self.prober.relays.pending.len() >= RELAYS_MAX {
             cx.stats.ignored_relays_full += 1;
             return;
         }
+
         let seq = self.prober.next_seq();
         let due = cx.now + cx.config.membership.probe_timeout * 4 / 5;
-        let relay = Relay { seq, target, asker: source.partner(), asker_seq, due, nacked: false };
-        self.prober.relays.open.push_back(relay);
+        let relay = Relay { seq, target, requester: source.partner(), requester_seq, due, nacked: false };
+        self.prober.relays.pending.push_back(relay);
         self.arm_relays(members, cx);
+
         members.ping_member(target, seq, cx);
-        if !relayed && asker_seq != 0 {
+        if !relayed && requester_seq != 0 {
             self.ask_bridge(members, target, seq, true, cx);
         }
-        if calls && let Some(to) = members.table.get(target).and_then(Entry::reached_at) {
-            let back = PingReq { seq: 0, target: source.sender, calls: false, relayed: true };
-            send(to, target, &[back.into()], cx);
+        if calls && let Some(to) = members.table.get(target).and_then(Entry::send_addr) {
+            let reverse_request = PingReq { seq: 0, target: source.sender, calls: false, relayed: true };
+            send(to, target, &[reverse_request.into()], cx);
         }
     }
 
@@ -106,19 +111,19 @@ impl Detector {
         }
     }
 
-    /// Sends a nack for each relayed ping whose target has not answered in time, and forgets those that were nacked a probe
+    /// Sends a nack for each relayed ping that has timed out, and drops the relays that were nacked one probe
     /// interval ago.
     pub(in crate::membership) fn on_relay_due(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
-        let (now, forget_at) = (cx.now, cx.now + cx.config.membership.probe_interval);
-        self.prober.relays.on_due(now, forget_at, |asker, seq| {
-            send(asker.addr, asker.id, &[Nack { seq }.into()], cx);
+        let now = cx.now;
+        let forget_at = cx.now + cx.config.membership.probe_interval;
+        self.prober.relays.on_due(now, forget_at, |requester, seq| {
+            send(requester.addr, requester.id, &[Nack { seq }.into()], cx);
         });
         self.arm_relays(members, cx);
     }
 
-    /// Relays the ack of a target to the member that has asked for the ping.
-    /// `via` is the member that has relayed it to this node, if one has.
-    pub(in crate::membership) fn answer_relay(
+    /// Relays a target's ack to the requester. `via` is the member that relayed the ack to this node, if any.
+    pub(in crate::membership) fn relay_ack(
         &mut self,
         members: &mut Members,
         author: NodeId,
@@ -126,12 +131,13 @@ impl Detector {
         via: NodeId,
         cx: &mut Ctx<'_>,
     ) {
-        let Some(relay) = self.prober.relays.take_answered(seq, author) else { return };
+        let Some(relay) = self.prober.relays.take_acked(seq, author) else { return };
         self.arm_relays(members, cx);
-        // The ack of an unknown target proves no more than its id; the incarnation of a known target is in the table.
+
+        // A relayed ack needs the target's incarnation, which is available only for a known member.
         let Some(incarnation) = members.table.get(author).map(Entry::incarnation) else { return };
-        let ack = RelayedAck { seq: relay.asker_seq, author, incarnation, via };
-        send(relay.asker.addr, relay.asker.id, &[ack.into()], cx);
+        let ack = RelayedAck { seq: relay.requester_seq, author, incarnation, via };
+        send(relay.requester.addr, relay.requester.id, &[ack.into()], cx);
     }
 }
 
@@ -141,21 +147,24 @@ mod tests {
     use std::vec::Vec;
 
     #[test]
-    fn a_relay_is_nacked_once_and_kept_for_a_late_ack() {
-        let asker = Partner { id: NodeId(1), addr: "10.0.0.1:7".parse().expect("an address") };
+    fn relay_is_nacked_once_and_kept_for_late_ack() {
+        let requester = Partner { id: NodeId(1), addr: "10.0.0.1:7".parse().expect("an address") };
         let at = Time::from_millis;
-        let relay = Relay { seq: 5, target: NodeId(2), asker, asker_seq: 9, due: at(80), nacked: false };
-        let mut relays = Relays { open: [relay, Relay { seq: 6, ..relay }].into() };
+        let relay =
+            Relay { seq: 5, target: NodeId(2), requester, requester_seq: 9, due: at(80), nacked: false };
+        let mut relays = Relays { pending: [relay, Relay { seq: 6, ..relay }].into() };
         let mut nacks = |now, forget_at| {
             let mut nacks = Vec::new();
-            relays.on_due(at(now), at(forget_at), |asker, seq| nacks.push((asker.id, seq)));
+            relays.on_due(at(now), at(forget_at), |requester, seq| nacks.push((requester.id, seq)));
             nacks
         };
+
         assert_eq!(nacks(79, 1_079), []);
         assert_eq!(nacks(80, 1_080), [(NodeId(1), 9), (NodeId(1), 9)]);
         assert_eq!(nacks(500, 1_500), []);
-        assert_eq!(relays.take_answered(5, NodeId(3)), None, "another member has acked");
-        assert!(relays.take_answered(5, NodeId(2)).is_some(), "late, but in time for the asker");
+
+        assert_eq!(relays.take_acked(5, NodeId(3)), None, "another member has acked");
+        assert!(relays.take_acked(5, NodeId(2)).is_some(), "late, but in time for the requester");
         relays.on_due(at(1_080), at(2_080), |_, seq| panic!("{seq} was nacked before"));
         assert_eq!(relays.next_due(), None);
     }

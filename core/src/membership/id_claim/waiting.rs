@@ -1,7 +1,8 @@
-//! Waiting for this node's id to be free: rule A2a, without wire, table or clock.
+//! Decides when this node's id is free (rule A2a). This logic is independent of the wire format, the table
+//! and the clock.
 //!
-//! A process that starts publishes nothing under its id before it knows that nobody else uses it. It asks the addresses that
-//! it was given; each answer ([`NameState`]) says what a member holds of the id.
+//! A starting process publishes nothing until it knows that no other process uses its id. It polls its
+//! contacts, and each response ([`NameState`]) reports what that member knows about the id.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -15,33 +16,33 @@ use crate::config::MembershipConfig;
 use crate::membership::rules::Claim;
 use crate::wire::{Holder, NameState};
 
-/// How often the address of a holder that is held Down is asked before the id counts as free.
-const ASKS: u8 = 2;
+/// The number of challenges that a Down holder must ignore before the id counts as free.
+const CHALLENGE_ATTEMPTS: u8 = 2;
 
 /// A process that waits for its id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::membership) struct Waiting {
     since: Time,
-    /// The time at which the addresses are asked again.
-    poll: Time,
-    /// What the members that were asked know of the id: the newest.
+    /// When the contacts are polled next.
+    next_poll: Time,
+    /// The newest report about the id's holder.
     holder: Option<Holder>,
-    /// The least seniority that was heard of the id; `u64::MAX` if none was.
+    /// The lowest seniority reported for the id, or `u64::MAX` if there is none.
     seniority: u64,
-    /// The time of the last answer about the holder.
-    heard: Time,
-    /// The members that have answered that they know nothing of the id.
-    unknown: SmallVec<[SocketAddr; 4]>,
-    /// The addresses that have answered that they have not joined either.
-    fresh: SmallVec<[SocketAddr; 4]>,
-    /// Whether the application knows that the id is held.
-    told: bool,
-    question: Option<Question>,
+    /// The time of the last report about the holder.
+    last_report: Time,
+    /// The contacts that have reported the id as unknown.
+    reported_unknown: SmallVec<[SocketAddr; 4]>,
+    /// The contacts that have reported that they have not joined either.
+    not_joined: SmallVec<[SocketAddr; 4]>,
+    /// Whether the application has been notified that the id is in use.
+    is_notified: bool,
+    challenge: Option<HolderChallenge>,
 }
 
-/// The question to a holder that is held Down, whether it runs nevertheless.
+/// A challenge that tests whether a holder that is marked Down is still running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Question {
+struct HolderChallenge {
     nonce: u64,
     sent: u8,
     due: Time,
@@ -51,12 +52,12 @@ struct Question {
 /// The inputs of a process that is waiting to claim its id.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::membership) struct WaitContext<'a> {
-    /// The addresses of this process: the one it was started with, and the one that it was seen at.
-    pub(in crate::membership) own: &'a [SocketAddr],
-    /// The addresses to join through that this process has now, without its own and those of groups.
+    /// This process's configured address and its observed address.
+    pub(in crate::membership) local: &'a [SocketAddr],
+    /// The current contacts, excluding the local address and multicast groups.
     pub(in crate::membership) contacts: &'a [SocketAddr],
-    /// Whether this process asks a multicast group, too. Nobody knows how many will answer there.
-    pub(in crate::membership) asks_group: bool,
+    /// Whether a multicast group is polled too, so that the number of responders is unknown.
+    pub(in crate::membership) polls_multicast: bool,
     /// Whether the first lookup of seed names is in progress, so that `contacts` is incomplete (rule D16).
     pub(in crate::membership) is_resolving: bool,
     /// The boot number of this process.
@@ -64,20 +65,20 @@ pub(in crate::membership) struct WaitContext<'a> {
     pub(in crate::membership) settings: &'a MembershipConfig,
 }
 
-/// What a waiting process does next.
+/// The next step of a waiting process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::membership) enum Next {
-    /// It waits until this time.
+    /// Wait until this time.
     Sleep(Time),
-    /// It asks all addresses that it was given.
+    /// Poll all contacts.
     Poll,
-    /// It asks the address of the holder whether it runs.
+    /// Challenge the holder.
     Ask { to: SocketAddr, nonce: u64 },
-    /// It tells the application that the id is held.
-    TellHeld(Holder),
-    /// The id is free: it takes the id.
-    Take,
-    /// It has waited for long enough, and gives up.
+    /// Notify the application that the id is in use.
+    NotifyInUse(Holder),
+    /// Claim the id, which is free.
+    ClaimId,
+    /// Stop, because the wait has timed out.
     GiveUp(Holder),
 }
 
@@ -85,14 +86,14 @@ impl Waiting {
     pub(in crate::membership) fn new(now: Time) -> Self {
         Self {
             since: now,
-            poll: now,
+            next_poll: now,
             holder: None,
             seniority: u64::MAX,
-            heard: now,
-            unknown: SmallVec::new(),
-            fresh: SmallVec::new(),
-            told: false,
-            question: None,
+            last_report: now,
+            reported_unknown: SmallVec::new(),
+            not_joined: SmallVec::new(),
+            is_notified: false,
+            challenge: None,
         }
     }
 
@@ -101,34 +102,36 @@ impl Waiting {
         self.holder
     }
 
-    /// The highest incarnation that was heard of the id.
-    pub(in crate::membership) fn heard(&self) -> Option<Incarnation> {
+    /// Returns the highest incarnation reported for the id.
+    pub(in crate::membership) fn reported(&self) -> Option<Incarnation> {
         self.holder.map(|holder| holder.incarnation)
     }
 
-    /// The least seniority that was heard of the id.
+    /// Returns the lowest seniority reported for the id.
     pub(in crate::membership) const fn seniority(&self) -> Option<u64> {
         if self.seniority == u64::MAX { None } else { Some(self.seniority) }
     }
 
-    /// Takes an answer from one of the addresses.
+    /// Handles a contact's response.
     pub(in crate::membership) fn on_answer(&mut self, from: SocketAddr, name: NameState, now: Time) {
         match name {
-            NameState::NotJoined if !self.fresh.contains(&from) => self.fresh.push(from),
-            NameState::Unknown if !self.unknown.contains(&from) => self.unknown.push(from),
+            NameState::NotJoined if !self.not_joined.contains(&from) => self.not_joined.push(from),
+            NameState::Unknown if !self.reported_unknown.contains(&from) => self.reported_unknown.push(from),
             NameState::NotJoined | NameState::Unknown => {}
             NameState::Held(holder) => {
-                self.heard = now;
+                self.last_report = now;
                 self.seniority = self.seniority.min(holder.seniority);
+
                 let claim = |holder: Holder| Claim::new(holder.incarnation, holder.state);
-                let newest = self.holder.is_none_or(|held| claim(held) <= claim(holder));
-                // A member that has only a verdict does not know the address that another one has told.
-                let complete = self
-                    .holder
-                    .is_none_or(|held| claim(held) != claim(holder) || held.boot == 0 || holder.boot != 0);
+                let newest = self.holder.is_none_or(|stored| claim(stored) <= claim(holder));
+                // A report that is based only on a verdict has no address, so it must not replace a complete
+                // report of the same claim.
+                let complete = self.holder.is_none_or(|stored| {
+                    claim(stored) != claim(holder) || stored.boot == 0 || holder.boot != 0
+                });
                 if newest && complete {
-                    if self.holder.is_some_and(|held| claim(held) != claim(holder)) {
-                        self.question = None;
+                    if self.holder.is_some_and(|stored| claim(stored) != claim(holder)) {
+                        self.challenge = None;
                     }
                     self.holder = Some(holder);
                 }
@@ -136,13 +139,13 @@ impl Waiting {
         }
     }
 
-    /// Records a response from the holder itself, which proves that it is running. Returns false if the response
-    /// matches no open request.
+    /// Records a response from the holder itself, which proves that it is running. Returns false if the
+    /// response matches no open request.
     pub(in crate::membership) fn on_claim(&mut self, nonce: u64) -> bool {
-        let Some(question) = self.question.as_mut().filter(|question| question.nonce == nonce) else {
+        let Some(challenge) = self.challenge.as_mut().filter(|challenge| challenge.nonce == nonce) else {
             return false;
         };
-        question.answered = true;
+        challenge.answered = true;
         true
     }
 
@@ -153,116 +156,128 @@ impl Waiting {
         }
     }
 
-    /// Takes back the time that this process stood still: nobody could answer it meanwhile, or the answers wait unread.
-    pub(in crate::membership) fn postpone(&mut self, late: Duration) {
-        self.since = self.since + late;
-        self.heard = self.heard + late;
-        self.question = None;
+    /// Extends the wait by the time for which this process was paused, because responses may still be queued.
+    pub(in crate::membership) fn postpone(&mut self, delay: Duration) {
+        self.since = self.since + delay;
+        self.last_report = self.last_report + delay;
+        self.challenge = None;
     }
 
-    /// What this process does next. `nonce` is a number that was drawn for this call.
-    pub(in crate::membership) fn step(&mut self, place: WaitContext<'_>, now: Time, nonce: u64) -> Next {
-        if self.is_free(place, now) {
-            return Next::Take;
+    /// Returns the next step. `nonce` must be a fresh random number.
+    pub(in crate::membership) fn step(&mut self, context: WaitContext<'_>, now: Time, nonce: u64) -> Next {
+        if self.is_free(context, now) {
+            return Next::ClaimId;
         }
-        // At the end of time the next poll would be due at once, forever.
-        if now >= self.poll && now < Time::MAX {
-            let settings = place.settings;
-            let answered = !self.unknown.is_empty() || self.holder.is_some() || !self.fresh.is_empty();
-            let pause = if answered { settings.probe_interval } else { settings.join_interval };
-            self.poll = now + pause;
-            self.question = self.question.filter(|question| !question.answered);
+
+        // At `Time::MAX`, the next poll would always be due, and the caller would loop forever.
+        if now >= self.next_poll && now < Time::MAX {
+            let settings = context.settings;
+            let answered =
+                !self.reported_unknown.is_empty() || self.holder.is_some() || !self.not_joined.is_empty();
+            let interval = if answered { settings.probe_interval } else { settings.join_interval };
+            self.next_poll = now + interval;
+            self.challenge = self.challenge.filter(|challenge| !challenge.answered);
             return Next::Poll;
         }
-        let next = self.holder.and_then(|holder| self.deal_with(holder, place.settings, now, nonce));
-        next.unwrap_or_else(|| Next::Sleep(self.next_due(place, now)))
+
+        let next = self.holder.and_then(|holder| self.step_with_holder(holder, context.settings, now, nonce));
+        next.unwrap_or_else(|| Next::Sleep(self.next_due(context, now)))
     }
 
-    /// Whether nobody uses the id (rule B15).
-    fn is_free(&self, place: WaitContext<'_>, now: Time) -> bool {
+    /// Returns whether no other process uses the id (rule B15).
+    fn is_free(&self, context: WaitContext<'_>, now: Time) -> bool {
         let Some(holder) = self.holder else {
-            let has_waited = now >= self.since + place.settings.probe_timeout;
-            let heard_group = !place.asks_group || has_waited && !self.fresh.is_empty();
-            // What this process hears from itself, or heard from a former contact, says nothing of its contacts.
-            let alone = heard_group
-                && !place.is_resolving
-                && place.contacts.iter().all(|contact| self.fresh.contains(contact));
-            let answered = |contact| self.fresh.contains(contact) || self.unknown.contains(contact);
+            let has_waited = now >= self.since + context.settings.probe_timeout;
+            let is_group_done = !context.polls_multicast || has_waited && !self.not_joined.is_empty();
+            // Only current contacts count, not responses from this process itself or from former contacts.
+            let alone = is_group_done
+                && !context.is_resolving
+                && context.contacts.iter().all(|contact| self.not_joined.contains(contact));
+
+            let answered =
+                |contact| self.not_joined.contains(contact) || self.reported_unknown.contains(contact);
             let all_answered =
-                !place.asks_group && !place.is_resolving && place.contacts.iter().all(answered);
-            // Another member may know more than the first that answers.
-            let unknown = !self.unknown.is_empty() && (all_answered || has_waited);
-            return unknown || alone || now >= self.since + place.settings.join_wait;
+                !context.polls_multicast && !context.is_resolving && context.contacts.iter().all(answered);
+            // Wait for the other contacts, which may know more than the first responder.
+            let reported_unknown = !self.reported_unknown.is_empty() && (all_answered || has_waited);
+            return reported_unknown || alone || now >= self.since + context.settings.join_wait;
         };
-        // A process that has left without being heard is still held under its own boot number.
-        if place.own.contains(&holder.addr) || holder.boot == place.boot {
+
+        // If this process's leave was lost, the reported holder has this process's own boot number.
+        if context.local.contains(&holder.addr) || holder.boot == context.boot {
             return true;
         }
-        match self.state_of(holder, place.settings, now) {
+
+        match self.effective_state(holder, context.settings, now) {
             MemberState::Left => true,
             MemberState::Alive | MemberState::Suspect => false,
             MemberState::Down => {
-                let silent =
-                    |question: Question| !question.answered && question.sent == ASKS && now >= question.due;
-                holder.addr.port() == 0 || self.question.is_some_and(silent)
+                let silent = |challenge: HolderChallenge| {
+                    !challenge.answered && challenge.sent == CHALLENGE_ATTEMPTS && now >= challenge.due
+                };
+                holder.addr.port() == 0 || self.challenge.is_some_and(silent)
             }
         }
     }
 
-    /// The state in which the holder is treated: as Down if it was alive and nobody has answered for long.
-    fn state_of(&self, holder: Holder, settings: &MembershipConfig, now: Time) -> MemberState {
+    /// Returns the holder's effective state. A live holder counts as Down if no contact has reported it for
+    /// `join_wait`.
+    fn effective_state(&self, holder: Holder, settings: &MembershipConfig, now: Time) -> MemberState {
         let may_run = matches!(holder.state, MemberState::Alive | MemberState::Suspect);
-        let is_silent = now >= self.heard + settings.join_wait;
+        let is_silent = now >= self.last_report + settings.join_wait;
         if may_run && is_silent { MemberState::Down } else { holder.state }
     }
 
-    /// The next step towards a holder that may run.
-    fn deal_with(
+    /// Returns the next step concerning a holder that may be running, if one is due.
+    fn step_with_holder(
         &mut self,
         holder: Holder,
         settings: &MembershipConfig,
         now: Time,
         nonce: u64,
     ) -> Option<Next> {
-        let state = self.state_of(holder, settings, now);
-        let runs = match state {
+        let state = self.effective_state(holder, settings, now);
+        let is_running = match state {
             MemberState::Down => {
-                let fresh = Question { nonce: nonce.max(1), sent: 0, due: now, answered: false };
-                let question = self.question.get_or_insert(fresh);
-                if !question.answered && question.sent < ASKS && now >= question.due {
-                    question.sent += 1;
-                    question.due = now + settings.probe_timeout / u32::from(ASKS);
-                    return Some(Next::Ask { to: holder.addr, nonce: question.nonce });
+                let unsent = HolderChallenge { nonce: nonce.max(1), sent: 0, due: now, answered: false };
+                let challenge = self.challenge.get_or_insert(unsent);
+                if !challenge.answered && challenge.sent < CHALLENGE_ATTEMPTS && now >= challenge.due {
+                    challenge.sent += 1;
+                    challenge.due = now + settings.probe_timeout / u32::from(CHALLENGE_ATTEMPTS);
+                    return Some(Next::Ask { to: holder.addr, nonce: challenge.nonce });
                 }
-                question.answered
+                challenge.answered
             }
             MemberState::Alive => true,
             MemberState::Suspect | MemberState::Left => false,
         };
-        if runs && now.since(self.since) >= settings.name_wait {
+
+        if is_running && now.since(self.since) >= settings.name_wait {
             return Some(Next::GiveUp(holder));
         }
-        if (runs || state == MemberState::Suspect) && !core::mem::replace(&mut self.told, true) {
-            return Some(Next::TellHeld(holder));
+        if (is_running || state == MemberState::Suspect) && !core::mem::replace(&mut self.is_notified, true) {
+            return Some(Next::NotifyInUse(holder));
         }
         None
     }
 
-    /// The next time at which something may change by itself.
-    fn next_due(&self, place: WaitContext<'_>, now: Time) -> Time {
-        let settings = place.settings;
-        let unheld = self.holder.is_none();
-        let heard = !self.unknown.is_empty() || place.asks_group && !self.fresh.is_empty();
+    /// Returns the next deadline.
+    fn next_due(&self, context: WaitContext<'_>, now: Time) -> Time {
+        let settings = context.settings;
+        let has_no_holder = self.holder.is_none();
+        let has_responses =
+            !self.reported_unknown.is_empty() || context.polls_multicast && !self.not_joined.is_empty();
         let may_run = matches!(self.holder, Some(Holder { state: MemberState::Alive, .. }));
-        let question = self.question.filter(|question| !question.answered);
-        let dues = [
-            unheld.then_some(self.since + settings.join_wait),
-            (unheld && heard).then_some(self.since + settings.probe_timeout),
-            (!unheld).then_some(self.heard + settings.join_wait),
+        let challenge = self.challenge.filter(|challenge| !challenge.answered);
+
+        let deadlines = [
+            has_no_holder.then_some(self.since + settings.join_wait),
+            (has_no_holder && has_responses).then_some(self.since + settings.probe_timeout),
+            (!has_no_holder).then_some(self.last_report + settings.join_wait),
             may_run.then_some(self.since + settings.name_wait),
-            question.map(|question| question.due),
+            challenge.map(|challenge| challenge.due),
         ];
-        dues.into_iter().flatten().filter(|due| *due > now).fold(self.poll, Time::min)
+        deadlines.into_iter().flatten().filter(|due| *due > now).fold(self.next_poll, Time::min)
     }
 }
 
@@ -279,31 +294,32 @@ mod tests {
         SocketAddr::from(([10, 0, 0, number], 7))
     }
 
-    fn held(state: MemberState, epoch: u64) -> Holder {
+    fn holder_in(state: MemberState, epoch: u64) -> Holder {
         Holder { state, incarnation: Incarnation::first(epoch), boot: 8, seniority: 4, addr: addr(9) }
     }
 
-    /// Takes all steps that are due at `now`, and returns them without the last sleep.
+    /// Runs the steps that are due at `now`, and returns them without the final sleep.
     fn steps(waiting: &mut Waiting, now: Time) -> Vec<Next> {
         let config = Config::lan("test");
         let contacts = &[addr(2), addr(3)];
-        let place = WaitContext {
-            own: &[addr(1)],
+        let context = WaitContext {
+            local: &[addr(1)],
             contacts,
-            asks_group: false,
+            polls_multicast: false,
             is_resolving: false,
             boot: 5,
             settings: &config.membership,
         };
+
         let mut steps = Vec::new();
         loop {
-            let next = waiting.step(place, now, 41);
+            let next = waiting.step(context, now, 41);
             if let Next::Sleep(until) = next {
                 assert!(until > now);
                 return steps;
             }
             steps.push(next);
-            if let Some(Next::Take | Next::GiveUp(_)) = steps.last() {
+            if let Some(Next::ClaimId | Next::GiveUp(_)) = steps.last() {
                 return steps;
             }
         }
@@ -312,93 +328,105 @@ mod tests {
     fn waiting(answers: &[(u8, NameState)]) -> Waiting {
         let mut waiting = Waiting::new(START);
         assert_eq!(steps(&mut waiting, START), [Next::Poll]);
-        answers.iter().for_each(|(from, name)| waiting.on_answer(addr(*from), *name, START));
+        for (from, name) in answers {
+            waiting.on_answer(addr(*from), *name, START);
+        }
         waiting
     }
 
     // Rule A2a.
     #[test]
-    fn an_id_that_has_left_or_was_here_is_taken_at_the_first_answer() {
-        let here = Holder { addr: addr(1), ..held(MemberState::Alive, 5) };
-        let left = held(MemberState::Left, 5);
+    fn id_is_claimed_immediately_if_holder_left_or_had_local_address() {
+        let here = Holder { addr: addr(1), ..holder_in(MemberState::Alive, 5) };
+        let left = holder_in(MemberState::Left, 5);
         for name in [NameState::Held(left), NameState::Held(here)] {
-            assert_eq!(steps(&mut waiting(&[(2, name)]), START), [Next::Take], "{name:?}");
+            assert_eq!(steps(&mut waiting(&[(2, name)]), START), [Next::ClaimId], "{name:?}");
         }
     }
 
     // Rule A2a.
     #[test]
-    fn an_unknown_id_is_taken_when_all_have_answered_or_had_the_time_to() {
+    fn unknown_id_is_claimed_after_all_contacts_respond_or_time_out() {
         let mut some = waiting(&[(2, NameState::Unknown)]);
         assert_eq!(steps(&mut some, START), [], "another member may know more");
+
         let mut all = some.clone();
         all.on_answer(addr(3), NameState::NotJoined, START);
-        assert_eq!(steps(&mut all, START), [Next::Take]);
-        let mut told = some.clone();
-        told.on_answer(addr(3), NameState::Held(held(MemberState::Alive, 5)), START);
-        assert!(matches!(steps(&mut told, START)[..], [Next::TellHeld(_)]));
+        assert_eq!(steps(&mut all, START), [Next::ClaimId]);
+
+        let mut is_notified = some.clone();
+        is_notified.on_answer(addr(3), NameState::Held(holder_in(MemberState::Alive, 5)), START);
+        assert!(matches!(steps(&mut is_notified, START)[..], [Next::NotifyInUse(_)]));
+
         let timeout = Config::lan("test").membership.probe_timeout;
-        assert_eq!(steps(&mut some, START + timeout), [Next::Take]);
+        assert_eq!(steps(&mut some, START + timeout), [Next::ClaimId]);
     }
 
     #[test]
-    fn a_holder_of_which_nobody_answers_any_more_is_treated_as_down() {
-        let mut waiting = waiting(&[(2, NameState::Held(held(MemberState::Alive, 5)))]);
+    fn holder_without_recent_reports_is_treated_as_down() {
+        let mut waiting = waiting(&[(2, NameState::Held(holder_in(MemberState::Alive, 5)))]);
         let settings = Config::lan("test").membership;
         let silent = START + settings.join_wait;
-        assert!(!steps(&mut waiting, START).contains(&Next::Take));
+        assert!(!steps(&mut waiting, START).contains(&Next::ClaimId));
+
         let asks = steps(&mut waiting, silent);
         assert!(asks.contains(&Next::Ask { to: addr(9), nonce: 41 }), "{asks:?}");
         steps(&mut waiting, silent + settings.probe_timeout / 2);
-        assert_eq!(steps(&mut waiting, silent + settings.probe_timeout), [Next::Take]);
+        assert_eq!(steps(&mut waiting, silent + settings.probe_timeout), [Next::ClaimId]);
     }
 
     #[test]
-    fn who_has_not_joined_says_nothing_until_all_say_the_same() {
+    fn not_joined_responses_free_id_only_if_unanimous() {
         let mut waiting = waiting(&[(2, NameState::NotJoined), (2, NameState::NotJoined)]);
         assert_eq!(steps(&mut waiting, START), []);
         waiting.on_answer(addr(3), NameState::NotJoined, START);
-        assert_eq!(steps(&mut waiting, START), [Next::Take]);
+        assert_eq!(steps(&mut waiting, START), [Next::ClaimId]);
     }
 
     #[test]
-    fn without_any_answer_the_id_is_taken_after_a_while() {
+    fn id_is_claimed_after_join_wait_without_responses() {
         let mut waiting = waiting(&[]);
         let wait = Config::lan("test").membership.join_wait;
         assert_eq!(steps(&mut waiting, START + wait / 2), [Next::Poll]);
-        assert_eq!(steps(&mut waiting, START + wait), [Next::Take]);
+        assert_eq!(steps(&mut waiting, START + wait), [Next::ClaimId]);
     }
 
     #[test]
-    fn an_id_in_use_is_waited_for_and_the_end_of_the_wait_is_told() {
-        let alive = held(MemberState::Alive, 5);
+    fn id_in_use_is_reported_once_and_wait_times_out() {
+        let alive = holder_in(MemberState::Alive, 5);
         let mut waiting = waiting(&[(2, NameState::Held(alive))]);
-        assert_eq!(steps(&mut waiting, START), [Next::TellHeld(alive)]);
+        assert_eq!(steps(&mut waiting, START), [Next::NotifyInUse(alive)]);
+
         let second = START + Duration::from_secs(1);
-        assert_eq!(steps(&mut waiting, second), [Next::Poll], "told once");
+        assert_eq!(steps(&mut waiting, second), [Next::Poll], "the notice is not repeated");
+
         let end = START + Config::lan("test").membership.name_wait;
         waiting.on_answer(addr(2), NameState::Held(alive), end);
         assert_eq!(steps(&mut waiting.clone(), end), [Next::Poll, Next::GiveUp(alive)]);
-        // A suspect may have failed: its verdict is waited for.
-        waiting.on_answer(addr(3), NameState::Held(held(MemberState::Suspect, 5)), end);
+
+        // A suspect may have failed, so the process waits for the verdict.
+        waiting.on_answer(addr(3), NameState::Held(holder_in(MemberState::Suspect, 5)), end);
         assert_eq!(steps(&mut waiting, end), [Next::Poll]);
-        waiting.on_answer(addr(2), NameState::Held(held(MemberState::Left, 5)), end);
-        assert_eq!(steps(&mut waiting, end), [Next::Take], "the newest answer counts");
-        assert_eq!((waiting.heard(), waiting.seniority()), (Some(Incarnation::first(5)), Some(4)));
+
+        waiting.on_answer(addr(2), NameState::Held(holder_in(MemberState::Left, 5)), end);
+        assert_eq!(steps(&mut waiting, end), [Next::ClaimId], "the newest answer counts");
+        assert_eq!((waiting.reported(), waiting.seniority()), (Some(Incarnation::first(5)), Some(4)));
     }
 
     // Rule A2a.
     #[test]
-    fn a_holder_that_is_down_is_asked_twice_before_its_id_is_taken() {
-        let down = held(MemberState::Down, 5);
+    fn down_holder_is_challenged_twice_before_id_is_claimed() {
+        let down = holder_in(MemberState::Down, 5);
         let mut silent = waiting(&[(2, NameState::Held(down))]);
         let ask = Next::Ask { to: addr(9), nonce: 41 };
         let timeout = Config::lan("test").membership.probe_timeout;
         assert_eq!(steps(&mut silent, START), [ask]);
+
         let mut alive = silent.clone();
         assert_eq!(steps(&mut silent, START + timeout / 2), [ask]);
-        assert_eq!(steps(&mut silent, START + timeout), [Next::Take]);
+        assert_eq!(steps(&mut silent, START + timeout), [Next::ClaimId]);
+
         alive.on_claim(41);
-        assert_eq!(steps(&mut alive, START + timeout), [Next::TellHeld(down)], "it has answered");
+        assert_eq!(steps(&mut alive, START + timeout), [Next::NotifyInUse(down)], "the holder has responded");
     }
 }

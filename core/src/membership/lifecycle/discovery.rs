@@ -1,7 +1,7 @@
 //! Seed addresses from DNS, a file or a registry (rule D16).
 //!
 //! A node without an address to ask claims its id immediately and acts as the first member. While the first
-//! lookup is in progress it therefore keeps waiting, and until all sources have answered it expects members.
+//! lookup is in progress it therefore keeps waiting, and until all sources have replied it expects members.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::contacts::must_be_reachable;
+use super::contacts::ensure_reachable;
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
@@ -19,13 +19,14 @@ use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::membership::{Membership, Timer};
 
-/// A lookup that finds no other member is believed after this time. A member that has just started can be
-/// missing from the result for some seconds.
-const NOBODY_AFTER: Duration = Duration::from_secs(10);
-/// If there are too many addresses, a node that is alone tries the next ones after this time.
-const NEXT_PEERS_AFTER: Duration = Duration::from_secs(5);
-/// A node that is not alone keeps its addresses, and checks again after this time.
-const ALONE_CHECKED_AFTER: Duration = Duration::from_secs(60);
+/// The time after which a lookup result without other members is trusted. A member that has just started can
+/// be missing from the result for a few seconds.
+const EMPTY_RESULT_GRACE: Duration = Duration::from_secs(10);
+/// The interval at which an isolated node rotates through an address list that exceeds the limit.
+const PEER_ROTATION_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which a connected node checks whether it has become isolated and must rotate its
+/// addresses.
+const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum Lookup {
@@ -42,7 +43,7 @@ pub(in crate::membership) struct Lookups {
     state: Lookup,
     /// The addresses of the latest lookup, or `None` if the application has set the peers directly.
     pub(in crate::membership) found: Option<Vec<SocketAddr>>,
-    /// If not all addresses fit among the contacts, the index of the first one of the next turn.
+    /// The start index of the next batch, if the addresses exceed the contact limit.
     next: Option<usize>,
 }
 
@@ -57,16 +58,17 @@ impl Membership {
         match report {
             Discovery::Started => self.discovery.state = Lookup::Resolving,
             Discovery::Found(addrs) => {
-                addrs.iter().try_for_each(|addr| must_be_reachable(*addr))?;
+                addrs.iter().try_for_each(|addr| ensure_reachable(*addr))?;
                 self.discovery.found = Some(addrs);
                 if matches!(self.members.phase, Phase::Waiting | Phase::Running) {
-                    let new = self.take_found(cx);
+                    let new = self.install_next_peers(cx);
                     self.contact_new(&new, cx);
                 }
             }
-            Discovery::Complete => self.end_lookup(Lookup::Complete, NOBODY_AFTER, cx),
+            Discovery::Complete => self.end_lookup(Lookup::Complete, EMPTY_RESULT_GRACE, cx),
             Discovery::Failed => self.end_lookup(Lookup::Failed, Duration::MAX, cx),
         }
+
         Ok(Answer::Done)
     }
 
@@ -76,44 +78,49 @@ impl Membership {
             self.expect_members(expects_for, cx);
         }
         if before == Lookup::Resolving && self.members.phase == Phase::Waiting {
-            self.name.waiting.iter_mut().for_each(|waiting| waiting.on_resolved(cx.now));
-            self.go_on_waiting(None, cx);
+            if let Some(waiting) = &mut self.id_claim.waiting {
+                waiting.on_resolved(cx.now);
+            }
+            self.advance_id_wait(None, cx);
         }
     }
 
-    /// Applies what was reported before the node started.
+    /// Applies the lookup results that were reported before the node started.
     pub(in crate::membership) fn start_discovery(&mut self, cx: &mut Ctx<'_>) {
         if self.discovery.is_resolving() {
             self.expect_members(Duration::MAX, cx);
         }
-        self.take_found(cx);
+        self.install_next_peers(cx);
     }
 
     /// Tries the next addresses if this node is alone.
     pub(in crate::membership) fn on_peers_due(&mut self, cx: &mut Ctx<'_>) {
-        if !self.contacts.joined || self.members.group_size() <= 1 {
-            let new = self.take_found(cx);
+        if !self.contacts.joined || self.members.cluster_size() <= 1 {
+            let new = self.install_next_peers(cx);
             self.contact_new(&new, cx);
         } else {
-            self.members.deadlines.arm(Timer::Peers, cx.now + ALONE_CHECKED_AFTER, cx.now);
+            self.members.deadlines.arm(Timer::Peers, cx.now + ISOLATION_CHECK_INTERVAL, cx.now);
         }
     }
 
-    /// Makes as many of the addresses contacts as fit, and returns the new contacts.
-    fn take_found(&mut self, cx: &mut Ctx<'_>) -> Vec<SocketAddr> {
+    /// Installs the next batch of discovered addresses as contacts, and returns the new ones.
+    fn install_next_peers(&mut self, cx: &mut Ctx<'_>) -> Vec<SocketAddr> {
         self.members.deadlines.cancel(Timer::Peers);
-        let (start, room) = (self.discovery.next.take(), SEEDS_MAX - self.contacts.seeds.len());
+        let start = self.discovery.next.take();
+        let capacity = SEEDS_MAX - self.contacts.seeds.len();
         let Some(found) = &self.discovery.found else { return Vec::new() };
+
         let mut first = 0;
-        if found.len() > room {
+        if found.len() > capacity {
             first = start.unwrap_or(0) % found.len();
-            self.discovery.next = Some(first + room);
-            self.members.deadlines.arm(Timer::Peers, cx.now + NEXT_PEERS_AFTER, cx.now);
+            self.discovery.next = Some(first + capacity);
+            self.members.deadlines.arm(Timer::Peers, cx.now + PEER_ROTATION_INTERVAL, cx.now);
             if start.is_none() {
-                cx.out.notify(Notice::PeersLeftOut { found: found.len(), kept: room });
+                cx.out.notify(Notice::PeersLeftOut { found: found.len(), kept: capacity });
             }
         }
-        let peers: Vec<_> = found[first..].iter().chain(&found[..first]).take(room).copied().collect();
+
+        let peers: Vec<_> = found[first..].iter().chain(&found[..first]).take(capacity).copied().collect();
         self.contacts.set_peers(&peers).expect("the addresses are valid, and they fit")
     }
 }
@@ -126,7 +133,8 @@ mod tests {
     use crate::lan::{Lan, addr, boot};
     use crate::{Command, Config, Node, Readiness, Write};
 
-    /// A cluster of one with a KV key, and node 2, which has joined while its lookup is in progress.
+    /// Returns a one-member cluster with a KV key, and node 2, which was asked to join while its lookup is in
+    /// progress.
     fn resolving() -> Lan {
         let mut lan = Lan::new(1);
         lan.command(1, Command::Kv(vec![Write::put("limit", "1000")]));
@@ -138,7 +146,9 @@ mod tests {
     }
 
     fn report(lan: &mut Lan, reports: impl IntoIterator<Item = Discovery>) {
-        reports.into_iter().for_each(|report| lan.command(2, Command::Discovery(report)));
+        for report in reports {
+            lan.command(2, Command::Discovery(report));
+        }
     }
 
     fn readiness(lan: &Lan) -> Readiness {
@@ -146,11 +156,12 @@ mod tests {
     }
 
     #[test]
-    fn a_join_waits_for_the_lookup_and_then_uses_its_addresses() {
+    fn join_waits_for_lookup_and_uses_its_addresses() {
         let mut lan = resolving();
         lan.command(2, Command::SetMeta(b"early".to_vec()));
         lan.run(1_000);
         assert_eq!(lan.nodes[&2].phase(), Phase::Waiting);
+
         report(&mut lan, [Discovery::Found(vec![addr(2), addr(1)]), Discovery::Complete]);
         lan.run(100);
         assert_eq!(
@@ -160,14 +171,16 @@ mod tests {
     }
 
     #[test]
-    fn a_node_whose_lookup_hangs_or_fails_runs_but_is_not_the_first_member() {
+    fn node_with_hung_or_failed_lookup_runs_but_is_not_ready() {
         for failure in [None, Some(Discovery::Failed)] {
             let mut lan = resolving();
             report(&mut lan, failure);
             lan.run(120_000);
             assert_eq!((lan.nodes[&2].phase(), readiness(&lan)), (Phase::Running, Readiness::MetNobody));
+
             let default = Command::Kv(vec![Write::put("limit", "1").expect(crate::Expect::Nothing)]);
             assert_eq!(lan.refused(2, default), Rejected::Incomplete);
+
             report(&mut lan, [Discovery::Found(vec![addr(1)]), Discovery::Complete]);
             lan.run(20_000);
             assert_eq!(
@@ -178,39 +191,43 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_result_is_believed_after_ten_seconds_even_if_it_is_repeated() {
+    fn empty_lookup_result_is_trusted_after_ten_seconds_despite_repeats() {
         let mut lan = resolving();
         for _ in 0..9 {
             report(&mut lan, [Discovery::Found(vec![]), Discovery::Complete]);
             lan.run(1_000);
             assert_eq!(readiness(&lan), Readiness::MetNobody);
         }
+
         lan.run(12_000);
         assert_eq!(readiness(&lan), Readiness::Ready);
     }
 
     #[test]
-    fn a_node_that_is_alone_tries_all_addresses_of_a_long_list_in_turn() {
+    fn isolated_node_rotates_through_long_address_list() {
         let mut lan = resolving();
         report(&mut lan, [Discovery::Found((3..=250).map(addr).collect()), Discovery::Complete]);
-        let mut asked = BTreeSet::new();
+
+        let mut contacted = BTreeSet::new();
         for _ in 0..4 {
-            asked.extend(lan.nodes[&2].machines.membership.contacts.all().map(|contact| contact.addr));
+            contacted.extend(lan.nodes[&2].machines.membership.contacts.all().map(|contact| contact.addr));
             lan.run(5_000);
         }
-        assert_eq!(asked.len(), 248);
+        assert_eq!(contacted.len(), 248);
+
         let is_report = |(_, notice): &&(u64, Notice<'_>)| matches!(notice, Notice::PeersLeftOut { .. });
         let reports: Vec<_> = lan.notices.iter().filter(is_report).collect();
         assert_eq!(reports, [&(2, Notice::PeersLeftOut { found: 248, kept: 64 })]);
     }
 
     #[test]
-    fn a_leave_ends_a_delayed_join() {
+    fn leave_cancels_join_that_waits_for_lookup() {
         let mut lan = resolving();
         lan.command(2, Command::Leave { within: Duration::from_secs(1) });
         report(&mut lan, [Discovery::Found(vec![addr(1)]), Discovery::Complete]);
         lan.run(5_000);
         assert_eq!((lan.nodes[&2].phase(), lan.nodes[&1].member_count()), (Phase::Left, 1));
+
         lan.command(2, Command::Join { seeds: vec![] });
         lan.run(100);
         assert_eq!(lan.nodes[&1].member_count(), 2, "the addresses are kept for the next join");

@@ -19,34 +19,39 @@ impl Membership {
 
     #[cold]
     fn on_datagram_while_alone(&mut self, datagram: &Datagram<'_>, cx: &mut Ctx<'_>) {
-        let (header, own) = (&datagram.header, &self.members.own);
+        let header = &datagram.header;
+        let local = &self.members.local;
         // A node receives its own Joins through a multicast group, or if it is among its seeds.
-        if (header.sender, header.boot) == (own.id, own.boot()) {
+        if (header.sender, header.boot) == (local.id, local.boot()) {
             return;
         }
+
         self.contacts.has_contact = true;
         cx.signals.push(Signal::FirstContact);
         self.fix_rank(datagram, cx);
     }
 
-    /// Fixes the rank of a process that has been alone. The incarnation stays: so far the record has travelled only
-    /// in Joins without a cookie, of which no receiver keeps anything (rule B10).
+    /// Finalises the rank of a process that has been alone. The incarnation need not change, because the
+    /// record has only been sent in Joins without a cookie, which receivers do not store (rule B10).
     fn fix_rank(&mut self, datagram: &Datagram<'_>, cx: &mut Ctx<'_>) {
-        // A replayed datagram names no incarnation, and must not change the member table (rule F5). The rank is
-        // fixed as it is, because the response may publish it.
+        // A replayed datagram names no incarnation, and must not change the member table (rule F5). The rank
+        // is fixed as it is, because the response may publish it.
         let may_be_replay = cx.link.seal.is_some() && datagram.header.incarnation == Incarnation::NONE;
         if may_be_replay && self.members.phase == Phase::Running {
-            self.members.own.identity.meet(Duration::ZERO, None);
+            self.members.local.identity.on_first_contact(Duration::ZERO, None);
             return;
         }
+
         let holder = self.seniority_of_holder(datagram);
-        let has_changed = self.members.own.identity.meet(cx.now.since(self.name.created), holder);
+        let has_changed =
+            self.members.local.identity.on_first_contact(cx.now.since(self.id_claim.created), holder);
         if has_changed && self.members.phase == Phase::Running {
-            self.members.hold_own_record(cx);
+            self.members.store_local_record(cx);
         }
     }
 
-    /// Returns the seniority of another live process with the local id, if the datagram is a JoinEcho that names one.
+    /// Returns the seniority of another live process with the local id, if the datagram is a JoinEcho that
+    /// names one.
     fn seniority_of_holder(&self, datagram: &Datagram<'_>) -> Option<u64> {
         let mut messages = datagram.messages;
         let Ok(Message::Swim(Swim::JoinEcho(JoinEcho { name: NameState::Held(holder), .. }))) =
@@ -54,7 +59,8 @@ impl Membership {
         else {
             return None;
         };
-        let is_other = holder.boot != 0 && holder.addr != self.members.own.addr;
+
+        let is_other = holder.boot != 0 && holder.addr != self.members.local.addr;
         (is_other && holder.state.is_live()).then_some(holder.seniority)
     }
 }

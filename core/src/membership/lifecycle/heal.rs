@@ -1,5 +1,4 @@
-//! Healing: two parts of a group that have been cut off from each other find together again, however long the cut has
-//! lasted (rule B8).
+//! Partition healing: the sides of a partition reconnect, however long the partition has lasted (rule B8).
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -14,30 +13,28 @@ use crate::membership::updates::accusation_of;
 use crate::membership::{Members, Membership, Timer, send};
 use crate::wire::{Alive, Ping, Record};
 
-/// The order in which Down members and silent seeds are contacted.
+/// The round-robin position for contacting Down members and unresponsive seeds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::membership) struct Healing {
-    /// Counts the rounds of healing, from a random start, so that every Down member and every silent seed gets its
-    /// turn.
-    turn: usize,
+    /// The number of healing rounds, counted from a random start.
+    round: usize,
 }
 
 impl Healing {
-    pub(in crate::membership) const fn new(turn: usize) -> Self {
-        Self { turn }
+    pub(in crate::membership) const fn new(round: usize) -> Self {
+        Self { round }
     }
 }
 
 impl Members {
-    /// Whether a contact needs no healing: its address is that of this node, or that in the record of a live member which has
-    /// answered from there.
-    fn is_answered(&self, contact: &Contact) -> bool {
+    /// Returns whether a contact needs no healing, because it is this node or the advertised address of the
+    /// live member that responded there.
+    fn is_connected(&self, contact: &Contact) -> bool {
         let member = self.table.get(contact.member).filter(|entry| entry.is_live());
-        contact.addr == self.own.addr || member.and_then(Entry::addr) == Some(contact.addr)
+        contact.addr == self.local.addr || member.and_then(Entry::addr) == Some(contact.addr)
     }
 
-    /// Sets the next healing at a random time within a tenth of the interval around it, so that the members of a group
-    /// do not heal at the same moments.
+    /// Schedules the next healing round with a jitter of ±10 %, so that members do not heal in lockstep.
     pub(in crate::membership) fn arm_heal(&mut self, cx: &Ctx<'_>) {
         let interval = cx.config.membership.heal_interval;
         let jitter = self.rng.jitter(interval / 5);
@@ -50,37 +47,42 @@ impl Membership {
     pub(in crate::membership) fn heal(&mut self, cx: &mut Ctx<'_>) {
         self.members.arm_heal(cx);
         self.store_hints(cx);
-        if !self.members.own.identity.has_asked_self(cx.now) {
-            self.ask_self(cx);
+        if !self.members.local.identity.has_recent_self_challenge(cx.now) {
+            self.challenge_self(cx);
         }
-        self.healing.turn = self.healing.turn.wrapping_add(1);
-        let turn = self.healing.turn;
-        if let Some((id, addr)) = self.members.table.choose_down(turn) {
-            // It may be where it was reached last.
+
+        self.healing.round = self.healing.round.wrapping_add(1);
+        let round = self.healing.round;
+        if let Some((id, addr)) = self.members.table.choose_down(round) {
+            // Try the member's last path half of the time, because it may only be reachable there.
             let path = self.members.table.get(id).and_then(|entry| entry.reach().path);
-            let to = path.filter(|_| self.members.rng.below(2) == 0).unwrap_or(addr);
+            let to = match path {
+                Some(path) if self.members.rng.below(2) == 0 => path,
+                _ => addr,
+            };
             self.contact_down(id, to, cx);
         }
-        let silent: Vec<Contact> =
-            self.contacts.all().filter(|contact| !self.members.is_answered(contact)).collect();
-        if let Some(contact) = silent.get(turn % silent.len().max(1))
-            && (!is_group(contact.addr.ip()) || self.members.is_caller())
+
+        let unconnected: Vec<Contact> =
+            self.contacts.all().filter(|contact| !self.members.is_connected(contact)).collect();
+        if let Some(contact) = unconnected.get(round % unconnected.len().max(1))
+            && (!is_group(contact.addr.ip()) || self.members.should_heal_by_multicast())
         {
             self.send_join(contact.addr, contact.cookie, cx);
         }
     }
 
-    /// Pings a Down member, and tells it how this node holds it, with this node's own record: the member may have forgotten
-    /// this node, or never have known it.
+    /// Sends a Down member a ping, its accusation and the local record. The record is needed because the
+    /// member may have purged this node or never known it.
     fn contact_down(&mut self, id: NodeId, addr: SocketAddr, cx: &mut Ctx<'_>) {
-        let record = self.members.own.record();
+        let record = self.members.local.record();
         let ping =
             Ping { seq: self.detector.prober.next_seq(), roots: self.members.roots(cx), kv: cx.kv.to_ask() }
                 .into();
-        let own = Alive(Record::trusted(&record)).into();
+        let local = Alive(Record::trusted(&record)).into();
         match self.members.table.get(id).map(accusation_of) {
-            Some(accused) => send(addr, id, &[own, accused.into(), ping], cx),
-            None => send(addr, id, &[own, ping], cx),
+            Some(accused) => send(addr, id, &[local, accused.into(), ping], cx),
+            None => send(addr, id, &[local, ping], cx),
         }
     }
 }

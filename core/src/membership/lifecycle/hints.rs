@@ -1,7 +1,8 @@
-//! Members that are remembered across restarts, so that a node finds its cluster while its seeds are down (rule B25).
+//! Members that are remembered across restarts, so that a node finds its cluster while its seeds are down
+//! (rule B25).
 //!
-//! A hint is weaker than a seed: it is tried a few times, only the remembered member can respond to it, and nothing
-//! waits for it.
+//! A hint is weaker than a seed: it is tried a few times, only the remembered member can respond to it, and
+//! nothing waits for it.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -33,10 +34,10 @@ struct Hint {
 }
 
 impl Hint {
-    /// Returns the hint for a live member that this node can talk to.
+    /// Returns the hint for a live member with a compatible protocol and a usable address.
     fn of(entry: Entry<'_>) -> Option<Self> {
         let addr = entry.addr().filter(|addr| is_reachable(*addr))?;
-        (entry.is_live() && !entry.is_foreign()).then_some(Self { id: entry.id(), addr })
+        (entry.is_live() && !entry.is_incompatible()).then_some(Self { id: entry.id(), addr })
     }
 }
 
@@ -85,6 +86,7 @@ fn decode(bytes: &[u8], cluster: &str) -> Option<Vec<Hint>> {
     if reader.u64().ok()? != cluster_tag(cluster) {
         return None;
     }
+
     let mut hints = Vec::new();
     while reader.remaining() > 0 && hints.len() < HINTS_MAX {
         hints.push(Hint { id: reader.id().ok()?, addr: reader.addr().ok()? });
@@ -102,11 +104,12 @@ impl Contacts {
     }
 
     /// Drops a hint if a different member responds from its address.
-    pub(super) fn drop_hint_of_another(&mut self, source: &Source) {
+    pub(super) fn drop_mismatched_hint(&mut self, source: &Source) {
         self.hinted.retain(|hint| hint.addr != source.from || hint.member == source.sender);
     }
 
-    /// Drops all hints after a join through `addr`, unless that is a hint: the operator's seeds take precedence.
+    /// Drops all hints after a join through `addr`, unless that is a hint: the operator's seeds take
+    /// precedence.
     pub(super) fn drop_hints_unless_at(&mut self, addr: SocketAddr) {
         if self.hinted_at(addr).is_none() {
             self.hinted.clear();
@@ -115,11 +118,13 @@ impl Contacts {
 }
 
 impl Membership {
-    /// Schedules the first attempt, after the seeds have had time to respond. Erases the hints if they are turned off.
+    /// Schedules the first attempt, after the seeds have had time to respond. Erases the hints if they are
+    /// turned off.
     pub(in crate::membership) fn start_hints(&mut self, cx: &mut Ctx<'_>) {
         if !cx.config.membership.remember_members {
             return self.hints.store(Vec::new(), cx);
         }
+
         let contact = |hint: &Hint| {
             let mut contact = Contact::new(hint.addr);
             contact.member = hint.id;
@@ -127,6 +132,7 @@ impl Membership {
         };
         self.contacts.hinted = self.hints.stored.iter().map(contact).collect();
         self.hints.attempts = 0;
+
         if !self.contacts.hinted.is_empty() {
             self.members.deadlines.arm(Timer::TryHints, cx.now + cx.config.membership.join_interval, cx.now);
         }
@@ -137,13 +143,17 @@ impl Membership {
         let mut hinted = core::mem::take(&mut self.contacts.hinted);
         hinted.retain(|hint| {
             let is_covered = self.members.table.get(hint.member).is_some() || self.contacts.has(hint.addr);
-            !is_covered && hint.addr != self.members.own.addr
+            !is_covered && hint.addr != self.members.local.addr
         });
         if hinted.is_empty() || self.hints.attempts == ATTEMPTS || self.members.phase != Phase::Running {
             return;
         }
+
         self.contacts.hinted.clone_from(&hinted);
-        hinted.iter().for_each(|hint| self.send_join(hint.addr, 0, cx));
+        for hint in &hinted {
+            self.send_join(hint.addr, 0, cx);
+        }
+
         self.hints.attempts += 1;
         let delay = cx.config.membership.join_interval * (1 << self.hints.attempts);
         self.members.deadlines.arm(Timer::TryHints, cx.now + delay, cx.now);
@@ -156,35 +166,40 @@ impl Membership {
         }
     }
 
-    /// Updates the stored hints if they are outdated. A node without live peers keeps what it has.
+    /// Updates the stored hints if they are outdated. A node without live peers keeps its stored hints.
     pub(in crate::membership) fn store_hints(&mut self, cx: &mut Ctx<'_>) {
         let root = self.members.root();
         if self.hints.current_at == Some(root) {
             return;
         }
-        let (table, stored) = (&self.members.table, &self.hints.stored);
+
+        let table = &self.members.table;
+        let stored = &self.hints.stored;
         let is_current = stored.len() >= table.probed().min(HINTS_MAX)
             && stored.iter().all(|hint| table.get(hint.id).and_then(Hint::of) == Some(*hint));
         self.hints.current_at = is_current.then_some(root);
+
         if cx.config.membership.remember_members && table.probed() > 0 && !is_current {
             let hints = self.choose_hints();
             self.hints.store(hints, cx);
         }
     }
 
-    /// Chooses live members, preferring the stored ones to avoid writes. Stored members that may return fill the
-    /// rest, so that the last member of a cluster to stop still remembers the others.
+    /// Chooses live members, preferring the stored ones to avoid writes. Stored members that may return fill
+    /// the rest, so that the last member of a cluster to stop still remembers the others.
     fn choose_hints(&self) -> Vec<Hint> {
-        let (table, stored) = (&self.members.table, &self.hints.stored);
+        let table = &self.members.table;
+        let stored = &self.hints.stored;
         let kept = stored.iter().filter_map(|hint| table.get(hint.id).and_then(Hint::of));
         let may_return = |hint: &Hint| match table.get(hint.id) {
             Some(entry) => !entry.is_removed(),
             None => self.contacts.hinted.iter().any(|tried| tried.member == hint.id),
         };
         let absent = stored.iter().copied().filter(may_return);
+
         let mut hints: Vec<Hint> = Vec::new();
         for hint in kept.chain(table.iter().filter_map(Hint::of)).chain(absent) {
-            if hint.id != self.members.own.id && hints.iter().all(|chosen| chosen.id != hint.id) {
+            if hint.id != self.members.local.id && hints.iter().all(|chosen| chosen.id != hint.id) {
                 hints.push(hint);
             }
             if hints.len() == HINTS_MAX {

@@ -7,7 +7,7 @@
 //!   │     JoinEcho { cookie, seen }     │   sent to the address that the record claims
 //!   │ ◄──────────────────────────────── │
 //!   │ Join { cookie, record }           │
-//!   │ ────────────────────────────────► │   announced to the group
+//!   │ ────────────────────────────────► │   announced to the cluster
 //!   │     JoinAnswer, recent records    │
 //!   │ ◄──────────────────────────────── │
 //!   │ reconciliation brings the rest    │
@@ -17,8 +17,8 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::contacts::{Contact, FromNewPort, TRIES_MIN};
-use super::local::NOWHERE;
-use super::multicast::is_join_to_group;
+use super::local::UNKNOWN_ADDR;
+use super::multicast::is_multicast_join;
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::base::id::{MemberState, NodeId, is_group, is_reachable};
@@ -26,27 +26,29 @@ use crate::context::Ctx;
 use crate::error::Field;
 use crate::membership::source::Challenge;
 use crate::membership::table::Entry;
-use crate::membership::updates::{accusation_to, doubt_of};
+use crate::membership::updates::{accusation_to, live_verdict_of};
 use crate::membership::{Members, Membership, Reply, Source, Timer};
 use crate::wire::{
     Alive, Datagram, Header, Holder, Join, JoinAnswer, JoinEcho, Message, NameState, Record, RecordBuffer,
     Swim, Trust,
 };
 
-/// After so many Joins without an answer a node leaves a learnt address out of its record: the answers may go
-/// there in vain.
+/// The number of unanswered Joins after which a node omits its address from the record, because the responses
+/// may be going to an unreachable address.
 const TRIES_WITH_ADDRESS: u32 = 3;
 
 impl Members {
-    /// Whether this node has no address yet, or has learnt one from its own machine that others like `other` cannot reach.
-    fn lacks_address_beside(&self, other: SocketAddr) -> bool {
-        let addr = self.own.addr.ip();
-        addr.is_unspecified() || self.own.has_learnt_addr && addr.is_loopback() && !other.ip().is_loopback()
+    /// Returns whether this node has no address yet, or only a learned loopback address that `other` cannot
+    /// reach.
+    fn needs_address_for(&self, other: SocketAddr) -> bool {
+        let addr = self.local.addr.ip();
+        addr.is_unspecified()
+            || self.local.has_learned_addr && addr.is_loopback() && !other.ip().is_loopback()
     }
 
-    /// Tells a joiner that this node holds it at a higher incarnation, or as Down or Left. The joiner must move above
-    /// that before it can join (rule A4).
-    fn turn_away(&self, source: &Source, boot: u64, cx: &mut Ctx<'_>) {
+    /// Informs a joiner that its entry has a higher incarnation, or is Down or Left. The joiner must move
+    /// above that incarnation before it can join (rule A4).
+    fn reject_join(&self, source: &Source, boot: u64, cx: &mut Ctx<'_>) {
         let Some(entry) = self.table.get(source.sender) else { return };
         let mut datagram = cx.datagram(source.from, source.sender);
         datagram.push(&accusation_to(boot, entry).into());
@@ -55,30 +57,43 @@ impl Members {
 }
 
 impl Membership {
-    /// Sends a Join to every seed until the first has answered. From then on healing contacts them.
+    /// Sends a Join to every seed, and repeats until one responds. After that, healing contacts the seeds.
     pub(in crate::membership) fn contact_seeds(&mut self, cx: &mut Ctx<'_>) {
         if self.contacts.joined {
             return;
         }
-        let failures = self.contacts.failures(self.members.own.addr, cx.now);
-        failures.into_iter().for_each(|failure| cx.out.notify(failure));
-        let contacts: Vec<_> = self.contacts.others(self.members.own.addr).collect();
-        contacts.iter().for_each(|contact| self.send_join(contact.addr, contact.cookie, cx));
-        if !self.contacts.only(self.members.own.addr) {
+
+        let failures = self.contacts.failures(self.members.local.addr, cx.now);
+        for failure in failures {
+            cx.out.notify(failure);
+        }
+
+        let contacts: Vec<_> = self.contacts.others(self.members.local.addr).collect();
+        for contact in &contacts {
+            self.send_join(contact.addr, contact.cookie, cx);
+        }
+        if !self.contacts.has_only(self.members.local.addr) {
             self.members.deadlines.arm(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
         }
     }
 
-    /// Sends a Join to each of the addresses, which were given just now, and goes on until a member has answered.
+    /// Sends a Join to each newly added address, and schedules retries until this node has joined.
     pub(in crate::membership) fn contact_new(&mut self, addrs: &[SocketAddr], cx: &mut Ctx<'_>) {
         if self.members.is_dormant() {
             return;
         }
-        let own = self.members.own.addr;
+
+        let local = self.members.local.addr;
         if self.members.phase == Phase::Waiting {
-            return addrs.iter().for_each(|addr| self.send_join(*addr, 0, cx));
+            for addr in addrs {
+                self.send_join(*addr, 0, cx);
+            }
+            return;
         }
-        addrs.iter().filter(|addr| **addr != own).for_each(|addr| self.send_join(*addr, 0, cx));
+
+        for addr in addrs.iter().filter(|addr| **addr != local) {
+            self.send_join(*addr, 0, cx);
+        }
         if !self.contacts.joined && self.members.deadlines.at(Timer::Join).is_none() {
             self.members.deadlines.arm(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
         }
@@ -86,34 +101,38 @@ impl Membership {
 
     /// Sends a Join with the local record to an address, and accepts that address's echo.
     pub(in crate::membership) fn send_join(&mut self, to: SocketAddr, cookie: u64, cx: &mut Ctx<'_>) {
-        self.contacts.update(to, Contact::call);
-        self.contacts.called = Some(to);
-        // Its answers go to the address that the number was made for, and this node may have moved since.
-        let is_in_vain =
-            self.contacts.all_and_found().any(|contact| contact.addr == to && contact.tries > TRIES_MIN);
-        let cookie = if is_in_vain || self.contacts.leaves_anew(to) { 0 } else { cookie };
-        if is_group(to.ip()) { self.call_group(to, cx) } else { self.write_join(to, cookie, cx) }
+        self.contacts.update(to, Contact::note_join_sent);
+        self.contacts.last_join_to = Some(to);
+
+        // Drop a cookie that gets no response. It is bound to an address, and this node may have moved since.
+        let is_unanswered =
+            self.contacts.all_with_temporary().any(|contact| contact.addr == to && contact.tries > TRIES_MIN);
+        let cookie = if is_unanswered || self.contacts.uses_new_port(to) { 0 } else { cookie };
+        if is_group(to.ip()) { self.send_multicast_join(to, cx) } else { self.write_join(to, cookie, cx) }
     }
 
     pub(in crate::membership) fn write_join(&mut self, to: SocketAddr, cookie: u64, cx: &mut Ctx<'_>) {
-        self.contacts.update(to, |contact| contact.echoed |= ![0, Join::TO_GROUP].contains(&cookie));
-        let own = &self.members.own;
-        let asks_at_source = self.fails_through(to) || self.is_named_in_vain(to);
-        let record = if asks_at_source { own.record_at(NOWHERE) } else { own.record() };
+        self.contacts.update(to, |contact| contact.awaits_answer |= ![0, Join::TO_GROUP].contains(&cookie));
+
+        let local = &self.members.local;
+        let omits_addr = self.omits_learned_addr(to) || self.omits_configured_addr(to);
+        let record = if omits_addr { local.record_at(UNKNOWN_ADDR) } else { local.record() };
         let cluster = &cx.config.cluster;
         let join = Join { cookie, cluster, record: Record::trusted(&record) }.into();
-        if self.contacts.leaves_anew(to) {
+
+        if self.contacts.uses_new_port(to) {
             let bytes = cx.link.datagram_apart(to, &join);
-            return self.contacts.anew.push(FromNewPort { to, bytes, again: cookie != 0 });
+            return self.contacts.new_port_joins.push(FromNewPort { to, bytes, again: cookie != 0 });
         }
+
         let mut datagram = cx.datagram(to, self.contacts.hinted_at(to).unwrap_or(NodeId::NOBODY));
         let fits = datagram.push(&join);
-        debug_assert!(fits, "the longest join fits the least mtu");
+        debug_assert!(fits, "the longest Join fits the minimum MTU");
         datagram.send_alone();
     }
 
-    /// Takes a Join. A joiner without the right cookie is sent one, at the address that its record claims, and nothing is
-    /// kept of it (rules A2a and B10).
+    /// Handles a Join. A joiner without a valid cookie is sent one at its advertised address, and no state is
+    /// kept for it (rules A2a and B10).
     pub(in crate::membership) fn on_join(&mut self, source: &Source, join: &Join<'_>, cx: &mut Ctx<'_>) {
         if !matches!(self.members.phase, Phase::Waiting | Phase::Running) {
             cx.stats.dropped_stopped += 1;
@@ -127,33 +146,39 @@ impl Membership {
             cx.stats.dropped_invalid += 1;
             return;
         }
-        if self.takes_as_path(source, join, cx) {
+
+        if self.try_validate_path(source, join, cx) {
             return;
         }
+
         let challenge = self.challenge(join.record, source.from, cx);
-        let admits = self.members.phase == Phase::Running && source.sender != self.members.own.id;
-        let Some(from) = self.proven_by(join, source.from, cx).filter(|_| admits) else {
-            // A member that is known, and is elsewhere, proves where it is (rule B16).
-            let is_elsewhere = self.members.wants_path(source) && join.record.addr() != source.from;
+        let may_admit = self.members.phase == Phase::Running && source.sender != self.members.local.id;
+        let validated = if may_admit { self.validated_addr(join, source.from, cx) } else { None };
+        let Some(from) = validated else {
+            // A known member at a different source address must validate that address (rule B16).
+            let is_elsewhere =
+                self.members.needs_path_validation(source) && join.record.addr() != source.from;
             let challenge =
                 if is_elsewhere { self.challenge_at(source.from, join.record, cx) } else { challenge };
             return self.send_challenge(source, challenge, None, cx);
         };
-        let is_of_record = |entry: Entry<'_>| {
+
+        let matches_record = |entry: Entry<'_>| {
             entry.boot() == Some(join.record.boot())
-                && entry.published().is_some_and(|held| held >= join.record.incarnation())
+                && entry.published().is_some_and(|stored| stored >= join.record.incarnation())
         };
-        let held = self.members.table.get(source.sender);
-        let (was_known, was_live) =
-            (held.is_some(), held.is_some_and(|entry| entry.is_live() && is_of_record(entry)));
-        let standing = Trust::Validated;
-        let source = Source { from, delta: false, standing, ..*source };
+        let stored = self.members.table.get(source.sender);
+        let was_known = stored.is_some();
+        let was_live = stored.is_some_and(|entry| entry.is_live() && matches_record(entry));
+
+        let source = Source { from, delta: false, trust: Trust::Validated, ..*source };
         let mut reply = Reply::default();
         self.on_record(join.record, &source, &mut reply, cx);
+
         let Some(entry) = self.members.table.get(source.sender) else { return };
-        if entry.is_live() && is_of_record(entry) {
+        if entry.is_live() && matches_record(entry) {
             if from != join.record.addr() {
-                self.take_first_path(source.sender, from);
+                self.use_join_path(source.sender, from);
             }
             self.answer_join(&source, was_live, cx);
             self.learn_address_from(source.from, cx);
@@ -162,32 +187,34 @@ impl Membership {
             }
             self.first_contact(source.sender, cx);
         } else {
-            self.members.turn_away(&source, join.record.boot(), cx);
+            self.members.reject_join(&source, join.record.boot(), cx);
         }
     }
 
-    /// The address at which a joiner has shown by its cookie that it reads: that in its record, or else the source, if that is
-    /// another one of its host (rule B18).
-    fn proven_by(&self, join: &Join<'_>, source: SocketAddr, cx: &Ctx<'_>) -> Option<SocketAddr> {
-        let claimed = Some(join.record.addr()).filter(|claimed| is_reachable(*claimed))?;
-        let other = Some(source).filter(|source| source.ip() != claimed.ip());
-        let is_proven = |at: &SocketAddr| self.contacts.is_cookie(join.cookie, *at, join.record, cx.now);
-        [Some(claimed), other].into_iter().flatten().find(is_proven)
+    /// Returns the address that a Join's cookie validates: the advertised address, or else the source address
+    /// if its IP differs (rule B18).
+    fn validated_addr(&self, join: &Join<'_>, source: SocketAddr, cx: &Ctx<'_>) -> Option<SocketAddr> {
+        let advertised = Some(join.record.addr()).filter(|advertised| is_reachable(*advertised))?;
+        let other = Some(source).filter(|source| source.ip() != advertised.ip());
+        let is_validated =
+            |at: &SocketAddr| self.contacts.is_valid_cookie(join.cookie, *at, join.record, cx.now);
+        [Some(advertised), other].into_iter().flatten().find(is_validated)
     }
 
-    /// The number that the subject of this record must send back from the address in it. If no datagram can be sent there,
-    /// the number goes to the source, which then learns its address (rule A6).
+    /// Returns the cookie that the record's subject must echo from its advertised address. If that address is
+    /// not a valid destination, the cookie goes to the source address, and the joiner learns its address from
+    /// the echo (rule A6).
     pub(in crate::membership) fn challenge(
         &self,
         record: Record<'_>,
         from: SocketAddr,
         cx: &Ctx<'_>,
     ) -> Challenge {
-        let claimed = record.addr();
-        self.challenge_at(if is_reachable(claimed) { claimed } else { from }, record, cx)
+        let advertised = record.addr();
+        self.challenge_at(if is_reachable(advertised) { advertised } else { from }, record, cx)
     }
 
-    /// Sends a JoinEcho of at most `limit` bytes of messages; nothing is kept of its receiver.
+    /// Sends a JoinEcho if it fits in `limit` message bytes. No state is kept for the receiver.
     pub(in crate::membership) fn send_challenge(
         &self,
         source: &Source,
@@ -206,174 +233,206 @@ impl Membership {
 
     /// Asks a joiner for this node's address if it is unknown, because the seeds may be dead (rule A6).
     fn learn_address_from(&mut self, joiner: SocketAddr, cx: &mut Ctx<'_>) {
-        if self.members.lacks_address_beside(joiner)
-            && self.contacts.add_seeds(&[joiner], Field::Seeds).is_ok()
+        if self.members.needs_address_for(joiner) && self.contacts.add_seeds(&[joiner], Field::Seeds).is_ok()
         {
             self.send_join(joiner, 0, cx);
         }
     }
 
-    /// Responds to a Join with the local record. Unless the sender was already alive here, it adds as many
-    /// recent joiners as fit. Members contact their seeds indefinitely, and reconcile with any that responds.
+    /// Responds to a Join with the local record. Unless the sender was already live, the response also
+    /// includes as many recent joiners as fit. Members contact their seeds indefinitely, and reconcile with
+    /// any that responds.
     fn answer_join(&self, source: &Source, was_live: bool, cx: &mut Ctx<'_>) {
         let answer = JoinAnswer {
             seen: source.from,
-            shared: self.members.own.shared(),
-            members: self.members.group_size(),
+            shared: self.members.local.shared(),
+            members: self.members.cluster_size(),
         };
         let now = cx.now;
         let mut datagram = cx.datagram(source.from, source.sender);
         datagram.push(&answer.into());
+
         let recent = self.contacts.joiners.iter().rev().copied();
         let recent = recent.filter(|id| !was_live && *id != source.sender);
-        for id in core::iter::once(self.members.own.id).chain(recent) {
+        for id in core::iter::once(self.members.local.id).chain(recent) {
             let mut buffer = RecordBuffer::new();
             let entry = self.members.table.get(id).filter(|entry| entry.is_live());
             let Some(entry) = entry else { continue };
             if entry.record(&mut buffer).is_some_and(|record| datagram.push(&Alive(record).into()))
-                && let Some(doubt) = doubt_of(entry, &self.members.suspicions, now)
+                && let Some(verdict) = live_verdict_of(entry, &self.members.suspicions, now)
             {
-                datagram.push(&doubt.into());
+                datagram.push(&verdict.into());
             }
         }
+
         datagram.send_alone();
     }
 
-    /// Handles a JoinEcho: sends the cookie back in a second Join, once this node has its id. A cookie that
-    /// has come before is not answered: it goes out with the next Join, and an answer to each echo could go
-    /// on without end. Of the echoes from one address only one is used for each Join that was sent there on
-    /// this node's initiative, so that forged echoes do not make this node flood it (rule F6). A node without
-    /// an address takes the one that the echo reports (rule A6).
+    /// Handles a JoinEcho by returning its cookie in a second Join, once this node has claimed its id. A node
+    /// without an address adopts the observed address in the echo (rule A6).
     ///
-    /// The echo of a member answers the record with which this node has introduced itself. It is used once in a probe
-    /// interval for each member.
+    /// A repeated cookie gets no immediate response, because Joins and echoes could otherwise loop forever;
+    /// the next retry carries it. Only one echo is accepted for each Join that this node initiated, so that
+    /// forged echoes cannot make it flood an address (rule F6).
+    ///
+    /// A known member may also send an echo in response to this node's introduction. Such echoes are accepted
+    /// once per member and probe interval.
     pub(in crate::membership) fn on_join_echo(&mut self, source: &Source, echo: JoinEcho, cx: &mut Ctx<'_>) {
         let JoinEcho { cookie, seen, name } = echo;
-        let (runs, waits) = (self.members.phase == Phase::Running, self.members.phase == Phase::Waiting);
-        self.contacts.drop_hint_of_another(source);
-        let from = self.asked_for(source);
+        let is_running = self.members.phase == Phase::Running;
+        let is_waiting = self.members.phase == Phase::Waiting;
+        self.contacts.drop_mismatched_hint(source);
+        let from = self.contact_for_echo(source);
+
         // A datagram sent from a temporary port reveals nothing about the main port.
-        let seen = match self.members.own.addr.port() {
-            port if port != 0 && self.contacts.leaves_anew(from) => SocketAddr::new(seen.ip(), port),
+        let seen = match self.members.local.addr.port() {
+            port if port != 0 && self.contacts.uses_new_port(from) => SocketAddr::new(seen.ip(), port),
             _ => seen,
         };
-        // A Join from a new port may have reached another process than the last one.
-        let is_known = self.contacts.has_cookie(from, cookie) && !self.contacts.leaves_anew(from);
-        let is_news = waits || runs && !is_known;
-        let was_asked = is_news && (self.contacts.take_asked(from) || self.contacts.take_found(from));
-        let fails = was_asked && self.fails_through(from);
-        let is_in_vain = was_asked && self.is_named_in_vain(from);
+
+        // A Join from a new port may have reached a different process than the previous Join.
+        let is_known = self.contacts.has_cookie(from, cookie) && !self.contacts.uses_new_port(from);
+        let is_new = is_waiting || is_running && !is_known;
+        let was_asked = is_new
+            && (self.contacts.take_awaits_echo(from) || self.contacts.accept_multicast_responder(from));
+        let omitted_learned_addr = was_asked && self.omits_learned_addr(from);
+        let omitted_configured_addr = was_asked && self.omits_configured_addr(from);
         if was_asked {
-            self.contacts.update(from, |contact| (contact.tries, contact.foreign) = (0, false));
+            self.contacts.update(from, |contact| {
+                contact.tries = 0;
+                contact.is_other_cluster = false;
+            });
         }
-        let is_used = was_asked || runs && self.is_introduced_to(source, name, cx);
+
+        let is_used = was_asked || is_running && self.accepts_introduction_echo(source, name, cx);
         if !is_used {
             cx.stats.ignored_unknown_sender += 1;
             return;
         }
+
         // A loopback address that works on this host says nothing about other hosts.
-        let by_itself = source.sender == self.members.own.id && seen.ip().is_loopback();
-        if (fails || self.members.lacks_address_beside(seen)) && is_reachable(seen) && !by_itself {
-            if seen != self.members.own.addr {
-                self.members.take_address(seen, cx);
+        let is_own_loopback = source.sender == self.members.local.id && seen.ip().is_loopback();
+        if (omitted_learned_addr || self.members.needs_address_for(seen))
+            && is_reachable(seen)
+            && !is_own_loopback
+        {
+            if seen != self.members.local.addr {
+                self.members.adopt_address(seen, cx);
             }
-            // What has failed so far has failed without this address.
-            self.contacts.all_mut().for_each(|contact| contact.tries = 0);
-            // The number was for the source. If that was a new port, the Join that follows gets another one
-            // for the address.
-            self.contacts.update(from, |contact| contact.asked |= contact.is_anew);
-        } else if !was_asked || is_in_vain {
-            self.note_sight(source.sender, seen, cx);
+            // Earlier failures do not count against the new address.
+            for contact in self.contacts.all_mut() {
+                contact.tries = 0;
+            }
+            // The cookie is bound to the source address. If that was a temporary port, the next Join gets
+            // another echo, with a cookie for the advertised address.
+            self.contacts.update(from, |contact| contact.awaits_echo |= contact.uses_new_port);
+        } else if !was_asked || omitted_configured_addr {
+            self.on_observed_addr(source.sender, seen, cx);
         }
+
         self.contacts.update(from, |contact| contact.cookie = cookie);
         if self.members.phase == Phase::Waiting {
             return self.on_name_state(from, seen, name, cx);
         }
-        if seen != self.members.own.addr {
-            self.ask_self(cx);
+        if seen != self.members.local.addr {
+            self.challenge_self(cx);
         }
-        // A member behind an address translator is reached where it has proven to be.
-        let held = self.members.table.get(source.sender).and_then(Entry::reached_at);
-        let to = held.filter(|_| !was_asked).unwrap_or(from);
-        // Only the answer to a Join from a new port goes the same way.
-        self.contacts.update(to, |contact| contact.is_anew &= was_asked);
+
+        // Respond to a member at its validated address, which differs from its advertised address behind a
+        // NAT.
+        let stored = self.members.table.get(source.sender).and_then(Entry::send_addr);
+        let to = if was_asked { from } else { stored.unwrap_or(from) };
+        // Use the temporary port only if the echo responds to a Join from that port.
+        self.contacts.update(to, |contact| contact.uses_new_port &= was_asked);
         self.write_join(to, cookie, cx);
     }
 
-    /// Repeats a Join that the sender has turned away, after this node has moved above the accusation. Healing would repeat it too
-    /// late: if neither record says where its member is, the sender holds this node Down again by then (rule B18).
+    /// Repeats a rejected Join after this node has moved above the accusation. Healing would retry too late:
+    /// if both advertised addresses are wrong, the sender marks this node Down again before then (rule B18).
     pub(in crate::membership) fn join_again(&mut self, source: &Source, cx: &mut Ctx<'_>) {
         let to = self.contacts.answered_by((source.sender, source.boot)).unwrap_or(source.from);
-        let open = self.contacts.all_and_found().find(|contact| contact.addr == to && contact.echoed);
+        let pending =
+            self.contacts.all_with_temporary().find(|contact| contact.addr == to && contact.awaits_answer);
         let is_elsewhere =
             self.members.table.get(source.sender).is_some_and(|entry| !entry.is_at(source.from));
-        if let Some(contact) = open.filter(|_| is_elsewhere)
-            && self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now)
+        if is_elsewhere
+            && let Some(contact) = pending
+            && self.introductions.try_acquire(source.sender, cx.config.membership.probe_interval, cx.now)
         {
             self.write_join(to, contact.cookie, cx);
         }
     }
 
-    /// The address that was asked for this echo: the source, or that of a contact for which the sender stands
-    /// in. The number of the echo goes there and not to the source, so that nobody can make this node send
-    /// something to a victim (rule B18).
-    fn asked_for(&mut self, source: &Source) -> SocketAddr {
-        let is_expected = self.contacts.all_and_found().any(|contact| contact.addr == source.from)
-            || self.contacts.found.room > 0
-            || source.sender == self.members.own.id
+    /// Returns the contact that an echo responds for: its source address, or a contact to which the sender is
+    /// attributed. The cookie is returned to that contact instead of the source, so that a spoofer cannot
+    /// direct traffic to a victim (rule B18).
+    fn contact_for_echo(&mut self, source: &Source) -> SocketAddr {
+        let is_expected = self.contacts.all_with_temporary().any(|contact| contact.addr == source.from)
+            || self.contacts.found.remaining > 0
+            || source.sender == self.members.local.id
             || self.members.table.get(source.sender).is_some_and(Entry::is_live);
         if is_expected {
             return source.from;
         }
-        self.contacts.stand_in((source.sender, source.boot), &mut self.members.rng).unwrap_or(source.from)
+        self.contacts
+            .attribute_echo((source.sender, source.boot), &mut self.members.rng)
+            .unwrap_or(source.from)
     }
 
-    /// Whether this Join to an address leaves the learnt address out of the record, because no answer has come to
-    /// it. A member that is cut off calls one address at a time, so all of its calls count. One that has others
-    /// keeps its address in every other Join, and in all to members that it has (rule B18).
-    fn fails_through(&self, to: SocketAddr) -> bool {
-        if !self.members.own.has_learnt_addr {
+    /// Returns whether a Join to `to` omits the learned address, because earlier Joins got no response.
+    ///
+    /// An isolated member contacts one address at a time, so its attempts to all contacts count. A member
+    /// with live peers keeps its address in every second Join, and in all Joins to live members (rule B18).
+    fn omits_learned_addr(&self, to: SocketAddr) -> bool {
+        if !self.members.local.has_learned_addr {
             return false;
         }
-        let is_cut_off = self.contacts.joined && self.members.group_size() <= 1;
-        let called = self.contacts.all().filter(|contact| is_cut_off || contact.addr == to);
-        let tries = called.map(|contact| contact.tries).fold(0, u32::saturating_add);
+
+        let is_isolated = self.contacts.joined && self.members.cluster_size() <= 1;
+        let contacted = self.contacts.all().filter(|contact| is_isolated || contact.addr == to);
+        let tries = contacted.map(|contact| contact.tries).fold(0, u32::saturating_add);
         let is_known = || self.members.table.iter().any(|entry| entry.is_live() && entry.addr() == Some(to));
-        let keeps = self.members.group_size() > 1 && (tries.is_multiple_of(2) || is_known());
-        tries > TRIES_WITH_ADDRESS && !keeps
+        let keeps_addr = self.members.cluster_size() > 1 && (tries.is_multiple_of(2) || is_known());
+        tries > TRIES_WITH_ADDRESS && !keeps_addr
     }
 
-    /// Whether this Join to an address leaves the named address out of the record, because no answer has come to it. The address stays
-    /// that of this node, which then joins with the number for its source. That must be no port that is soon closed (rule B18).
-    fn is_named_in_vain(&self, to: SocketAddr) -> bool {
+    /// Returns whether a Join to `to` omits the configured address, because earlier Joins got no response.
+    /// The node keeps that address and joins with the cookie for its source address, which therefore must not
+    /// be a temporary port (rule B18).
+    fn omits_configured_addr(&self, to: SocketAddr) -> bool {
         let is_silent = |contact: Contact| contact.addr == to && contact.tries > TRIES_WITH_ADDRESS;
-        !self.members.own.has_learnt_addr
+        !self.members.local.has_learned_addr
             && self.members.phase == Phase::Running
             && !is_group(to.ip())
-            && !self.contacts.leaves_anew(to)
+            && !self.contacts.uses_new_port(to)
             && self.contacts.all().any(is_silent)
     }
 
-    /// Whether the sender may be sent a Join because it has been sent the local record: its address is held,
-    /// and it has had none in this probe interval. Unless a member has called for the record, an echo may
-    /// answer something else: one that holds this node as it is comes from behind a service address, and one
-    /// just after the start is late for the call to a group.
-    fn is_introduced_to(&mut self, source: &Source, name: NameState, cx: &Ctx<'_>) -> bool {
-        let (table, own) = (&self.members.table, &self.members.own);
-        let is_as_it_is = |it: Holder| {
-            let incarnation = table.get(own.id).map(Entry::incarnation);
-            (it.state, Some(it.incarnation), it.addr) == (MemberState::Alive, incarnation, own.addr)
+    /// Returns whether an echo responds to this node's introduction, so that the sender may be sent a Join.
+    /// The sender's address must be known, and it gets at most one Join per probe interval.
+    ///
+    /// Without a pending introduction, two kinds of echo are ignored. An echo that already describes this
+    /// node correctly comes from behind a load balancer. An echo shortly after the start is a late response
+    /// to a multicast Join.
+    fn accepts_introduction_echo(&mut self, source: &Source, name: NameState, cx: &Ctx<'_>) -> bool {
+        let table = &self.members.table;
+        let local = &self.members.local;
+        let is_up_to_date = |holder: Holder| {
+            let incarnation = table.get(local.id).map(Entry::incarnation);
+            (holder.state, Some(holder.incarnation), holder.addr)
+                == (MemberState::Alive, incarnation, local.addr)
         };
-        let is_late = self.contacts.called.is_some_and(|called| is_group(called.ip()))
+        let is_late = self.contacts.last_join_to.is_some_and(|to| is_group(to.ip()))
             && cx.now < self.contacts.since + cx.config.membership.join_interval;
-        let is_other =
-            own.introduced == 0 && (is_late || matches!(name, NameState::Held(it) if is_as_it_is(it)));
-        !is_other
+        let is_unrelated = local.unanswered_introductions == 0
+            && (is_late || matches!(name, NameState::Held(holder) if is_up_to_date(holder)));
+
+        !is_unrelated
             && table.get(source.sender).and_then(Entry::addr).is_some()
-            && self.introductions.take(source.sender, cx.config.membership.probe_interval, cx.now)
+            && self.introductions.try_acquire(source.sender, cx.config.membership.probe_interval, cx.now)
     }
 
-    /// Handles the answer to a Join, and fetches from its sender the records that the answer leaves out.
+    /// Handles a JoinAnswer, and starts a reconciliation with its sender to fetch the remaining records.
     pub(in crate::membership) fn on_join_answer(
         &mut self,
         source: &mut Source,
@@ -381,22 +440,29 @@ impl Membership {
         cx: &mut Ctx<'_>,
     ) {
         let from = self.contacts.answered_by((source.sender, source.boot)).unwrap_or(source.from);
-        if !self.contacts.take_echoed(from) {
+        if !self.contacts.take_awaits_answer(from) {
             cx.stats.ignored_unknown_sender += 1;
             return;
         }
+
         source.answers_join = true;
         self.contacts.drop_hints_unless_at(from);
-        self.contacts.update(from, |contact| (contact.member, contact.asked) = (source.sender, false));
+        self.contacts.update(from, |contact| {
+            contact.member = source.sender;
+            contact.awaits_echo = false;
+        });
         self.first_contact(source.sender, cx);
-        if answer.members > 1 || self.members.group_size() > 2 {
+
+        if answer.members > 1 || self.members.cluster_size() > 2 {
             self.members.compare_with(source.sender, source.from, cx);
         }
     }
 
-    /// Takes a datagram of another cluster. A Join is answered by an echo without a cookie, which is not longer than the Join, so
-    /// that its sender learns of the mistake. The application is told once of such an answer from an address that was asked. A
-    /// Join to a multicast group gets no answer, because clusters may share a group.
+    /// Handles a datagram from another cluster.
+    ///
+    /// A Join gets an echo without a cookie, no larger than the Join, so that its sender learns of the
+    /// mistake. Such a response from a contact is reported to the application once. A multicast Join gets no
+    /// response, because clusters may share a group.
     pub(crate) fn on_other_cluster(
         &mut self,
         mut datagram: Datagram<'_>,
@@ -404,27 +470,34 @@ impl Membership {
         cx: &mut Ctx<'_>,
     ) {
         let Header { sender, receiver, .. } = datagram.header;
-        if is_join_to_group(&datagram) {
+        if is_multicast_join(&datagram) {
             return;
         }
+
         if matches!(datagram.messages.next(), Some(Ok(Message::Swim(Swim::Join(_))))) {
             let mut answer = cx.datagram(from, sender);
             answer.push(&JoinEcho { cookie: 0, seen: from, name: NameState::Unknown }.into());
             answer.send_alone();
         } else if self.contacts.hinted_at(from).is_some() {
-            // An outdated hint is no mistake of the operator.
+            // An outdated hint is not a configuration error, so it is not reported.
             self.contacts.hinted.retain(|hint| hint.addr != from);
-        } else if receiver == self.members.own.id && !self.contacts.joined && self.contacts.take_asked(from) {
-            let was_known = self.contacts.all().any(|contact| contact.addr == from && contact.foreign);
-            self.contacts.update(from, |contact| (contact.tries, contact.foreign) = (0, true));
+        } else if receiver == self.members.local.id
+            && !self.contacts.joined
+            && self.contacts.take_awaits_echo(from)
+        {
+            let was_known =
+                self.contacts.all().any(|contact| contact.addr == from && contact.is_other_cluster);
+            self.contacts.update(from, |contact| {
+                contact.tries = 0;
+                contact.is_other_cluster = true;
+            });
             if !was_known {
                 cx.out.notify(Notice::SeedOfOtherCluster { addr: from });
             }
         }
     }
 
-    /// Notes that this node is in contact with the member `via`. With the first contact since the start, this node has
-    /// joined.
+    /// Marks this node as joined at its first contact with a member since the start.
     pub(in crate::membership) fn first_contact(&mut self, via: NodeId, cx: &mut Ctx<'_>) {
         if !self.contacts.joined {
             self.contacts.joined = true;

@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
 use crate::membership::id_claim::PendingReseed;
-use crate::membership::id_claim::identity::{Identity, Reaction, Signed};
+use crate::membership::id_claim::identity::{Identity, Reaction, SignedUpdate};
 use crate::membership::paths::ObservedAddr;
 use crate::membership::rules::{self, Claim, Visibility};
 use crate::membership::table::Update;
@@ -29,57 +29,58 @@ pub(in crate::membership) struct LocalMember {
     pub(in crate::membership) id: NodeId,
     pub(in crate::membership) identity: Identity,
     pub(in crate::membership) addr: SocketAddr,
-    /// The port on which this node listens, as far as the application has told it.
+    /// The listening port, if the application has specified one, or else 0.
     pub(in crate::membership) port: u16,
-    /// Whether others have told that address, because the application named none.
-    pub(in crate::membership) has_learnt_addr: bool,
-    pub(in crate::membership) sights: ObservedAddr,
-    /// How often this node has introduced itself since a member last said that it knows this node.
-    pub(in crate::membership) introduced: u8,
+    /// Whether `addr` was learned from other members instead of being configured.
+    pub(in crate::membership) has_learned_addr: bool,
+    pub(in crate::membership) observed_addr: ObservedAddr,
+    /// The number of introductions sent since the last ack with root hashes.
+    pub(in crate::membership) unanswered_introductions: u8,
     pub(in crate::membership) meta: Vec<u8>,
-    /// The tags, as they stand in the record.
+    /// The tags, encoded as in the record.
     pub(in crate::membership) tags: Vec<u8>,
     name: String,
     zone: String,
     shared: u64,
     protocol: (u8, u8),
-    /// The roster that this node holds.
-    pub(in crate::membership) held: RosterRef,
-    /// The part of this node in elections.
+    /// The roster that this node advertises.
+    pub(in crate::membership) roster_ref: RosterRef,
+    /// This node's candidacy for elections.
     pub(in crate::membership) candidacy: Candidacy,
     /// Whether this node gives up its vote.
     pub(in crate::membership) gives_up_vote: bool,
     /// Whether this node has a KV store.
     pub(in crate::membership) keeps_kv: bool,
-    /// Whether this node compares also the keys that have changed a moment ago (rule D12).
+    /// Whether this node includes recently changed keys in KV comparisons (rule D12).
     pub(in crate::membership) compares_recent: bool,
     /// Whether this node responds to direct queries (rule C15).
     pub(in crate::membership) answers_direct: bool,
-    /// The ids of the keys that this node reads.
+    /// The ids of the encryption keys that this node accepts.
     pub(in crate::membership) key_ids: KeyIds,
     epoch_serial: u64,
 }
 
-/// The address of a node that has none yet.
-pub(in crate::membership) const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+/// The placeholder for an address that is not known yet.
+pub(in crate::membership) const UNKNOWN_ADDR: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 impl LocalMember {
-    pub(in crate::membership) fn new(boot: Boot, epoch: u64, number: u64, config: &Config) -> Self {
+    pub(in crate::membership) fn new(boot: Boot, epoch: u64, boot_number: u64, config: &Config) -> Self {
         Self {
             id: boot.id,
-            identity: Identity::new(epoch, number),
+            identity: Identity::new(epoch, boot_number),
             addr: boot.addr,
             port: boot.addr.port(),
-            has_learnt_addr: false,
-            introduced: 0,
-            sights: ObservedAddr::default(),
+            has_learned_addr: false,
+            unanswered_introductions: 0,
+            observed_addr: ObservedAddr::default(),
             meta: boot.meta,
             tags: tags::encode(&boot.tags).expect("the boot was validated"),
             name: boot.name,
             zone: boot.zone,
             shared: config.shared_digest(),
             protocol: config.membership.protocol,
-            held: RosterRef::NONE,
+            roster_ref: RosterRef::NONE,
             candidacy: config.election.candidacy(),
             gives_up_vote: false,
             keeps_kv: true,
@@ -114,7 +115,7 @@ impl LocalMember {
             incarnation: self.incarnation().published(),
             rank: self.identity.rank(),
             shared: self.shared,
-            roster: self.held.followed().bits(),
+            roster: self.roster_ref.followed().bits(),
             candidacy: self.candidacy,
             gives_up_vote: self.gives_up_vote,
             keeps_kv: self.keeps_kv,
@@ -127,117 +128,126 @@ impl LocalMember {
             meta: &self.meta,
             tags: &self.tags,
         };
+
         let mut record = fields.encode();
-        self.held.append_to(&mut record);
+        self.roster_ref.append_to(&mut record);
         self.key_ids.append_to(&mut record);
         record
     }
 }
 
 impl Members {
-    /// Whether this node can be at this incarnation (rule A3).
-    pub(in crate::membership) fn is_credible_of_own(&self, incarnation: Incarnation) -> bool {
+    /// Returns whether this incarnation is plausible for this node's id (rule A3).
+    pub(in crate::membership) fn is_plausible_for_local(&self, incarnation: Incarnation) -> bool {
         incarnation.is_sane()
-            && self.own.identity.is_credible(incarnation.epoch, self.own.incarnation().epoch)
+            && self.local.identity.is_plausible(incarnation.epoch, self.local.incarnation().epoch)
     }
 
-    /// Moves to an epoch above `heard` and publishes the local record.
-    pub(in crate::membership) fn jump(&mut self, heard: Incarnation, cx: &mut Ctx<'_>) {
-        let random = self.draw(cx.now);
-        if self.own.identity.jump(heard, random) {
+    /// Moves to an epoch above `reported` and publishes the local record.
+    pub(in crate::membership) fn jump(&mut self, reported: Incarnation, cx: &mut Ctx<'_>) {
+        let random = self.unique_random(cx.now);
+        if self.local.identity.jump(reported, random) {
             self.enter_epoch(cx);
-            self.install_own_record(cx);
+            self.publish_local_record(cx);
         }
     }
 
-    /// Draws a random number that differs from what a copy of this process draws at another time or address.
-    pub(in crate::membership) fn draw(&mut self, now: Time) -> u64 {
+    /// Returns a random number mixed with the time and the address, so that a clone with the same generator
+    /// state gets a different value.
+    pub(in crate::membership) fn unique_random(&mut self, now: Time) -> u64 {
         let mut bytes = [0; 34];
         bytes[..8].copy_from_slice(&self.rng.next_u64().to_le_bytes());
         bytes[8..16].copy_from_slice(&now.as_nanos().to_le_bytes());
-        bytes[16..18].copy_from_slice(&self.own.addr.port().to_le_bytes());
-        match self.own.addr.ip() {
+        bytes[16..18].copy_from_slice(&self.local.addr.port().to_le_bytes());
+        match self.local.addr.ip() {
             IpAddr::V4(ip) => bytes[18..22].copy_from_slice(&ip.octets()),
             IpAddr::V6(ip) => bytes[18..].copy_from_slice(&ip.octets()),
         }
         hash64(&bytes)
     }
 
-    /// Says that this node lives at a higher incarnation. Its record stays as it is (rule B2), unless too many refutations were
-    /// counted.
+    /// Refutes an accusation by raising the incarnation. The record is unchanged (rule B2), unless the
+    /// refutation counter overflows.
     fn refute(&mut self, cx: &mut Ctx<'_>) {
-        let (before, now) = (self.own.incarnation(), self.own.incarnation().refuted());
-        if now.published() != before.published() {
+        let before = self.local.incarnation();
+        let refuted = before.refuted();
+        if refuted.published() != before.published() {
             return self.bump_incarnation(cx);
         }
-        self.own.identity.refute();
-        cx.link.set_incarnation(now);
-        self.table.set_verdict(self.own.id, Claim::new(now, MemberState::Alive), cx.now.as_nanos());
-        self.enqueue_update(self.own.id, Update::Verdict, cx);
-        cx.out.notify(Notice::Reincarnated { incarnation: now });
+
+        self.local.identity.refute();
+        cx.link.set_incarnation(refuted);
+        self.table.set_verdict(self.local.id, Claim::new(refuted, MemberState::Alive), cx.now.as_nanos());
+        self.enqueue_update(self.local.id, Update::Verdict, cx);
+        cx.out.notify(Notice::Reincarnated { incarnation: refuted });
     }
 
-    /// Publishes the changed own record, at the next incarnation.
+    /// Publishes the changed local record with the next incarnation.
     pub(in crate::membership) fn bump_incarnation(&mut self, cx: &mut Ctx<'_>) {
-        let epoch = self.own.incarnation().epoch;
-        self.own.identity.advance();
-        if self.own.incarnation().epoch != epoch {
+        let epoch = self.local.incarnation().epoch;
+        self.local.identity.advance();
+        if self.local.incarnation().epoch != epoch {
             self.enter_epoch(cx);
         }
-        self.install_own_record(cx);
+        self.publish_local_record(cx);
     }
 
     /// Installs the local record in the table and its incarnation in outgoing datagrams, and gossips the
     /// record.
-    fn install_own_record(&mut self, cx: &mut Ctx<'_>) {
-        let id = self.own.id;
-        self.hold_own_record(cx);
+    fn publish_local_record(&mut self, cx: &mut Ctx<'_>) {
+        let id = self.local.id;
+        self.store_local_record(cx);
         self.enqueue_update(id, Update::Record, cx);
-        cx.out.notify(Notice::Reincarnated { incarnation: self.own.incarnation() });
+        cx.out.notify(Notice::Reincarnated { incarnation: self.local.incarnation() });
     }
 
     /// Installs the local record in the table and its incarnation in outgoing datagrams. Notifies the
     /// application if the change is visible to other members.
-    pub(in crate::membership) fn hold_own_record(&mut self, cx: &mut Ctx<'_>) {
-        let (id, incarnation, record) = (self.own.id, self.own.incarnation(), self.own.record());
+    pub(in crate::membership) fn store_local_record(&mut self, cx: &mut Ctx<'_>) {
+        let id = self.local.id;
+        let incarnation = self.local.incarnation();
+        let record = self.local.record();
         cx.link.set_incarnation(incarnation);
         self.table.set_verdict(id, Claim::new(incarnation, MemberState::Alive), cx.now.as_nanos());
+
         let record = Record::trusted(&record);
         let mut buffer = RecordBuffer::new();
-        let held = self.table.get(id).and_then(|entry| entry.record(&mut buffer));
-        let change = held.and_then(|held| rules::content_change(held, record));
+        let stored = self.table.get(id).and_then(|entry| entry.record(&mut buffer));
+        let change = stored.and_then(|stored| rules::content_change(stored, record));
         self.table.set_content(id, record, false);
-        change.into_iter().for_each(|change| self.notify(id, change, cx));
+        if let Some(change) = change {
+            self.notify(id, change, cx);
+        }
     }
 
-    /// Reports this node to its own application, now that it has its id.
+    /// Announces this node to its own application, after the id has been claimed.
     pub(in crate::membership) fn announce_self(&mut self, cx: &mut Ctx<'_>) {
-        self.table.set_visibility(self.own.id, Visibility::Announced);
-        self.notify(self.own.id, MemberChange::Up, cx);
+        self.table.set_visibility(self.local.id, Visibility::Announced);
+        self.notify(self.local.id, MemberChange::Up, cx);
     }
 
-    /// Holds this node as Left from now on, and reports it to its own application.
-    pub(in crate::membership) fn hold_self_left(&mut self, cx: &mut Ctx<'_>) {
-        let left = Claim::new(self.own.incarnation(), MemberState::Left);
-        self.table.set_verdict(self.own.id, left, cx.now.as_nanos());
-        self.notify(self.own.id, MemberChange::Left, cx);
+    /// Marks this node as Left, and notifies its application.
+    pub(in crate::membership) fn mark_self_left(&mut self, cx: &mut Ctx<'_>) {
+        let left = Claim::new(self.local.incarnation(), MemberState::Left);
+        self.table.set_verdict(self.local.id, left, cx.now.as_nanos());
+        self.notify(self.local.id, MemberChange::Left, cx);
     }
 
     pub(in crate::membership) fn enter_epoch(&mut self, cx: &mut Ctx<'_>) {
         self.store_epoch(cx);
-        cx.signals.push(Signal::NewEpoch(self.own.incarnation().epoch));
+        cx.signals.push(Signal::NewEpoch(self.local.incarnation().epoch));
     }
 
     /// Asks the driver to store the epoch, so that the next boot begins above it (rule A1).
     pub(in crate::membership) fn store_epoch(&mut self, cx: &mut Ctx<'_>) {
-        self.own.epoch_serial += 1;
-        cx.out.store(Slot::Epoch, self.own.epoch_serial, &self.own.incarnation().epoch.to_le_bytes());
+        self.local.epoch_serial += 1;
+        cx.out.store(Slot::Epoch, self.local.epoch_serial, &self.local.incarnation().epoch.to_le_bytes());
     }
 }
 
 impl Membership {
-    /// Handles the state that the sender has for this node (rule A4). If it is wrong, the response contains
-    /// the local record, within the size limit of rule F6.
+    /// Handles an accusation (rule A4). If it is wrong, the response contains a refutation or the local
+    /// record, within the size limit of rule F6.
     pub(in crate::membership) fn on_accused(
         &mut self,
         source: &Source,
@@ -246,50 +256,53 @@ impl Membership {
         cx: &mut Ctx<'_>,
     ) {
         let Accused { incarnation, state, removed, boot } = *accused;
-        if !self.members.is_credible_of_own(incarnation) {
+        if !self.members.is_plausible_for_local(incarnation) {
             return cx.stats.count_misbehavior(Misbehavior::Incarnation);
         }
-        let before = self.members.own.incarnation();
-        if removed && incarnation == before && [0, self.members.own.boot()].contains(&boot) {
+
+        let before = self.members.local.incarnation();
+        if removed && incarnation == before && [0, self.members.local.boot()].contains(&boot) {
             return self.on_removed(cx);
         }
         if boot == 0 {
             self.on_unsigned(Claim::new(incarnation, state), cx);
         } else {
             let route = self.route(source, None);
-            self.on_signed(Signed { boot, incarnation, rank: None, state, differs: false, route }, cx);
+            self.on_signed(SignedUpdate { boot, incarnation, rank: None, state, differs: false, route }, cx);
         }
-        let believed = matches!(source.standing, Trust::Member | Trust::Validated);
-        let now = self.members.own.incarnation();
-        if now > before || (believed && incarnation < before) {
-            let same = incarnation.published() == now.published();
-            reply.own = Some(if same { Update::Verdict } else { Update::Record });
+
+        let is_trusted = matches!(source.trust, Trust::Member | Trust::Validated);
+        let after = self.members.local.incarnation();
+        if after > before || (is_trusted && incarnation < before) {
+            let same_record = incarnation.published() == after.published();
+            reply.local_update = Some(if same_record { Update::Verdict } else { Update::Record });
         }
-        if now > before {
+        if after > before {
             self.join_again(source, cx);
         }
     }
 
-    /// Handles news of this node that names no process.
-    pub(in crate::membership) fn on_unsigned(&mut self, heard: Claim, cx: &mut Ctx<'_>) {
-        let accuses = heard.state != MemberState::Alive;
-        let met = self.contacts.joined;
-        let reaction = self.members.own.identity.on_unsigned(heard.incarnation, accuses, met, cx.now);
+    /// Handles an update about this node's id that does not identify a process.
+    pub(in crate::membership) fn on_unsigned(&mut self, reported: Claim, cx: &mut Ctx<'_>) {
+        let is_accusation = reported.state != MemberState::Alive;
+        let has_joined = self.contacts.joined;
+        let reaction =
+            self.members.local.identity.on_unsigned(reported.incarnation, is_accusation, has_joined, cx.now);
         self.react(reaction, cx);
-        self.go_on_asking(cx);
+        self.advance_challenge(cx);
     }
 
-    /// Handles news of this node that names its process.
-    pub(in crate::membership) fn on_signed(&mut self, news: Signed, cx: &mut Ctx<'_>) {
+    /// Handles an update about this node's id that identifies a process.
+    pub(in crate::membership) fn on_signed(&mut self, update: SignedUpdate, cx: &mut Ctx<'_>) {
         if self.members.phase == Phase::Running {
-            let mut reaction = self.members.own.identity.on_signed(news, self.members.own.addr, cx.now);
-            // Before it has met a member, this process has published nothing that could fail. It is a former one that is
-            // accused, even if its place in the table has the record of this one.
+            let mut reaction = self.members.local.identity.on_signed(update, self.members.local.addr, cx.now);
+            // Before it has joined, this process cannot be the accused one. The accusation concerns a
+            // predecessor, even if the sender's entry already has this process's record.
             if reaction == Reaction::Refute && !self.contacts.joined {
-                reaction = Reaction::Jump(news.incarnation);
+                reaction = Reaction::Jump(update.incarnation);
             }
             self.react(reaction, cx);
-            self.go_on_asking(cx);
+            self.advance_challenge(cx);
         }
     }
 
@@ -299,6 +312,7 @@ impl Membership {
         if self.members.phase != Phase::Running {
             return;
         }
+
         match reaction {
             Reaction::Nothing => {}
             Reaction::Refute => {
@@ -306,15 +320,18 @@ impl Membership {
                 self.detector.health.worsen(1);
                 self.members.refute(cx);
             }
-            Reaction::Jump(heard) => self.members.jump(heard, cx),
+            Reaction::Jump(reported) => self.members.jump(reported, cx),
             Reaction::Outrank { duplicate, above } => {
-                self.tell_duplicate(duplicate, cx);
-                if let Some(heard) = above {
-                    self.members.jump(heard, cx);
+                self.report_duplicate(duplicate, cx);
+                if let Some(reported) = above {
+                    self.members.jump(reported, cx);
                 }
             }
-            Reaction::Redraw { heard, below, route } => {
-                self.ask_for_seed(PendingReseed { below, route, ..PendingReseed::new(heard, cx.now) }, cx);
+            Reaction::Reseed { reported, below, route } => {
+                self.request_reseed(
+                    PendingReseed { below, route, ..PendingReseed::new(reported, cx.now) },
+                    cx,
+                );
             }
             Reaction::Stop { duplicate } => {
                 cx.out.notify(Notice::IdentityConflict { other: duplicate, stopped: true });
@@ -327,11 +344,13 @@ impl Membership {
     /// node moves above its current epoch immediately, and above a later epoch if no process is running in
     /// it.
     pub(crate) fn on_epoch_used(&mut self, epoch: u64, cx: &mut Ctx<'_>) {
-        let (used, own) = (Incarnation::first(epoch), self.members.own.incarnation().epoch);
-        if !self.members.is_running() || epoch < own || !self.members.is_credible_of_own(used) {
+        let used = Incarnation::first(epoch);
+        let local = self.members.local.incarnation().epoch;
+        if !self.members.is_running() || epoch < local || !self.members.is_plausible_for_local(used) {
             return;
         }
-        if epoch == own {
+
+        if epoch == local {
             self.members.jump(used, cx);
         } else {
             self.on_unsigned(Claim::new(used, MemberState::Alive), cx);
@@ -341,7 +360,7 @@ impl Membership {
     /// Stops, because an operator has removed this node (rule A7).
     pub(in crate::membership) fn on_removed(&mut self, cx: &mut Ctx<'_>) {
         if self.members.phase == Phase::Running {
-            self.members.hold_self_left(cx);
+            self.members.mark_self_left(cx);
             cx.out.notify(Notice::Removed);
             self.stop(Phase::Ended, cx);
         }

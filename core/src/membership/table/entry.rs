@@ -1,4 +1,4 @@
-//! What can be read of an entry.
+//! Read access to a table entry.
 
 use core::net::SocketAddr;
 
@@ -11,7 +11,7 @@ use crate::base::time::Time;
 use crate::membership::rules::{Claim, Visibility};
 use crate::wire::{Candidacy, KeyIds, Profile, Record, RecordBuffer, RecordParts};
 
-/// One known member, to read. While it is Down or Left the entry is a tombstone.
+/// A read-only view of one member's entry. The entry of a Down or Left member is a tombstone.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::membership) struct Entry<'a> {
     pub(super) head: &'a Head,
@@ -47,12 +47,13 @@ impl<'a> Entry<'a> {
         self.head.is_live()
     }
 
-    /// Whether the entry is a tombstone of an id that was never live here.
+    /// Whether the entry is a tombstone for an id that was never live on this node.
     pub(in crate::membership) const fn is_guard(self) -> bool {
         self.head.is_guard()
     }
 
-    /// Whether the tombstone is kept for this node alone, and neither hashed nor spread (rule B3).
+    /// Whether the tombstone is in the second half of its lifetime, in which it is neither hashed nor spread
+    /// (rule B3).
     pub(in crate::membership) const fn is_held_back(self) -> bool {
         self.head.has(Flags::HELD_BACK)
     }
@@ -62,9 +63,9 @@ impl<'a> Entry<'a> {
         self.head.has(Flags::REMOVED)
     }
 
-    /// Whether the member uses no protocol version of this node (rule B5).
-    pub(in crate::membership) const fn is_foreign(self) -> bool {
-        self.head.has(Flags::FOREIGN)
+    /// Whether the member shares no protocol version with this node (rule B5).
+    pub(in crate::membership) const fn is_incompatible(self) -> bool {
+        self.head.has(Flags::INCOMPATIBLE)
     }
 
     pub(in crate::membership) const fn visibility(self) -> Visibility {
@@ -86,34 +87,34 @@ impl<'a> Entry<'a> {
         if self.is_on_probation() { MemberState::Down } else { self.head.state }
     }
 
-    /// Whether the member is alive again and still shown as Down.
+    /// Whether flap damping shows this live member as Down.
     pub(in crate::membership) const fn is_on_probation(self) -> bool {
         matches!(self.head.visibility, Visibility::Probation)
     }
 
-    /// The time at which a live member was last heard.
+    /// The time of the last datagram from a live member.
     pub(in crate::membership) const fn last_heard(self) -> Time {
-        Time::from_nanos(self.head.stamp)
+        Time::from_nanos(self.head.timestamp)
     }
 
     /// The age of a tombstone's verdict, in nanoseconds.
     pub(in crate::membership) const fn age(self, now: Time) -> u64 {
-        now.as_nanos().wrapping_sub(self.head.stamp)
+        now.as_nanos().wrapping_sub(self.head.timestamp)
     }
 
-    /// Whether there is a record that is still spread.
+    /// Whether the entry has a record and is not held back.
     pub(in crate::membership) const fn has_record(self) -> bool {
         self.head.has(Flags::RECORD) && !self.is_held_back()
     }
 
-    /// The record, or the part of it that a tombstone keeps for its address.
+    /// The record, which a held-back tombstone strips down to its address and process.
     fn content(self) -> Option<RecordParts<'a>> {
         self.head.has(Flags::RECORD).then(|| self.rows.parts(self.head))
     }
 
-    /// The member's record in parts; `None` if it was never received, or if the tombstone is held back.
+    /// The fields of the member's record, or `None` if it was never received or the tombstone is held back.
     pub(in crate::membership) fn parts(self) -> Option<RecordParts<'a>> {
-        self.content().filter(|_| !self.is_held_back())
+        if self.is_held_back() { None } else { self.content() }
     }
 
     /// The member's record, written into `buffer`.
@@ -130,19 +131,19 @@ impl<'a> Entry<'a> {
         self.has_record().then(|| self.rows.profile(self.head))
     }
 
-    /// The part of the member in elections.
+    /// The member's candidacy for elections.
     pub(in crate::membership) fn candidacy(self) -> Option<Candidacy> {
         self.profile().map(Profile::candidacy)
     }
 
-    /// The roster that the member holds.
-    pub(in crate::membership) fn held(self) -> Option<RosterRef> {
+    /// The roster that the member advertises.
+    pub(in crate::membership) fn roster_ref(self) -> Option<RosterRef> {
         self.profile().map(RosterRef::of)
     }
 
-    /// Whether the member gives up its vote, as its latest process says (rule E18).
+    /// Whether the member's latest process gives up its vote (rule E18).
     pub(in crate::membership) fn gives_up_vote(self) -> bool {
-        self.profile().is_some_and(Profile::gives_up_vote) && !self.lacks_content()
+        self.profile().is_some_and(Profile::gives_up_vote) && !self.needs_record()
     }
 
     /// Returns whether the member has a KV store.
@@ -150,12 +151,12 @@ impl<'a> Entry<'a> {
         self.profile().is_some_and(Profile::keeps_kv)
     }
 
-    /// Whether the member compares also the keys that have changed a moment ago.
+    /// Whether the member includes recently changed keys in KV comparisons.
     pub(in crate::membership) fn compares_recent(self) -> bool {
         self.profile().is_some_and(Profile::compares_recent)
     }
 
-    /// Whether the member knows queries.
+    /// Whether the member supports queries.
     pub(in crate::membership) fn answers_queries(self) -> bool {
         self.profile().is_some_and(Profile::answers_queries)
     }
@@ -165,12 +166,12 @@ impl<'a> Entry<'a> {
         self.profile().is_some_and(Profile::answers_direct)
     }
 
-    /// The ids of the keys that the member reads.
+    /// The ids of the encryption keys that the member accepts.
     pub(in crate::membership) fn key_ids(self) -> Option<KeyIds> {
         self.profile().map(Profile::key_ids)
     }
 
-    /// The version of the roster that the member follows; 0 for none.
+    /// The version of the roster in effect at the member, or 0 if there is none.
     pub(in crate::membership) fn roster(self) -> Option<u32> {
         self.profile().map(Profile::roster)
     }
@@ -184,69 +185,75 @@ impl<'a> Entry<'a> {
         self.parts().map(|parts| parts.rank)
     }
 
-    /// The random number of the process that published the record.
+    /// The boot number of the process that published the record.
     pub(in crate::membership) fn boot(self) -> Option<u64> {
         self.head.has(Flags::RECORD).then_some(self.head.boot)
     }
 
-    /// The address in the record; also that of a Down member whose tombstone is held back.
+    /// The advertised address. A Down member keeps it even after its tombstone is held back.
     pub(in crate::membership) fn addr(self) -> Option<SocketAddr> {
         self.head.has(Flags::RECORD).then(|| self.rows.addr(self.head))
     }
 
-    /// Whether the member has answered a probe from the address in its record.
+    /// Whether the member has acknowledged a probe at its advertised address.
     pub(in crate::membership) const fn has_answered(self) -> bool {
         self.head.has(Flags::ANSWERED)
     }
 
-    /// How the member is reached.
+    /// The member's reachability state.
     pub(in crate::membership) fn reach(self) -> Reach {
         self.rows.reach(self.head)
     }
 
-    /// The address to which datagrams for the member are sent: that in its record, or its path while the
-    /// former is silent.
-    pub(in crate::membership) fn reached_at(self) -> Option<SocketAddr> {
-        let Reach { path, uses_path, .. } = self.reach();
-        path.filter(|_| uses_path).or_else(|| self.addr())
+    /// The destination for datagrams: the advertised address, or the path while the advertised address does
+    /// not respond.
+    pub(in crate::membership) fn send_addr(self) -> Option<SocketAddr> {
+        match self.reach() {
+            Reach { path: Some(path), uses_path: true, .. } => Some(path),
+            _ => self.addr(),
+        }
     }
 
-    /// Whether the member has proven to be at this address.
+    /// Whether `addr` is the member's advertised address or its validated path.
     pub(in crate::membership) fn is_at(self, addr: SocketAddr) -> bool {
         self.addr() == Some(addr) || self.reach().path == Some(addr)
     }
 
-    /// The boot of the process that was at the incarnation of this entry, if its record or its header has shown that; else 0.
+    /// The boot number of the process at the entry's incarnation, or 0 if no record or header has identified
+    /// it.
     pub(in crate::membership) fn process(self) -> u64 {
-        let Processes { record, heard, .. } = self.rows.processes(self.head);
+        let Processes { record, header_boot, .. } = self.rows.processes(self.head);
         let is_current = self.has_record() && record >= self.incarnation().published();
-        match heard {
+        match header_boot {
             0 if is_current => self.head.boot,
-            heard => heard,
+            header_boot => header_boot,
         }
     }
 
-    /// The process that the process `boot` must be told of: another one that was at this incarnation, if there was one (rule A1).
-    pub(in crate::membership) fn process_beside(self, boot: u64) -> u64 {
-        let (process, other) = (self.process(), self.rows.processes(self.head).other);
-        if process == boot && other != 0 { other } else { process }
+    /// The boot number for an accusation to the process `boot`. If another process had the same incarnation,
+    /// this is that process (rule A1).
+    pub(in crate::membership) fn boot_to_accuse(self, boot: u64) -> u64 {
+        let process = self.process();
+        let other_boot = self.rows.processes(self.head).other_boot;
+        if process == boot && other_boot != 0 { other_boot } else { process }
     }
 
-    /// Whether the process `boot` is the only one that is known to have been at this incarnation.
-    pub(in crate::membership) fn is_alone(self, boot: u64) -> bool {
-        let has_other = || self.head.has(Flags::HAS_PROCESSES) && self.rows.processes(self.head).other != 0;
+    /// Whether `boot` is the only process known at the entry's incarnation.
+    pub(in crate::membership) fn is_only_process(self, boot: u64) -> bool {
+        let has_other =
+            || self.head.has(Flags::HAS_PROCESSES) && self.rows.processes(self.head).other_boot != 0;
         self.head.has(Flags::RECORD) && self.head.boot == boot && !has_other()
     }
 
-    /// Whether the record is missing, older than the incarnation at which the member is known, or of another process than
-    /// the one that has shown that incarnation (rule B2).
-    pub(in crate::membership) fn lacks_content(self) -> bool {
-        // What is not kept aside says that the record is that of the process and of the incarnation.
+    /// Whether the record is missing, is older than the entry's incarnation, or belongs to a different
+    /// process than the header with that incarnation (rule B2).
+    pub(in crate::membership) fn needs_record(self) -> bool {
+        // Without `HAS_PROCESSES`, the record is known to match the current process and incarnation.
         !self.has_record() || self.head.has(Flags::HAS_PROCESSES) && self.has_older_content()
     }
 
     fn has_older_content(self) -> bool {
-        let Processes { record, heard, .. } = self.rows.processes(self.head);
-        record < self.incarnation().published() || heard != 0 && heard != self.head.boot
+        let Processes { record, header_boot, .. } = self.rows.processes(self.head);
+        record < self.incarnation().published() || header_boot != 0 && header_boot != self.head.boot
     }
 }

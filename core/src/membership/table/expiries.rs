@@ -1,4 +1,4 @@
-//! The times at which tombstones, and entries of foreign members, may reach their next stage (rules B3 and B5).
+//! Expiry times for tombstones and for members with an incompatible protocol (rules B3 and B5).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -7,70 +7,69 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 
-/// One expiry for each entry at most.
+/// The expiry schedule, with at most one time per entry.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Expiries {
-    of: BTreeMap<NodeId, Expiry>,
+    by_id: BTreeMap<NodeId, Expiry>,
     by_time: BTreeSet<(Time, NodeId)>,
-    /// The members whose tombstones are held back, in the order in which they are forgotten if room is needed: Left ones
-    /// before Down ones, and of those the one that expires first.
-    spare: BTreeSet<(bool, Time, NodeId)>,
+    /// The held-back tombstones in eviction order: Left before Down, and then by expiry time.
+    evictable: BTreeSet<(bool, Time, NodeId)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Expiry {
     at: Time,
-    spare: Option<Spare>,
+    evictable: Option<Evictable>,
 }
 
-/// A member that may be forgotten early.
+/// Marks a member that may be evicted before it expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Spare {
+pub(super) struct Evictable {
     pub(super) is_down: bool,
 }
 
 impl Expiries {
     pub(super) fn at(&self, id: NodeId) -> Option<Time> {
-        self.of.get(&id).map(|expiry| expiry.at)
+        self.by_id.get(&id).map(|expiry| expiry.at)
     }
 
-    pub(super) fn set(&mut self, id: NodeId, at: Time, spare: Option<Spare>) {
+    pub(super) fn set(&mut self, id: NodeId, at: Time, evictable: Option<Evictable>) {
         self.clear(id);
-        self.of.insert(id, Expiry { at, spare });
+        self.by_id.insert(id, Expiry { at, evictable });
         self.by_time.insert((at, id));
-        if let Some(Spare { is_down }) = spare {
-            self.spare.insert((is_down, at, id));
+        if let Some(Evictable { is_down }) = evictable {
+            self.evictable.insert((is_down, at, id));
         }
     }
 
     pub(super) fn clear(&mut self, id: NodeId) {
-        let Some(Expiry { at, spare }) = self.of.remove(&id) else { return };
+        let Some(Expiry { at, evictable }) = self.by_id.remove(&id) else { return };
         self.by_time.remove(&(at, id));
-        if let Some(Spare { is_down }) = spare {
-            self.spare.remove(&(is_down, at, id));
+        if let Some(Evictable { is_down }) = evictable {
+            self.evictable.remove(&(is_down, at, id));
         }
     }
 
-    /// The soonest expiry.
+    /// Returns the earliest expiry.
     pub(super) fn first(&self) -> Option<(Time, NodeId)> {
         self.by_time.first().copied()
     }
 
-    /// The member to forget if room is needed for a new one.
-    pub(super) fn first_to_spare(&self) -> Option<NodeId> {
-        self.spare.first().map(|(_, _, id)| *id)
+    /// Returns the member to evict from a full table.
+    pub(super) fn first_evictable(&self) -> Option<NodeId> {
+        self.evictable.first().map(|(_, _, id)| *id)
     }
 
     pub(super) fn len(&self) -> usize {
         self.by_time.len()
     }
 
-    /// Checks that all lists name the same entries. `may_spare` says whether an entry may be forgotten early.
-    pub(super) fn check(&self, may_spare: impl Fn(NodeId) -> bool) {
-        assert_eq!(self.by_time.len(), self.of.len(), "an entry expires once");
-        let spare: usize = self.of.values().filter(|expiry| expiry.spare.is_some()).count();
-        assert_eq!(spare, self.spare.len(), "what may be given up early is listed once");
-        let is_right = |(_, _, id): &(bool, Time, NodeId)| may_spare(*id);
-        assert!(self.spare.iter().all(is_right), "only what is held back may be given up early");
+    /// Checks that the collections are consistent. `may_evict` returns whether an entry may be evicted.
+    pub(super) fn check(&self, may_evict: impl Fn(NodeId) -> bool) {
+        assert_eq!(self.by_time.len(), self.by_id.len(), "an entry expires once");
+        let evictable: usize = self.by_id.values().filter(|expiry| expiry.evictable.is_some()).count();
+        assert_eq!(evictable, self.evictable.len(), "each evictable entry is listed once");
+        let is_valid = |(_, _, id): &(bool, Time, NodeId)| may_evict(*id);
+        assert!(self.evictable.iter().all(is_valid), "only held-back tombstones are evictable");
     }
 }

@@ -17,52 +17,53 @@ use crate::wire::{KeyRange, RecordBuffer, WAYS};
 pub(super) struct FingerprintSums {
     root: u64,
     parts: [Part; WAYS],
-    /// The parts of each part, once the table has been large.
-    finer: Vec<[Part; WAYS]>,
+    /// The sums of each range's subranges. Empty until the table first becomes large.
+    subparts: Vec<[Part; WAYS]>,
 }
 
 impl FingerprintSums {
     /// Replaces a leaf at this position.
     fn replace(&mut self, position: u64, before: Option<u64>, now: Option<u64>) {
         let change = now.unwrap_or(0).wrapping_sub(before.unwrap_or(0));
-        let follow = |part: &mut Part| {
+        let apply = |part: &mut Part| {
             part.fingerprint = part.fingerprint.wrapping_add(change);
             part.count = part.count + usize::from(now.is_some()) - usize::from(before.is_some());
         };
+
         self.root = self.root.wrapping_add(change);
-        follow(&mut self.parts[way(position)]);
-        if let Some(finer) = self.finer.get_mut(way(position)) {
-            follow(&mut finer[way(position << 4)]);
+        apply(&mut self.parts[child_index(position)]);
+        if let Some(subparts) = self.subparts.get_mut(child_index(position)) {
+            apply(&mut subparts[child_index(position << 4)]);
         }
     }
 }
 
-/// The part of the whole line in which a position lies.
-fn way(position: u64) -> usize {
+/// Returns the index of the top-level range that contains `position`.
+fn child_index(position: u64) -> usize {
     usize::try_from(position >> 60).expect("four bits")
 }
 
 impl Table {
-    /// The fingerprint of all entries that are spread.
+    /// Returns the root hash, which covers all entries that are not held back.
     pub(in crate::membership) const fn root(&self) -> u64 {
         self.sums.root
     }
 
-    /// Gives an entry its fingerprint: its record, and the verdict of a tombstone that is still spread.
-    pub(super) fn hash(&mut self, row: u32) {
+    /// Recomputes an entry's fingerprint from its record and, for a tombstone, its verdict.
+    pub(super) fn update_leaf(&mut self, row: u32) {
         match fingerprint(self.entry(row)) {
             Some(fingerprint) => self.set_leaf(row, Some(fingerprint)),
-            None => self.unlist(row),
+            None => self.clear_leaf(row),
         }
     }
 
-    /// Gives an entry its fingerprint, whose record has this hash.
-    pub(super) fn list(&mut self, row: u32, content: u64) {
+    /// Updates an entry's fingerprint, given the hash `content` of its record.
+    pub(super) fn set_record_leaf(&mut self, row: u32, content: u64) {
         let entry = self.entry(row);
-        if entry.is_live() { self.set_leaf(row, Some(content)) } else { self.hash(row) }
+        if entry.is_live() { self.set_leaf(row, Some(content)) } else { self.update_leaf(row) }
     }
 
-    pub(super) fn unlist(&mut self, row: u32) {
+    pub(super) fn clear_leaf(&mut self, row: u32) {
         self.set_leaf(row, None);
     }
 
@@ -74,18 +75,22 @@ impl Table {
         self.sums.replace(position(head.id), before, leaf);
     }
 
-    /// Keeps the sums of the second depth, too, from now on.
+    /// Starts to maintain the second level of sums.
     pub(super) fn refine_sums(&mut self) {
-        if self.sums.finer.is_empty() {
-            self.sums.finer = (0..).take(WAYS).map(|way| self.sum_parts(KeyRange::ROOT.child(way))).collect();
+        if self.sums.subparts.is_empty() {
+            self.sums.subparts = (0..)
+                .take(WAYS)
+                .map(|child_index| self.sum_parts(KeyRange::ROOT.child(child_index)))
+                .collect();
         }
     }
 
     pub(super) fn check_sums(&self) {
-        let finer = alloc::vec![[Part::default(); WAYS]; self.sums.finer.len()];
-        let mut sums = FingerprintSums { finer, ..FingerprintSums::default() };
+        let subparts = alloc::vec![[Part::default(); WAYS]; self.sums.subparts.len()];
+        let mut sums = FingerprintSums { subparts, ..FingerprintSums::default() };
         for entry in self.iter() {
-            let (id, leaf) = (entry.id(), self.leaf(entry.id()));
+            let id = entry.id();
+            let leaf = self.leaf(entry.id());
             assert_eq!(leaf, fingerprint(entry), "{id} has its leaf");
             sums.replace(position(id), None, leaf);
         }
@@ -93,17 +98,20 @@ impl Table {
     }
 }
 
-/// The leaf of an entry (rule B3).
+/// Computes an entry's fingerprint, or `None` if it is held back (rule B3).
 fn fingerprint(entry: Entry<'_>) -> Option<u64> {
     if entry.is_held_back() {
         return None;
     }
+
     let mut buffer = RecordBuffer::new();
     let content = entry.record(&mut buffer).map_or(HASH_OF_NOTHING, |record| hash64(record.bytes()));
     if entry.is_live() {
         return Some(content);
     }
-    let (id, incarnation) = (entry.id(), entry.incarnation());
+
+    let id = entry.id();
+    let incarnation = entry.incarnation();
     let mut verdict = [0; 29];
     verdict[..8].copy_from_slice(&id.0.to_le_bytes());
     verdict[8..16].copy_from_slice(&content.to_le_bytes());
@@ -129,14 +137,14 @@ impl Fingerprints for Table {
     }
 
     fn items(&self, range: KeyRange) -> impl Iterator<Item = (NodeId, u64)> {
-        let places = self.line.range(range.first(), range.last(), &self.rows);
-        places.filter_map(|row| leaf_at(&self.rows, row))
+        let rows = self.by_position.range(range.first(), range.last(), &self.rows);
+        rows.filter_map(|row| leaf_at(&self.rows, row))
     }
 
     fn parts(&self, range: KeyRange) -> [Part; WAYS] {
-        match (range.depth(), self.sums.finer.get(way(range.first()))) {
+        match (range.depth(), self.sums.subparts.get(child_index(range.first()))) {
             (0, _) => self.sums.parts,
-            (1, Some(finer)) => *finer,
+            (1, Some(subparts)) => *subparts,
             _ => self.sum_parts(range),
         }
     }

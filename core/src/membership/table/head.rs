@@ -1,6 +1,6 @@
-//! The head of an entry: all that is known of a member but the texts of its record, in one cache line.
+//! The head of an entry: its fixed-size fields, in one cache line.
 //!
-//! What reads a field of it is inlined also in builds for tests, which look at heads billions of times.
+//! The accessors are inlined even in test builds, which read heads billions of times.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -9,31 +9,31 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::{Incarnation, MemberState, NodeId};
 use crate::membership::rules::{Claim, Visibility};
 
-/// What is known of one member, but for the texts of its record.
+/// The fixed-size part of an entry. The record's variable-length fields, its *text*, are stored separately.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[repr(align(64))]
 pub(super) struct Head {
     pub(super) id: NodeId,
     pub(super) epoch: u64,
-    /// The boot in the record.
+    /// The record's boot number.
     pub(super) boot: u64,
-    /// The time at which a live member was last heard. For a tombstone it is the time of the verdict, which may lie before
-    /// the origin of time: the age of a tombstone is a wrapping difference (rule B3).
-    pub(super) stamp: u64,
+    /// For a live member, the time of its last datagram. For a tombstone, the time of the verdict. That may
+    /// precede time zero, so the age is a wrapping difference (rule B3).
+    pub(super) timestamp: u64,
     /// The fingerprint for the reconciliation (rule B4), if [`Flags::HAS_LEAF`].
     pub(super) leaf: u64,
     pub(super) counter: u32,
     /// The address in the record, if it is an IPv4 address.
     pub(super) ip: u32,
-    /// The place of the record's texts.
+    /// The offset of the record's text in the shared buffer.
     pub(super) text: u32,
-    /// The number of the place in the queue of updates; 0 if the member is not queued.
+    /// The serial number of the member's item in the update queue, or 0 if no update is queued.
     pub(super) queued: u32,
     pub(super) port: u16,
-    pub(super) marks: Flags,
+    pub(super) flags: Flags,
     pub(super) state: MemberState,
     pub(super) visibility: Visibility,
-    /// The number of the record's profile among those that members share; 0 if it stands with the texts.
+    /// The number of the record's shared profile, or 0 if the profile is stored in the text.
     pub(super) profile: u8,
     /// How often the queued record was sent.
     pub(super) sent: u8,
@@ -42,21 +42,21 @@ pub(super) struct Head {
 const _: () = assert!(size_of::<Head>() == 64, "an entry is one cache line");
 
 impl Head {
-    pub(super) const fn new(id: NodeId, claim: Claim, stamp: u64) -> Self {
+    pub(super) const fn new(id: NodeId, claim: Claim, timestamp: u64) -> Self {
         let Claim { incarnation: Incarnation { epoch, counter }, state } = claim;
-        let marks = if state.is_live() { Flags::KNOWN } else { Flags::NONE };
+        let flags = if state.is_live() { Flags::WAS_LIVE } else { Flags::NONE };
         Self {
             id,
             epoch,
             boot: 0,
-            stamp,
+            timestamp,
             leaf: 0,
             counter,
             ip: 0,
             text: 0,
             queued: 0,
             port: 0,
-            marks,
+            flags,
             state,
             visibility: Visibility::New,
             profile: 0,
@@ -70,13 +70,13 @@ impl Head {
     }
 
     #[inline(always)]
-    pub(super) const fn has(&self, mark: Flags) -> bool {
-        self.marks.0 & mark.0 != 0
+    pub(super) const fn has(&self, flag: Flags) -> bool {
+        self.flags.0 & flag.0 != 0
     }
 
     #[inline(always)]
-    pub(super) const fn set(&mut self, mark: Flags, on: bool) {
-        self.marks.0 = if on { self.marks.0 | mark.0 } else { self.marks.0 & !mark.0 };
+    pub(super) const fn set(&mut self, flag: Flags, on: bool) {
+        self.flags.0 = if on { self.flags.0 | flag.0 } else { self.flags.0 & !flag.0 };
     }
 
     #[inline(always)]
@@ -84,16 +84,17 @@ impl Head {
         self.state.is_live()
     }
 
-    /// Whether the member is alive, and answers where its record says, which is that of the only process at its incarnation.
+    /// Whether the entry is in the steady state: Alive, reachable at its advertised address, with a current
+    /// record and no duplicate process.
     #[inline(always)]
-    pub(super) const fn is_settled(&self) -> bool {
+    pub(super) const fn is_steady(&self) -> bool {
         let rare = Flags::HAS_PROCESSES.0 | Flags::HAS_REACH.0;
-        matches!(self.state, MemberState::Alive) && self.marks.0 & (Flags::RECORD.0 | rare) == Flags::RECORD.0
+        matches!(self.state, MemberState::Alive) && self.flags.0 & (Flags::RECORD.0 | rare) == Flags::RECORD.0
     }
 
-    /// Whether the entry is a tombstone of an id that was never live here.
+    /// Whether the entry is a tombstone for an id that was never live on this node.
     pub(super) const fn is_guard(&self) -> bool {
-        !self.is_live() && !self.has(Flags::KNOWN)
+        !self.is_live() && !self.has(Flags::WAS_LIVE)
     }
 
     /// Whether the member is Down and its address is known.
@@ -101,16 +102,16 @@ impl Head {
         matches!(self.state, MemberState::Down) && self.has(Flags::RECORD)
     }
 
-    /// Whether the local view shows the member. One that the application has admitted while it was gone is shown when it
-    /// returns.
+    /// Whether the local view shows the member. A member that was admitted while Down or Left is shown only
+    /// when it returns.
     pub(super) const fn is_shown(&self) -> bool {
-        let is_told = self.is_live() || !matches!(self.visibility, Visibility::Admitted);
-        self.is_visible() && self.has(Flags::RECORD) && !self.has(Flags::HELD_BACK) && is_told
+        let is_announceable = self.is_live() || !matches!(self.visibility, Visibility::Admitted);
+        self.is_visible() && self.has(Flags::RECORD) && !self.has(Flags::HELD_BACK) && is_announceable
     }
 
     /// Whether the application may see the member's data.
     pub(super) const fn is_visible(&self) -> bool {
-        !matches!(self.visibility, Visibility::Hidden) && !self.has(Flags::FOREIGN)
+        !matches!(self.visibility, Visibility::Hidden) && !self.has(Flags::INCOMPATIBLE)
     }
 
     /// Whether the local view shows the member as alive or suspected.
@@ -119,65 +120,68 @@ impl Head {
     }
 }
 
-/// What is true of an entry beside its state. These combinations are legal, and [`Table::check`](super::Table::check) holds them:
+/// An entry's flags. [`Table::check`](super::Table::check) enforces these valid combinations:
 ///
 /// | | Alive, Suspect | Down | Left |
 /// |---|---|---|---|
-/// | `ORDERED` | unless `FOREIGN`, or the entry of this node | no | no |
+/// | `IN_PROBE_ORDER` | unless `INCOMPATIBLE`, or the entry of this node | no | no |
 /// | `HELD_BACK` | no | yes or no | yes or no |
-/// | `KNOWN` | yes | yes or no | yes or no |
+/// | `WAS_LIVE` | yes | yes or no | yes or no |
 /// | `REMOVED` | no | no | yes or no |
-/// | `FOREIGN` | yes or no | yes or no | yes or no |
+/// | `INCOMPATIBLE` | yes or no | yes or no | yes or no |
 /// | visibility | any | not `Probation`, and not `Announced` if `HELD_BACK` | as for Down |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Flags(u16);
 
 impl Flags {
     pub(super) const NONE: Self = Self(0);
-    /// The member stands in the probe order.
-    pub(super) const ORDERED: Self = Self(1);
-    /// The member has been live here, so its verdict is not given up before it is held back (rule B11).
-    pub(super) const KNOWN: Self = Self(1 << 1);
-    /// The tombstone is older than half of `forget_after`: it is neither hashed nor spread nor shown, and is used only
-    /// to answer an Alive that it overrides (rule B3).
+    /// The member is in the probe order.
+    pub(super) const IN_PROBE_ORDER: Self = Self(1);
+    /// The member has been live on this node, so its tombstone is not evicted before it is held back (rule
+    /// B11).
+    pub(super) const WAS_LIVE: Self = Self(1 << 1);
+    /// The tombstone is older than half of `forget_after`. It is not hashed, spread or shown, and is only
+    /// sent in response to an Alive that it overrides (rule B3).
     pub(super) const HELD_BACK: Self = Self(1 << 2);
     /// An operator has removed the member (rule A7).
     pub(super) const REMOVED: Self = Self(1 << 3);
-    /// The member uses no protocol version of this node: its record is held and relayed, but this node neither probes
-    /// nor judges it, nor shows it (rule B5).
-    pub(super) const FOREIGN: Self = Self(1 << 4);
-    /// There is a record, or the part of it that a tombstone keeps for its address.
+    /// The member shares no protocol version with this node. Its record is stored and relayed, but this node
+    /// does not probe, suspect or show it (rule B5).
+    pub(super) const INCOMPATIBLE: Self = Self(1 << 4);
+    /// The entry has a record, which may have been stripped down to its address and process.
     pub(super) const RECORD: Self = Self(1 << 5);
-    /// The rank of the record stands with the texts, because it is not that of a process that has found its id unused.
-    pub(super) const RANKED: Self = Self(1 << 6);
-    /// The address is an IPv6 address, which stands with the texts.
+    /// The record's rank is stored in the text, because it differs from the default rank for a previously
+    /// unused id.
+    pub(super) const HAS_RANK: Self = Self(1 << 6);
+    /// The address is an IPv6 address, which is stored in the text.
     pub(super) const IPV6: Self = Self(1 << 7);
-    /// The header of the process in the record has shown this incarnation.
-    pub(super) const HEARD: Self = Self(1 << 8);
-    /// [`Processes`] has more of the entry.
+    /// A header from the record's process has carried the entry's incarnation.
+    pub(super) const HEADER_SEEN: Self = Self(1 << 8);
+    /// The entry has explicitly stored [`Processes`].
     pub(super) const HAS_PROCESSES: Self = Self(1 << 9);
-    /// The entry has a leaf in the sums of the reconciliation.
+    /// The entry's fingerprint is included in the reconciliation sums.
     pub(super) const HAS_LEAF: Self = Self(1 << 10);
     /// The entry has an expiry.
     pub(super) const HAS_EXPIRY: Self = Self(1 << 11);
-    /// The member does not simply answer at the address in its record.
+    /// The entry has a non-default reachability state.
     pub(super) const HAS_REACH: Self = Self(1 << 12);
-    /// The member has answered a probe from the address in its record.
+    /// The member has acknowledged a probe at its advertised address.
     pub(super) const ANSWERED: Self = Self(1 << 13);
 }
 
-/// The processes that were at the incarnation of an entry. Nearly always the record says it all.
+/// The processes that have used an entry's incarnation. This can usually be derived from the head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Processes {
     /// The incarnation of the record.
     pub(super) record: Incarnation,
-    /// The boot of the process whose header has shown the incarnation of the entry; 0 if only others have told of it.
-    pub(super) heard: u64,
-    /// The boot of another process that has published a record with the number of the held one; 0 if there was none.
-    pub(super) other: u64,
+    /// The boot number of the header that carried the entry's incarnation, or 0 if the incarnation is known
+    /// only second-hand.
+    pub(super) header_boot: u64,
+    /// The boot number of another process that published the same record number, or 0 if there is none.
+    pub(super) other_boot: u64,
 }
 
-/// The address in a head; `text` begins with it if it is an IPv6 address.
+/// Returns an entry's address. For IPv6, `text` must start with the IP address.
 pub(super) fn addr(head: &Head, text: &[u8]) -> SocketAddr {
     let ip = if head.has(Flags::IPV6) {
         IpAddr::V6(Ipv6Addr::from(*text.first_chunk::<16>().expect("the text begins with the address")))

@@ -1,6 +1,7 @@
-//! The heads of all entries, by their places.
+//! Paged storage for the entries' heads, indexed by row.
 //!
-//! A large table grows by pages. As one array it would be copied again and again, and leave as much memory in holes as it uses.
+//! A large table grows by pages. A single array would be copied repeatedly, and would waste as much memory
+//! through fragmentation as it uses.
 
 use alloc::vec::Vec;
 
@@ -9,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::head::Head;
 use super::{LARGE, grow};
 
-/// So many heads stand in one array. Those of the first are found in one step.
-const PAGE: usize = LARGE;
+/// The number of heads per page. The first page is accessed without indirection.
+const PAGE_LEN: usize = LARGE;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Heads {
@@ -24,13 +25,14 @@ impl Heads {
         self.len
     }
 
-    /// Adds a head, and returns its place.
+    /// Appends a head and returns its row.
     pub(super) fn push(&mut self, head: Head) -> u32 {
         let row = self.len;
         self.len += 1;
-        if row > 0 && (row as usize).is_multiple_of(PAGE) {
-            self.pages.push(Vec::with_capacity(PAGE));
+        if row > 0 && (row as usize).is_multiple_of(PAGE_LEN) {
+            self.pages.push(Vec::with_capacity(PAGE_LEN));
         }
+
         let page = self.pages.last_mut().unwrap_or(&mut self.first);
         grow(page, 1);
         page.push(head);
@@ -40,23 +42,23 @@ impl Heads {
     #[inline(always)]
     pub(super) fn get(&self, row: u32) -> &Head {
         let row = row as usize;
-        if row < self.first.len() { &self.first[row] } else { self.paged(row - PAGE) }
+        if row < self.first.len() { &self.first[row] } else { self.paged(row - PAGE_LEN) }
     }
 
     #[inline(always)]
     pub(super) fn get_mut(&mut self, row: u32) -> &mut Head {
         let row = row as usize;
-        if row < self.first.len() { &mut self.first[row] } else { self.paged_mut(row - PAGE) }
+        if row < self.first.len() { &mut self.first[row] } else { self.paged_mut(row - PAGE_LEN) }
     }
 
     #[inline]
-    fn paged(&self, beyond: usize) -> &Head {
-        &self.pages[beyond / PAGE][beyond % PAGE]
+    fn paged(&self, offset: usize) -> &Head {
+        &self.pages[offset / PAGE_LEN][offset % PAGE_LEN]
     }
 
     #[inline]
-    fn paged_mut(&mut self, beyond: usize) -> &mut Head {
-        &mut self.pages[beyond / PAGE][beyond % PAGE]
+    fn paged_mut(&mut self, offset: usize) -> &mut Head {
+        &mut self.pages[offset / PAGE_LEN][offset % PAGE_LEN]
     }
 }
 
@@ -67,12 +69,14 @@ mod tests {
     use crate::membership::rules::Claim;
 
     #[test]
-    fn heads_keep_their_places_beyond_the_first_array() {
-        let (mut heads, claim) = (Heads::default(), Claim::new(Incarnation::first(1), MemberState::Alive));
+    fn heads_keep_their_rows_across_pages() {
+        let mut heads = Heads::default();
+        let claim = Claim::new(Incarnation::first(1), MemberState::Alive);
         for row in 0..2_500 {
             assert_eq!(heads.push(Head::new(NodeId(row.into()), claim, 0)), row);
             heads.get_mut(row).counter = row;
         }
+
         let kept = |row| (heads.get(row).id, heads.get(row).counter) == (NodeId(row.into()), row);
         assert!((0..heads.len()).all(kept));
     }

@@ -11,30 +11,31 @@ use core::marker::PhantomData;
 use serde::{Deserialize, Serialize};
 
 use super::rows::Rows;
-use super::{LARGE, grow, room};
+use super::{LARGE, capacity_for, grow};
 use crate::base::id::NodeId;
 use crate::reconcile::position;
 
-/// A cell holds the place of an entry and, above it, its *lag*: how far the end of the cell is behind the point to which the key leads,
-/// in [`STEPS`] of a cell. Lags put neighbours in order without a look at their entries, each of which is a wait for memory.
+/// The low bits of a cell hold an entry's row. The high bits hold its *lag*: the distance from the key's
+/// ideal point to the end of the cell, with [`STEPS`] steps per cell. Lags order neighbouring cells without
+/// reading their entries, which would cost a cache miss each.
 const ROW_BITS: u32 = 22;
-const ROW: u32 = (1 << ROW_BITS) - 1;
+const ROW_MASK: u32 = (1 << ROW_BITS) - 1;
 const STEPS: usize = 16;
-/// The lag of all entries that are this far behind, or further.
+/// The value at which lags saturate.
 const LAG_MAX: usize = (u32::MAX >> ROW_BITS) as usize;
-/// No entry has the lag 0, so an empty cell comes behind all keys.
+/// No entry has a lag of 0, so an empty cell sorts after all keys.
 const EMPTY: u32 = 0;
-/// A look-up passes this many cells one by one. A peer can choose ids that all want one cell; what stands further behind is searched
-/// for in steps that double.
-const NEAR: usize = 16;
-/// So many cells beside those that are needed keep a small table fast.
+/// The number of cells that a lookup scans linearly before it switches to exponential search. This bounds the
+/// cost if a peer chooses ids with the same home cell.
+const LINEAR_SCAN_MAX: usize = 16;
+/// The number of extra cells, which keep a small table sparse and fast.
 const CELLS_MIN: usize = 64;
 
 /// The sort key of an index. Different ids have different keys.
 pub(super) trait Key {
-    /// The most cells for each entry, where entries crowd.
-    const ROOM_MAX: usize;
-    /// Whether all keys may be small, so that they must be stretched to cover the line.
+    /// The maximum number of cells per entry when the index grows because of clustering.
+    const CELLS_PER_ENTRY_MAX: usize;
+    /// Whether all keys may be small, so that they must be scaled to cover the index.
     const MAY_BE_SMALL: bool;
 
     fn of(id: NodeId) -> u64;
@@ -46,7 +47,7 @@ pub(super) trait Key {
 pub(super) struct ByPosition;
 
 impl Key for ByPosition {
-    const ROOM_MAX: usize = 16;
+    const CELLS_PER_ENTRY_MAX: usize = 16;
     const MAY_BE_SMALL: bool = false;
 
     #[inline(always)]
@@ -60,7 +61,7 @@ impl Key for ByPosition {
 pub(super) struct ById;
 
 impl Key for ById {
-    const ROOM_MAX: usize = 1;
+    const CELLS_PER_ENTRY_MAX: usize = 1;
     const MAY_BE_SMALL: bool = true;
 
     #[inline(always)]
@@ -72,33 +73,33 @@ impl Key for ById {
 /// Table rows sorted by key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct OrderedIndex<K> {
-    /// The cells, and behind them those that the last ones have pushed out.
+    /// The home cells, followed by overflow cells for entries that were displaced past the end.
     cells: Vec<u32>,
-    /// The number of cells that keys lead to.
+    /// The number of home cells.
     homes: usize,
-    /// No key on the line exceeds 64 bits when it is multiplied by this.
-    stretch: u64,
+    /// The factor by which small keys are scaled. No stored key overflows when multiplied by it.
+    scale: u64,
     len: usize,
     #[serde(skip)]
     key: PhantomData<K>,
 }
 
-/// The cell for an entry with this lag.
-#[expect(clippy::cast_possible_truncation, reason = "the greatest lag fits")]
+/// Packs a lag and a row into a cell.
+#[expect(clippy::cast_possible_truncation, reason = "the maximum lag fits")]
 #[inline(always)]
 fn cell(lag: usize, row: u32) -> u32 {
     (lag.min(LAG_MAX) as u32) << ROW_BITS | row
 }
 
-/// The lag of an entry that stands in the cell `at`, and whose key leads to this point.
+/// Returns the lag of an entry in cell `at` whose key maps to `point`.
 #[inline(always)]
 const fn lag(point: usize, at: usize) -> usize {
     (at + 1) * STEPS - point
 }
 
-/// The places in some cells.
-fn places(cells: &[u32]) -> impl DoubleEndedIterator<Item = u32> {
-    cells.iter().filter(|cell| **cell != EMPTY).map(|cell| cell & ROW)
+/// Returns the rows of the occupied cells.
+fn occupied_rows(cells: &[u32]) -> impl DoubleEndedIterator<Item = u32> {
+    cells.iter().filter(|cell| **cell != EMPTY).map(|cell| cell & ROW_MASK)
 }
 
 impl<K: Key> OrderedIndex<K> {
@@ -106,30 +107,33 @@ impl<K: Key> OrderedIndex<K> {
         self.len
     }
 
-    /// The point to which a key leads, in steps from the first cell on.
+    /// Maps a key to its ideal point, measured in steps from the first cell.
     #[inline(always)]
     fn point(&self, key: u64) -> usize {
-        let key = if K::MAY_BE_SMALL { key.saturating_mul(self.stretch) } else { key };
+        let key = if K::MAY_BE_SMALL { key.saturating_mul(self.scale) } else { key };
         let share = u128::from(key) * (self.homes * STEPS) as u128;
         usize::try_from(share >> 64).expect("below the number of steps")
     }
 
-    /// The point to which the key of an entry leads.
+    /// Returns the ideal point of a row's key.
     fn point_of(&self, row: u32, rows: &Rows) -> usize {
         self.point(K::of(rows.head(row).id))
     }
 
-    /// The place of the entry with this id.
+    /// Returns the row of the entry with this id.
     pub(super) fn find(&self, id: NodeId, rows: &Rows) -> Option<u32> {
         let point = self.point(K::of(id));
         let mut wanted = cell(STEPS - point % STEPS, 0);
-        for held in self.cells.get(point / STEPS..)? {
-            let row = held.checked_sub(wanted)?;
-            if row <= ROW || wanted > cell(NEAR * STEPS, 0) {
-                return if row <= ROW && rows.has(row, id) {
+
+        for stored in self.cells.get(point / STEPS..)? {
+            // If the lags are equal, the subtraction leaves the row. A smaller lag means that the id is
+            // absent.
+            let row = stored.checked_sub(wanted)?;
+            if row <= ROW_MASK || wanted > cell(LINEAR_SCAN_MAX * STEPS, 0) {
+                return if row <= ROW_MASK && rows.has(row, id) {
                     Some(row)
                 } else {
-                    self.find_among_many(id, rows)
+                    self.find_clustered(id, rows)
                 };
             }
             wanted += cell(STEPS, 0);
@@ -137,42 +141,48 @@ impl<K: Key> OrderedIndex<K> {
         None
     }
 
-    /// The cell to which an id leads.
+    /// Returns the content of an id's home cell.
     #[inline(always)]
     pub(super) fn home(&self, id: NodeId) -> u32 {
         self.cells.get(self.point(K::of(id)) / STEPS).copied().unwrap_or(EMPTY)
     }
 
-    /// The place at which [`find`](Self::find) would look first for this id.
+    /// Returns the first row that [`find`](Self::find) would read for this id.
     #[inline(always)]
     pub(super) fn guess(&self, id: NodeId) -> Option<u32> {
         let point = self.point(K::of(id));
-        let cells = self.cells.get(point / STEPS..)?.iter().take(NEAR);
-        let mut beyond =
-            (1..).zip(cells).map(|(nth, held)| held.checked_sub(cell(nth * STEPS - point % STEPS, 0)));
-        beyond.find(|row| row.is_none_or(|row| row <= ROW))?
+        let cells = self.cells.get(point / STEPS..)?.iter().take(LINEAR_SCAN_MAX);
+        let mut candidates =
+            (1..).zip(cells).map(|(nth, stored)| stored.checked_sub(cell(nth * STEPS - point % STEPS, 0)));
+        candidates.find(|row| row.is_none_or(|row| row <= ROW_MASK))?
     }
 
-    /// As [`find`](Self::find), where entries crowd.
+    /// The slow path of [`find`](Self::find), for clustered entries.
     #[cold]
     #[inline(never)]
-    fn find_among_many(&self, id: NodeId, rows: &Rows) -> Option<u32> {
-        let held = self.cells.get(self.search(id, rows)).filter(|held| **held != EMPTY)?;
-        Some(held & ROW).filter(|row| rows.head(*row).id == id)
+    fn find_clustered(&self, id: NodeId, rows: &Rows) -> Option<u32> {
+        let stored = self.cells.get(self.search(id, rows)).filter(|stored| **stored != EMPTY)?;
+        Some(stored & ROW_MASK).filter(|row| rows.head(*row).id == id)
     }
 
-    /// The cell of an id, or the one where it belongs.
+    /// Returns the index of an id's cell, or its insertion point.
     pub(super) fn search(&self, id: NodeId, rows: &Rows) -> usize {
         self.search_key(K::of(id), rows)
     }
 
-    /// The first cell from the home of this key on that is empty or has an entry that does not come before it.
+    /// Returns the first cell at or after the key's home that is empty or holds an equal or greater key.
     fn search_key(&self, key: u64, rows: &Rows) -> usize {
         let point = self.point(key);
         let is_before = |at: usize| {
-            let (held, wanted) = (self.cells.get(at).copied().unwrap_or(EMPTY), cell(lag(point, at), 0));
-            if held & !ROW == wanted { K::of(rows.head(held & ROW).id) < key } else { held > wanted }
+            let stored = self.cells.get(at).copied().unwrap_or(EMPTY);
+            let wanted = cell(lag(point, at), 0);
+            if stored & !ROW_MASK == wanted {
+                K::of(rows.head(stored & ROW_MASK).id) < key
+            } else {
+                stored > wanted
+            }
         };
+
         let mut low = point / STEPS;
         let mut step = 1;
         if !is_before(low) {
@@ -182,7 +192,8 @@ impl<K: Key> OrderedIndex<K> {
             low += step;
             step *= 2;
         }
-        // Entries that have moved leave no gap behind them, so all that come before are next to each other.
+
+        // Binary search is valid because displaced entries leave no gaps, so all smaller keys are contiguous.
         while step > 1 {
             step /= 2;
             if is_before(low + step) {
@@ -196,66 +207,76 @@ impl<K: Key> OrderedIndex<K> {
     pub(super) fn insert(&mut self, row: u32, rows: &Rows) {
         let key = K::of(rows.head(row).id);
         if (self.len + 1) * 8 > self.homes * 7 {
-            self.spread(self.homes_needed(), key, rows);
-        } else if key.checked_mul(self.stretch).is_none() {
-            self.spread(self.homes, key, rows);
+            self.rebuild(self.homes_needed(), key, rows);
+        } else if key.checked_mul(self.scale).is_none() {
+            self.rebuild(self.homes, key, rows);
         }
+
         self.len += 1;
         let at = self.search_key(key, rows);
         let lag = lag(self.point(key), at);
         self.put(at, cell(lag, row));
-        if lag >= LAG_MAX / 4 && self.homes * 3 / 2 <= self.len * K::ROOM_MAX {
-            self.spread(self.homes * 3 / 2, key, rows);
+
+        // A large lag indicates clustering, which more home cells reduce.
+        if lag >= LAG_MAX / 4 && self.homes * 3 / 2 <= self.len * K::CELLS_PER_ENTRY_MAX {
+            self.rebuild(self.homes * 3 / 2, key, rows);
         }
     }
 
-    /// The cells that the entries get when there are too few or too many. To spread a large table costs a read of all its heads.
+    /// Returns the number of home cells after a resize. A large table gets more slack, because a rebuild
+    /// reads all heads.
     const fn homes_needed(&self) -> usize {
         self.len * 7 / if self.len < LARGE { 5 } else { 4 } + CELLS_MIN
     }
 
-    /// Fills the cell `at`. What stands from there up to the next gap moves on by one cell.
+    /// Writes cell `at`, and shifts the entries up to the next gap by one cell.
     fn put(&mut self, at: usize, mut moving: u32) {
-        for held in &mut self.cells[at..] {
-            let former = core::mem::replace(held, moving);
-            if former == EMPTY {
+        for stored in &mut self.cells[at..] {
+            let displaced = core::mem::replace(stored, moving);
+            if displaced == EMPTY {
                 return;
             }
-            moving = cell((former >> ROW_BITS) as usize + STEPS, former & ROW);
+            moving = cell((displaced >> ROW_BITS) as usize + STEPS, displaced & ROW_MASK);
         }
         grow(&mut self.cells, 1);
         self.cells.push(moving);
     }
 
-    /// Removes the entry at this place.
+    /// Removes a row from the index.
     pub(super) fn remove(&mut self, row: u32, rows: &Rows) {
         let mut at = self.search(rows.head(row).id, rows);
-        assert_eq!(self.cells[at] & ROW, row, "every entry stands on the line");
-        // What was moved because of it moves back.
+        assert_eq!(self.cells[at] & ROW_MASK, row, "every entry is indexed");
+
+        // Shift displaced entries back towards their home cells.
         while let Some(next) = self.cells.get(at + 1).filter(|next| **next >= cell(STEPS + 1, 0)) {
-            let next = next & ROW;
+            let next = next & ROW_MASK;
             self.cells[at] = cell(lag(self.point_of(next, rows), at), next);
             at += 1;
         }
+
         self.cells[at] = EMPTY;
         self.len -= 1;
         if self.len * 3 + CELLS_MIN < self.homes {
-            self.spread(self.homes_needed(), 0, rows);
+            self.rebuild(self.homes_needed(), 0, rows);
         }
     }
 
-    /// Gives the entries another number of cells, on which the key `next` has its home, too.
-    fn spread(&mut self, homes: usize, next: u64, rows: &Rows) {
+    /// Rebuilds the index with `homes` home cells, scaled so that the key `next` fits too.
+    fn rebuild(&mut self, homes: usize, next: u64, rows: &Rows) {
         if K::MAY_BE_SMALL {
-            let last = places(&self.cells).next_back().map_or(0, |row| K::of(rows.head(row).id));
-            let greatest = last.max(next);
-            self.stretch = u64::MAX / greatest.saturating_add(greatest / 8 + 8);
+            let last = occupied_rows(&self.cells).next_back().map_or(0, |row| K::of(rows.head(row).id));
+            let max_key = last.max(next);
+            self.scale = u64::MAX / max_key.saturating_add(max_key / 8 + 8);
         }
         self.homes = homes;
-        // A loop that does nothing else waits for many entries at a time.
+
+        // A separate tight loop lets the CPU overlap the cache misses of many entries.
         let mut entries: Vec<_> = self.iter().map(|row| (0, row)).collect();
-        entries.iter_mut().for_each(|(point, row)| *point = self.point_of(*row, rows));
-        self.cells = Vec::with_capacity(room(homes, homes + NEAR));
+        for (point, row) in &mut entries {
+            *point = self.point_of(*row, rows);
+        }
+
+        self.cells = Vec::with_capacity(capacity_for(homes, homes + LINEAR_SCAN_MAX));
         self.cells.resize(homes, EMPTY);
         let mut free = 0;
         for (point, row) in entries {
@@ -269,30 +290,30 @@ impl<K: Key> OrderedIndex<K> {
         }
     }
 
-    /// The places of all entries, in order.
+    /// Returns all rows in key order.
     pub(super) fn iter(&self) -> impl Iterator<Item = u32> {
-        places(&self.cells)
+        occupied_rows(&self.cells)
     }
 
-    /// The places of all entries, from the cell `at` on and round to it again.
-    pub(super) fn round(&self, at: usize) -> impl DoubleEndedIterator<Item = u32> {
+    /// Returns all rows in key order, starting at cell `at` and wrapping around.
+    pub(super) fn iter_wrapping(&self, at: usize) -> impl DoubleEndedIterator<Item = u32> {
         let (before, after) = self.cells.split_at(at);
-        places(after).chain(places(before))
+        occupied_rows(after).chain(occupied_rows(before))
     }
 
-    /// The places of the entries between two keys, both included, in order.
+    /// Returns the rows with keys in `first..=last`, in key order.
     pub(super) fn range(&self, first: u64, last: u64, rows: &Rows) -> impl Iterator<Item = u32> {
         let end = last.checked_add(1).map_or(self.cells.len(), |next| self.search_key(next, rows));
-        places(self.cells.get(self.search_key(first, rows)..end).unwrap_or_default())
+        occupied_rows(self.cells.get(self.search_key(first, rows)..end).unwrap_or_default())
     }
 
-    /// Checks that the entries are in order, and that each has its lag.
+    /// Checks the order and the lags of all entries.
     pub(super) fn check(&self, rows: &Rows) {
         assert_eq!(self.iter().count(), self.len, "the entries are counted");
         assert!(self.iter().is_sorted_by_key(|row| K::of(rows.head(row).id)), "the keys are in order");
-        for (at, held) in self.cells.iter().enumerate().filter(|(_, held)| **held != EMPTY) {
-            let row = held & ROW;
-            assert_eq!(*held, cell(lag(self.point_of(row, rows), at), row), "an entry has its lag");
+        for (at, stored) in self.cells.iter().enumerate().filter(|(_, stored)| **stored != EMPTY) {
+            let row = stored & ROW_MASK;
+            assert_eq!(*stored, cell(lag(self.point_of(row, rows), at), row), "an entry has its lag");
         }
     }
 }
@@ -309,72 +330,83 @@ mod tests {
     use crate::membership::rules::Claim;
     use crate::reconcile::id_at;
 
-    /// Ids that are spread evenly, and others that all want one cell.
+    /// Generates evenly distributed ids, and ids that share a home cell.
     fn any_id() -> impl Strategy<Value = NodeId> {
         prop_oneof![
             (1..200_u64).prop_map(NodeId),
-            (0..200_u64).prop_map(|near| id_at(0x1234_5678_9abc_0000 + near)),
-            (0..9_u64).prop_map(|near| id_at(u64::MAX - near)),
+            (0..200_u64).prop_map(|offset| id_at(0x1234_5678_9abc_0000 + offset)),
+            (0..9_u64).prop_map(|offset| id_at(u64::MAX - offset)),
         ]
     }
 
-    fn add<K: Key>(line: &mut OrderedIndex<K>, rows: &mut Rows, id: NodeId) -> u32 {
+    fn add<K: Key>(index: &mut OrderedIndex<K>, rows: &mut Rows, id: NodeId) -> u32 {
         let row = rows.insert(Head::new(id, Claim::new(Incarnation::first(1), MemberState::Alive), 0));
-        line.insert(row, rows);
+        index.insert(row, rows);
         row
     }
 
-    /// Entries that come and go in any order are found, and stand in order.
-    fn is_a_sorted_map<K: Key + Default>(ids: &[NodeId]) {
-        let (mut line, mut rows, mut model) =
-            (OrderedIndex::<K>::default(), Rows::default(), BTreeMap::new());
+    /// Toggles each id's presence, and asserts that the index behaves like a `BTreeMap`.
+    fn assert_matches_sorted_map<K: Key + Default>(ids: &[NodeId]) {
+        let mut index = OrderedIndex::<K>::default();
+        let mut rows = Rows::default();
+        let mut model = BTreeMap::new();
         for id in ids {
-            let held = model.remove(&K::of(*id));
-            assert_eq!(line.find(*id, &rows), held);
-            if let Some(row) = held {
-                line.remove(row, &rows);
+            let stored = model.remove(&K::of(*id));
+            assert_eq!(index.find(*id, &rows), stored);
+            if let Some(row) = stored {
+                index.remove(row, &rows);
                 rows.remove(row);
             } else {
-                model.insert(K::of(*id), add(&mut line, &mut rows, *id));
+                model.insert(K::of(*id), add(&mut index, &mut rows, *id));
             }
-            assert_eq!(line.len(), model.len());
+            assert_eq!(index.len(), model.len());
         }
-        line.check(&rows);
+
+        index.check(&rows);
         for keys in [0..=u64::MAX, 17..=90, 0x1234_5678_9abc_0010..=0x1234_5678_9abc_0020] {
-            let found = line.range(*keys.start(), *keys.end(), &rows);
+            let found = index.range(*keys.start(), *keys.end(), &rows);
             assert!(found.eq(model.range(keys).map(|(_, row)| *row)));
         }
-        assert!(model.values().all(|row| line.find(rows.head(*row).id, &rows) == Some(*row)));
+        assert!(model.values().all(|row| index.find(rows.head(*row).id, &rows) == Some(*row)));
     }
 
     proptest! {
         #[test]
         #[ignore = "long"]
-        fn the_line_is_a_sorted_map(ids in prop::collection::vec(any_id(), 1..600)) {
-            is_a_sorted_map::<ByPosition>(&ids);
-            is_a_sorted_map::<ById>(&ids);
-            is_a_sorted_map::<ById>(&ids.into_iter().filter(|id| id.0 < 200).collect::<Vec<_>>());
+        fn index_behaves_like_sorted_map(ids in prop::collection::vec(any_id(), 1..600)) {
+            assert_matches_sorted_map::<ByPosition>(&ids);
+            assert_matches_sorted_map::<ById>(&ids);
+            assert_matches_sorted_map::<ById>(&ids.into_iter().filter(|id| id.0 < 200).collect::<Vec<_>>());
         }
     }
 
-    /// The greatest number of cells by which an entry stands behind its home, once these ids have come.
-    fn longest_way<K: Key + Default>(ids: impl Iterator<Item = NodeId>) -> usize {
-        let (mut line, mut rows) = (OrderedIndex::<K>::default(), Rows::default());
-        ids.for_each(|id| _ = add(&mut line, &mut rows, id));
-        line.cells.iter().map(|cell| (cell >> ROW_BITS) as usize / STEPS).max().unwrap_or(0)
+    /// Inserts `ids`, and returns the maximum distance of an entry from its home cell.
+    fn max_displacement<K: Key + Default>(ids: impl Iterator<Item = NodeId>) -> usize {
+        let mut index = OrderedIndex::<K>::default();
+        let mut rows = Rows::default();
+        for id in ids {
+            add(&mut index, &mut rows, id);
+        }
+        index.cells.iter().map(|cell| (cell >> ROW_BITS) as usize / STEPS).max().unwrap_or(0)
     }
 
     #[test]
-    fn numbered_members_and_the_first_ranges_of_a_newcomer_do_not_crowd() {
-        assert!(longest_way::<ById>((1..3_000).map(NodeId)) < NEAR);
-        assert!(longest_way::<ByPosition>((1..2_000).map(|at| id_at(u64::MAX / 8_000 * at))) < 2 * NEAR);
+    fn sequential_ids_and_partial_ranges_do_not_cluster() {
+        assert!(max_displacement::<ById>((1..3_000).map(NodeId)) < LINEAR_SCAN_MAX);
+        assert!(
+            max_displacement::<ByPosition>((1..2_000).map(|at| id_at(u64::MAX / 8_000 * at)))
+                < 2 * LINEAR_SCAN_MAX
+        );
     }
 
     #[test]
-    fn a_cell_that_everybody_wants_is_searched_in_few_steps() {
-        let (mut line, mut rows) = (OrderedIndex::<ByPosition>::default(), Rows::default());
-        (0..5_000).for_each(|near| _ = add(&mut line, &mut rows, id_at(near)));
-        assert!((0..5_000).all(|near| line.find(id_at(near), &rows).is_some()));
-        assert_eq!(line.find(id_at(5_000), &rows), None);
+    fn ids_with_same_home_cell_are_found() {
+        let mut index = OrderedIndex::<ByPosition>::default();
+        let mut rows = Rows::default();
+        for offset in 0..5_000 {
+            add(&mut index, &mut rows, id_at(offset));
+        }
+        assert!((0..5_000).all(|offset| index.find(id_at(offset), &rows).is_some()));
+        assert_eq!(index.find(id_at(5_000), &rows), None);
     }
 }

@@ -5,31 +5,31 @@
 
 use crate::base::id::NodeId;
 
-/// One member is remembered for each of so many kinds of ids.
-const KINDS: usize = 4;
+/// The number of slots. The cache is direct-mapped by the id's low bits.
+const SLOTS: usize = 4;
 
 /// A few member ids with their rows, and the last id that was not found.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LookupCache {
-    places: [(NodeId, u32); KINDS],
+    slots: [(NodeId, u32); SLOTS],
     absent: NodeId,
 }
 
-const fn kind(id: NodeId) -> usize {
-    id.0.to_le_bytes()[0] as usize % KINDS
+const fn slot_of(id: NodeId) -> usize {
+    id.0.to_le_bytes()[0] as usize % SLOTS
 }
 
 impl LookupCache {
-    /// The place of a member, if it is remembered.
+    /// Returns a member's row, if it is cached.
     #[inline(always)]
     pub(super) fn find(&self, id: NodeId) -> Option<u32> {
-        let (near, row) = self.places[kind(id)];
-        (near == id && id != NodeId::NOBODY).then_some(row)
+        let (cached_id, row) = self.slots[slot_of(id)];
+        (cached_id == id && id != NodeId::NOBODY).then_some(row)
     }
 
     #[inline(always)]
     pub(super) const fn note(&mut self, id: NodeId, row: u32) {
-        self.places[kind(id)] = (id, row);
+        self.slots[slot_of(id)] = (id, row);
     }
 
     /// Whether the table is known to have no entry with this id.
@@ -42,16 +42,16 @@ impl LookupCache {
         self.absent = id;
     }
 
-    /// Notes an entry that is new.
+    /// Caches a newly inserted entry, and clears the cached miss.
     pub(super) const fn note_added(&mut self, id: NodeId, row: u32) {
         self.absent = NodeId::NOBODY;
         self.note(id, row);
     }
 
-    /// Forgets a member that leaves its place.
+    /// Invalidates the slot of a removed member.
     pub(super) fn forget(&mut self, id: NodeId) {
         if self.find(id).is_some() {
-            self.places[kind(id)] = Default::default();
+            self.slots[slot_of(id)] = Default::default();
         }
     }
 }

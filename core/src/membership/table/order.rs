@@ -11,60 +11,64 @@ use crate::base::rng::Rng;
 /// member are at most 2n − 1 periods apart.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Order {
-    places: Vec<u32>,
+    rows: Vec<u32>,
     cursor: usize,
 }
 
 impl Order {
     pub(super) const fn len(&self) -> usize {
-        self.places.len()
+        self.rows.len()
     }
 
-    /// Gives a member a random place in the order.
+    /// Inserts a member at a random position.
     pub(super) fn enter(&mut self, row: u32, rng: &mut Rng) {
-        let at = rng.below(self.places.len() + 1);
-        grow(&mut self.places, 1);
-        if self.places.len() < LARGE {
-            self.places.insert(at, row);
+        let at = rng.below(self.rows.len() + 1);
+        grow(&mut self.rows, 1);
+        if self.rows.len() < LARGE {
+            self.rows.insert(at, row);
         } else {
-            // To shift so many would cost more than all else in a join. It only matters whether its turn in this round is over.
-            self.places.push(row);
+            // Shifting a large array would dominate the cost of a join. `next` shuffles lazily, so it only
+            // matters on which side of the cursor the row lands.
+            self.rows.push(row);
             if at < self.cursor {
-                let last = self.places.len() - 1;
-                self.places.swap(self.cursor, last);
+                let last = self.rows.len() - 1;
+                self.rows.swap(self.cursor, last);
             }
         }
+
         self.cursor += usize::from(at < self.cursor);
     }
 
     pub(super) fn leave(&mut self, row: u32) {
-        if let Some(at) = self.places.iter().position(|other| *other == row) {
-            self.places.remove(at);
+        if let Some(at) = self.rows.iter().position(|other| *other == row) {
+            self.rows.remove(at);
             self.cursor -= usize::from(at < self.cursor);
         }
     }
 
     pub(super) fn next(&mut self, rng: &mut Rng) -> Option<u32> {
-        if self.cursor >= self.places.len() {
-            rng.shuffle(&mut self.places);
+        if self.cursor >= self.rows.len() {
+            rng.shuffle(&mut self.rows);
             self.cursor = 0;
         }
-        if self.places.len() >= LARGE {
-            let drawn = self.cursor + rng.below(self.places.len() - self.cursor);
-            self.places.swap(self.cursor, drawn);
+
+        if self.rows.len() >= LARGE {
+            let picked = self.cursor + rng.below(self.rows.len() - self.cursor);
+            self.rows.swap(self.cursor, picked);
         }
-        let row = *self.places.get(self.cursor)?;
+
+        let row = *self.rows.get(self.cursor)?;
         self.cursor += 1;
         Some(row)
     }
 
     /// A random member; `None` if there is none.
     pub(super) fn any(&self, rng: &mut Rng) -> Option<u32> {
-        if self.places.is_empty() { None } else { Some(self.places[rng.below(self.places.len())]) }
+        if self.rows.is_empty() { None } else { Some(self.rows[rng.below(self.rows.len())]) }
     }
 
     pub(super) fn check(&self) {
-        assert!(self.cursor <= self.places.len(), "the cursor is within the order");
+        assert!(self.cursor <= self.rows.len(), "the cursor is within the order");
     }
 }
 
@@ -74,12 +78,19 @@ mod tests {
     use crate::base::rng::Stream;
 
     #[test]
-    fn a_member_that_enters_a_long_order_takes_nobody_s_turn() {
-        let (mut order, mut rng) = (Order::default(), Rng::new([7; 32], Stream::Membership));
-        (0..2_000).for_each(|row| order.enter(row, &mut rng));
+    fn insertion_into_large_order_does_not_skip_or_repeat_members() {
+        let mut order = Order::default();
+        let mut rng = Rng::new([7; 32], Stream::Membership);
+        for row in 0..2_000 {
+            order.enter(row, &mut rng);
+        }
+
         let mut probed: Vec<u32> = (0..900).filter_map(|_| order.next(&mut rng)).collect();
-        (2_000..3_000).for_each(|row| order.enter(row, &mut rng));
-        probed.extend(&order.places[order.cursor..]);
+        for row in 2_000..3_000 {
+            order.enter(row, &mut rng);
+        }
+        probed.extend(&order.rows[order.cursor..]);
+
         probed.retain(|row| *row < 2_000);
         probed.sort_unstable();
         assert!(probed.into_iter().eq(0..2_000));

@@ -9,54 +9,56 @@ use core::hint::black_box;
 use super::{LARGE, Table};
 use crate::base::id::NodeId;
 
-/// About as many members as a datagram has records.
-const AHEAD: usize = 24;
+/// The batch size, which is about the number of records in a datagram.
+const BATCH_LEN: usize = 24;
 
 impl Table {
-    /// Whether the table is so large that it pays to read ahead.
+    /// Returns whether the table is large enough to benefit from prefetching.
     #[inline]
     pub(super) const fn is_large(&self) -> bool {
-        self.line.len() >= LARGE
+        self.by_position.len() >= LARGE
     }
 
-    /// Fetches into the processor's cache what is needed to find these members, or to add them.
+    /// Loads the memory that is needed to find or insert these members into the CPU cache.
     pub(super) fn fetch(&self, mut ids: impl Iterator<Item = NodeId>) {
-        let mut batch = [NodeId::NOBODY; AHEAD];
+        let mut batch = [NodeId::NOBODY; BATCH_LEN];
         loop {
             let len = batch.iter_mut().zip(&mut ids).map(|(slot, id)| *slot = id).count();
             self.fetch_batch(&batch[..len]);
-            if len < AHEAD {
+            if len < BATCH_LEN {
                 return;
             }
         }
     }
 
     fn fetch_batch(&self, ids: &[NodeId]) {
-        let (mut places, mut known) = ([0; AHEAD], 0);
-        let mut seen = ids.iter().fold(0, |seen, id| seen ^ self.line.home(*id));
+        let mut rows = [0; BATCH_LEN];
+        let mut known = 0;
+        let mut checksum = ids.iter().fold(0, |checksum, id| checksum ^ self.by_position.home(*id));
         for id in ids {
-            match self.line.guess(*id) {
+            match self.by_position.guess(*id) {
                 Some(row) => {
-                    places[known] = row;
+                    rows[known] = row;
                     known += 1;
                 }
-                None => seen ^= self.by_id.home(*id),
+                None => checksum ^= self.by_id.home(*id),
             }
         }
-        self.fetch_rows(&places[..known]);
-        black_box(seen);
+
+        self.fetch_rows(&rows[..known]);
+        black_box(checksum);
     }
 
     /// Fetches the entries whose updates will be sent next.
     pub(super) fn fetch_queued(&self) {
-        let mut places = [0; AHEAD];
-        let len = places.iter_mut().zip(self.queue.next()).map(|(slot, row)| *slot = row).count();
-        self.fetch_rows(&places[..len]);
+        let mut rows = [0; BATCH_LEN];
+        let len = rows.iter_mut().zip(self.queue.next()).map(|(slot, row)| *slot = row).count();
+        self.fetch_rows(&rows[..len]);
     }
 
-    fn fetch_rows(&self, places: &[u32]) {
-        let heads = || places.iter().map(|row| self.rows.head(*row));
-        black_box(heads().fold(0, |seen, head| seen ^ head.text));
-        black_box(heads().fold(0, |seen, head| seen ^ self.rows.first_byte(head)));
+    fn fetch_rows(&self, rows: &[u32]) {
+        let heads = || rows.iter().map(|row| self.rows.head(*row));
+        black_box(heads().fold(0, |checksum, head| checksum ^ head.text));
+        black_box(heads().fold(0, |checksum, head| checksum ^ self.rows.first_byte(head)));
     }
 }

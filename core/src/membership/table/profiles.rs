@@ -1,4 +1,4 @@
-//! The profiles that members share: what their records have alike is kept once.
+//! Interning of profiles, the record fields that are usually equal for many members.
 
 use alloc::vec::Vec;
 
@@ -6,71 +6,74 @@ use serde::{Deserialize, Serialize};
 
 use crate::wire::Profile;
 
-/// The most profiles that are shared. A new record is compared with all of them, so there are few; further profiles stand with
-/// the texts of their records.
+/// The maximum number of shared profiles. It is small because each new record is compared with all of them.
+/// Further profiles are stored in their records' text.
 const SHARED_MAX: usize = 32;
 
-/// The profiles by their numbers, the first one at 1.
+/// The shared profiles, numbered from 1.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Profiles {
-    shared: Vec<Shared>,
+    shared: Vec<SharedProfile>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Shared {
+struct SharedProfile {
     bytes: Vec<u8>,
     /// The number of records with this profile.
-    users: u32,
+    references: u32,
 }
 
 impl Profiles {
     /// The profile with this number; `None` for 0.
     pub(super) fn get(&self, number: u8) -> Option<Profile<'_>> {
-        let place = usize::from(number).checked_sub(1)?;
-        Some(Profile::trusted(&self.shared[place].bytes))
+        let index = usize::from(number).checked_sub(1)?;
+        Some(Profile::trusted(&self.shared[index].bytes))
     }
 
-    /// Counts one more user of this profile, whose former one had the number `before`, and returns its number; 0 if there are too
-    /// many to share it.
-    pub(super) fn take(&mut self, before: u8, profile: Profile<'_>) -> u8 {
+    /// Releases the profile number `before` and acquires a reference to `profile`. Returns its number, or 0
+    /// if the limit is reached.
+    pub(super) fn acquire(&mut self, before: u8, profile: Profile<'_>) -> u8 {
         if self.get(before) == Some(profile) {
             return before;
         }
         self.release(before);
+
         let len = profile.len();
-        let is_it = |shared: &Shared| {
-            shared.users > 0 && shared.bytes.len() == len && Profile::trusted(&shared.bytes) == profile
+        let is_match = |shared: &SharedProfile| {
+            shared.references > 0 && shared.bytes.len() == len && Profile::trusted(&shared.bytes) == profile
         };
-        let place = match self.shared.iter().position(is_it) {
-            Some(place) => place,
+        let index = match self.shared.iter().position(is_match) {
+            Some(index) => index,
             None => match self.add(profile) {
-                Some(place) => place,
+                Some(index) => index,
                 None => return 0,
             },
         };
-        self.shared[place].users += 1;
-        u8::try_from(place + 1).expect("there are few")
+
+        self.shared[index].references += 1;
+        u8::try_from(index + 1).expect("the number is at most SHARED_MAX")
     }
 
     fn add(&mut self, profile: Profile<'_>) -> Option<usize> {
-        let place = match self.shared.iter().position(|shared| shared.users == 0) {
-            Some(place) => place,
+        let index = match self.shared.iter().position(|shared| shared.references == 0) {
+            Some(index) => index,
             None if self.shared.len() < SHARED_MAX => {
-                self.shared.push(Shared { bytes: Vec::new(), users: 0 });
+                self.shared.push(SharedProfile { bytes: Vec::new(), references: 0 });
                 self.shared.len() - 1
             }
             None => return None,
         };
-        let bytes = &mut self.shared[place].bytes;
+
+        let bytes = &mut self.shared[index].bytes;
         bytes.clear();
         profile.write(bytes);
-        Some(place)
+        Some(index)
     }
 
-    /// Counts one user less.
+    /// Releases one reference to a profile.
     pub(super) fn release(&mut self, number: u8) {
-        if let Some(place) = usize::from(number).checked_sub(1) {
-            self.shared[place].users -= 1;
+        if let Some(index) = usize::from(number).checked_sub(1) {
+            self.shared[index].references -= 1;
         }
     }
 }

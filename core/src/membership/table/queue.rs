@@ -1,10 +1,10 @@
 //! The queue of updates that are piggybacked on datagrams (SWIM §3.2, infection-style dissemination).
 //!
-//! Only the places of members are queued. The update itself is read from the table when a datagram is packed, so a newer
-//! update of a member replaces the older one by itself. Updates with the fewest transmissions go first.
+//! The queue holds only rows. The update is read from the table when a datagram is packed, so a newer update
+//! automatically replaces an older one. Updates with the fewest transmissions go first.
 //!
-//! The update of a member whose record has changed is the record. All other updates are verdicts, also that of a member
-//! that has refuted a suspicion: 36 bytes instead of a record of up to 700.
+//! A record is sent only if it has changed. All other updates, including refutations, are verdicts, which
+//! take 36 bytes instead of up to 700.
 
 use alloc::vec::Vec;
 
@@ -12,17 +12,17 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::Entry;
 use super::head::Head;
-use super::record_cache::{Number, RecordCache};
+use super::record_cache::{CacheKey, RecordCache};
 use super::rows::Rows;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::RETRANSMIT_MAX;
 
-/// What others are to learn of a member.
+/// The kind of update to gossip about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::membership) enum Update {
-    /// Its state and incarnation.
+    /// The member's state and incarnation.
     Verdict,
-    /// Its record, too, while it is alive.
+    /// The member's record as well, as long as the member is Alive.
     Record,
 }
 
@@ -31,83 +31,88 @@ pub(in crate::membership) enum Update {
 pub(in crate::membership) enum PackResult {
     /// The update is in the datagram.
     Packed,
-    /// The update did not fit; it keeps its turn.
+    /// The update did not fit, and keeps its queue position.
     TooLong,
-    /// The update is of no use to this receiver; it keeps its turn.
-    Useless,
+    /// This receiver does not need the update, which keeps its queue position.
+    NotNeeded,
     /// The member has no update to send.
     Gone,
 }
 
-/// The queue. A member has at most one valid place in it, which its entry names; its earlier places are stale and skipped.
+/// The update queue. A member has at most one valid item, whose serial number is in its head. Its earlier
+/// items are stale and are skipped.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Queue {
-    /// The members by the number of their transmissions. New ones are added at the back, and taken from there.
+    /// One stack of items for each transmission count.
     levels: Vec<Level>,
-    /// The number of valid places.
+    /// The number of valid items.
     len: usize,
     serial: u32,
-    /// How often a member has shown the same table since the last update was queued.
-    agreed: u8,
-    /// The records that are queued as they came.
+    /// The number of matching root hashes received since the last update was queued.
+    agreements: u8,
+    /// The received bytes of queued records.
     #[serde(skip)]
-    came: RecordCache,
+    record_cache: RecordCache,
     /// Buffers that are reused while a datagram is packed.
     #[serde(skip)]
     buffers: Buffers,
 }
 
-type Level = Vec<Queued>;
+type Level = Vec<QueueItem>;
 
-/// What leaves a level while a datagram is packed, each in the order of a level.
+/// Scratch lists for the items that move while a datagram is packed.
 #[derive(Clone, Debug, Default)]
 struct Buffers {
-    /// What was packed on the level before.
-    below: Level,
-    /// What was packed on this one, and what was offered there in vain.
+    /// The items that were packed on the previous level.
+    promoted: Level,
+    /// The items that were packed on the current level.
     packed: Level,
-    stays: Level,
+    /// The items that were offered but not packed, and stay on the current level.
+    skipped: Level,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Queued {
+struct QueueItem {
     row: u32,
     serial: u32,
-    /// The number of the message in [`RecordCache`].
+    /// The key of the encoded record in [`RecordCache`].
     #[serde(skip)]
-    came: Number,
+    cache_key: CacheKey,
 }
 
-/// The number of a place that is not valid.
+/// The serial number of a stale item.
 const STALE: u32 = 0;
 
 /// The transmission count of a record that need not be sent. Queuing a verdict while the record is queued
 /// resets the verdict's count, but not the record's.
 const NO_RECORD: u8 = u8::MAX;
 
-/// More updates than these are a backlog, which is given up when members have shown the same table so often (rule G6).
+/// A queue longer than this is a backlog (rule G6).
 const BACKLOG: usize = 64;
-const AGREED: u8 = 4;
+/// The number of matching root hashes after which a backlog's records are dropped.
+const AGREEMENTS_REQUIRED: u8 = 4;
 
 impl Queue {
     pub(super) const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Queues the record of the member at `place`, which has just come as these bytes.
+    /// Queues the record in `row`, and caches its received bytes.
     pub(super) fn push_record(&mut self, row: u32, record: &[u8], rows: &mut Rows) {
-        let came = self.came.keep(rows.head(row).leaf, record);
-        self.add(row, Update::Record, came, rows);
+        let cache_key = self.record_cache.insert(rows.head(row).leaf, record);
+        self.add(row, Update::Record, cache_key, rows);
     }
 
-    /// Queues an update of the member at `place`. A record that is queued stays so.
+    /// Queues an update for `row`. An already queued record stays queued.
     pub(super) fn push(&mut self, row: u32, update: Update, rows: &mut Rows) {
         self.add(row, update, 0, rows);
     }
 
     #[inline]
-    fn add(&mut self, row: u32, update: Update, came: Number, rows: &mut Rows) {
-        (self.serial, self.agreed) = (self.serial.wrapping_add(1).max(1), 0);
+    fn add(&mut self, row: u32, update: Update, cache_key: CacheKey, rows: &mut Rows) {
+        self.serial = self.serial.wrapping_add(1).max(1);
+        self.agreements = 0;
+
         let head = rows.head_mut(row);
         if head.queued == 0 {
             self.len += 1;
@@ -117,17 +122,18 @@ impl Queue {
             head.sent = 0;
         }
         head.queued = self.serial;
+
         if self.levels.is_empty() {
             self.levels.push(Vec::new());
         }
-        self.levels[0].push(Queued { row, serial: self.serial, came });
+        self.levels[0].push(QueueItem { row, serial: self.serial, cache_key });
     }
 
     /// Drops the update of a member.
     pub(super) fn cancel(&mut self, head: &mut Head) {
         self.len -= usize::from(head.queued != 0);
         head.queued = 0;
-        self.tidy();
+        self.clear_if_empty();
     }
 
     /// Drops the verdict about a member. A record that is queued stays.
@@ -137,49 +143,59 @@ impl Queue {
         }
     }
 
-    /// Notes that a member has the same table, so that no queued record is news to it.
+    /// Records a matching root hash, which shows that its sender already has all queued records.
     #[inline]
-    pub(super) fn note_agreement(&mut self, own: NodeId, rows: &mut Rows) {
+    pub(super) fn note_agreement(&mut self, local_id: NodeId, rows: &mut Rows) {
         if self.len > BACKLOG {
-            self.agreed = self.agreed.saturating_add(1);
-            if self.agreed == AGREED {
-                self.give_up_records(own, rows);
+            self.agreements = self.agreements.saturating_add(1);
+            if self.agreements == AGREEMENTS_REQUIRED {
+                self.drop_backlog(local_id, rows);
             }
         }
     }
 
-    /// Drops the updates of which the root tells all: it says nothing of suspicions and refutations.
+    /// Drops the updates that the root hash covers. It does not cover suspicions or refutations.
     #[cold]
-    fn give_up_records(&mut self, own: NodeId, rows: &mut Rows) {
+    fn drop_backlog(&mut self, local_id: NodeId, rows: &mut Rows) {
         for level in &mut self.levels {
             level.retain(|queued| {
                 let head = rows.head_mut(queued.row);
-                let is_plain = head.state == MemberState::Alive && head.incarnation().refutations() == 0;
-                if head.queued == queued.serial && head.sent != NO_RECORD && is_plain && head.id != own {
+                let is_covered_by_root =
+                    head.state == MemberState::Alive && head.incarnation().refutations() == 0;
+                if head.queued == queued.serial
+                    && head.sent != NO_RECORD
+                    && is_covered_by_root
+                    && head.id != local_id
+                {
                     head.queued = 0;
                     self.len -= 1;
                 }
                 head.queued == queued.serial
             });
         }
-        self.tidy();
+
+        self.clear_if_empty();
     }
 
-    /// The places in the order in which they will be offered, the stale ones among them.
+    /// Returns the rows in the order in which they will be offered, including stale items.
     pub(super) fn next(&self) -> impl Iterator<Item = u32> {
         self.levels.iter().flat_map(|level| level.iter().rev()).map(|queued| queued.row)
     }
 
-    /// Removes the stale places once no other is left.
-    fn tidy(&mut self) {
+    /// Clears the stale items and the record cache once no valid item remains.
+    fn clear_if_empty(&mut self) {
         if self.len == 0 {
-            self.levels.iter_mut().for_each(Vec::clear);
-            self.came.clear();
+            for level in &mut self.levels {
+                level.clear();
+            }
+            self.record_cache.clear();
         }
     }
 
-    /// Offers each update once to `pack`, with the message that its record has come in, if that is kept: those with the fewest
-    /// transmissions first, and of those the newest. The offers end when three updates did not fit. An update that has been packed `limit` times leaves the queue.
+    /// Offers each update to `pack` once, with its cached record if there is one.
+    ///
+    /// Updates with fewer transmissions come first, and among those the newest. The offers stop after three
+    /// updates did not fit. An update leaves the queue after `limit` transmissions.
     pub(super) fn pack(
         &mut self,
         limit: u32,
@@ -187,26 +203,32 @@ impl Queue {
         mut pack: impl FnMut(Entry<'_>, Update, Option<&[u8]>) -> PackResult,
     ) {
         let limit = u8::try_from(limit).unwrap_or(u8::MAX).min(RETRANSMIT_MAX);
-        let mut refusals = 3;
-        let Buffers { mut below, mut packed, mut stays } = core::mem::take(&mut self.buffers);
+        let mut misses_left = 3;
+        let Buffers { mut promoted, mut packed, mut skipped } = core::mem::take(&mut self.buffers);
+
         for (transmissions, level) in (1..).zip(&mut self.levels) {
-            if below.is_empty() && (level.is_empty() || refusals == 0) {
+            if promoted.is_empty() && (level.is_empty() || misses_left == 0) {
                 continue;
             }
-            let (mut left, mut has_gaps) = (level.len(), false);
+
+            let mut unvisited = level.len();
+            let mut has_gaps = false;
             for queued in level.iter_mut().rev() {
-                if refusals == 0 {
+                if misses_left == 0 {
                     break;
                 }
-                left -= 1;
+                unvisited -= 1;
                 let head = rows.head(queued.row);
                 if head.queued != queued.serial {
-                    (queued.serial, has_gaps) = (STALE, true);
+                    queued.serial = STALE;
+                    has_gaps = true;
                     continue;
                 }
+
                 let update = if head.sent < limit { Update::Record } else { Update::Verdict };
-                let fate = pack(Entry { head, rows }, update, self.came.get(queued.came, head.leaf));
-                match fate {
+                let result =
+                    pack(Entry { head, rows }, update, self.record_cache.get(queued.cache_key, head.leaf));
+                match result {
                     PackResult::Packed if transmissions < limit => {
                         if update == Update::Record {
                             rows.head_mut(queued.row).sent += 1;
@@ -217,18 +239,19 @@ impl Queue {
                         rows.head_mut(queued.row).queued = 0;
                         self.len -= 1;
                     }
-                    PackResult::Useless | PackResult::TooLong => {
-                        refusals -= u8::from(fate == PackResult::TooLong);
-                        stays.push(*queued);
+                    PackResult::NotNeeded | PackResult::TooLong => {
+                        misses_left -= u8::from(result == PackResult::TooLong);
+                        skipped.push(*queued);
                     }
                 }
-                (queued.serial, has_gaps) = (STALE, true);
+                queued.serial = STALE;
+                has_gaps = true;
             }
-            // What was packed moves to the next level, in its order, and what was packed on the level before
-            // comes here.
+
+            // Of the visited items, keep only the packed ones.
             if has_gaps {
-                let mut kept = left;
-                for at in left..level.len() {
+                let mut kept = unvisited;
+                for at in unvisited..level.len() {
                     if level[at].serial != STALE {
                         level[kept] = level[at];
                         kept += 1;
@@ -236,20 +259,23 @@ impl Queue {
                 }
                 level.truncate(kept);
             }
-            if left == 0 && stays.is_empty() {
-                core::mem::swap(level, &mut below);
+
+            // Packed items move up one level in their order, and the previous level's packed items move here.
+            if unvisited == 0 && skipped.is_empty() {
+                core::mem::swap(level, &mut promoted);
             } else {
-                packed.extend_from_slice(&level[left..]);
-                level.truncate(left);
-                level.extend(stays.drain(..).rev());
-                level.append(&mut below);
-                core::mem::swap(&mut below, &mut packed);
+                packed.extend_from_slice(&level[unvisited..]);
+                level.truncate(unvisited);
+                level.extend(skipped.drain(..).rev());
+                level.append(&mut promoted);
+                core::mem::swap(&mut promoted, &mut packed);
             }
         }
-        if !below.is_empty() {
-            self.levels.push(core::mem::take(&mut below));
+
+        if !promoted.is_empty() {
+            self.levels.push(core::mem::take(&mut promoted));
         }
-        self.tidy();
-        self.buffers = Buffers { below, packed, stays };
+        self.clear_if_empty();
+        self.buffers = Buffers { promoted, packed, skipped };
     }
 }

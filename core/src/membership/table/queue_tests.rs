@@ -6,14 +6,16 @@ const CLAIM: Claim = Claim::new(Incarnation::first(1), MemberState::Alive);
 
 fn table() -> Table {
     let mut table = Table::new(NodeId(9));
-    (1..=3).for_each(|id| table.insert(NodeId(id), CLAIM, 0));
+    for id in 1..=3 {
+        table.insert(NodeId(id), CLAIM, 0);
+    }
     table
 }
 
-fn packed(table: &mut Table, room: usize, limit: u32) -> Vec<u64> {
+fn packed(table: &mut Table, capacity: usize, limit: u32) -> Vec<u64> {
     let mut ids = Vec::new();
     table.pack(limit, |entry, _, _| {
-        if ids.len() == room {
+        if ids.len() == capacity {
             return PackResult::TooLong;
         }
         ids.push(entry.id().0);
@@ -23,9 +25,12 @@ fn packed(table: &mut Table, room: usize, limit: u32) -> Vec<u64> {
 }
 
 #[test]
-fn the_least_sent_go_first_and_each_goes_limit_times() {
+fn least_sent_updates_go_first_until_retransmit_limit() {
     let mut updates = table();
-    (1..=3).for_each(|id| updates.enqueue(NodeId(id), Update::Record));
+    for id in 1..=3 {
+        updates.enqueue(NodeId(id), Update::Record);
+    }
+
     assert_eq!(packed(&mut updates, 2, 2), [3, 2]);
     assert_eq!(packed(&mut updates, 2, 2), [1, 3]);
     assert_eq!(packed(&mut updates, 9, 2), [1, 2]);
@@ -33,7 +38,7 @@ fn the_least_sent_go_first_and_each_goes_limit_times() {
 }
 
 #[test]
-fn a_newer_update_of_a_subject_replaces_the_older() {
+fn newer_update_replaces_older_update_of_same_member() {
     let mut updates = table();
     updates.enqueue(NodeId(1), Update::Record);
     updates.enqueue(NodeId(2), Update::Record);
@@ -43,7 +48,7 @@ fn a_newer_update_of_a_subject_replaces_the_older() {
 }
 
 #[test]
-fn a_record_that_is_queued_is_not_replaced_by_a_verdict() {
+fn verdict_does_not_replace_queued_record() {
     let mut updates = table();
     let packed = |updates: &mut Table| {
         let mut all = Vec::new();
@@ -53,17 +58,19 @@ fn a_record_that_is_queued_is_not_replaced_by_a_verdict() {
         });
         all
     };
+
     updates.enqueue(NodeId(1), Update::Record);
     updates.enqueue(NodeId(1), Update::Verdict);
     updates.enqueue(NodeId(2), Update::Verdict);
     assert_eq!(packed(&mut updates), [(2, Update::Verdict), (1, Update::Record)]);
+
     updates.enqueue(NodeId(2), Update::Record);
     assert_eq!(packed(&mut updates), [(2, Update::Record), (1, Update::Record)]);
 }
 
 // Rule B2.
 #[test]
-fn a_verdict_begins_anew_and_the_record_before_it_does_not() {
+fn new_verdict_does_not_reset_record_transmission_count() {
     let mut updates = table();
     let mut sent = Vec::new();
     let mut pack = |updates: &mut Table| {
@@ -72,36 +79,50 @@ fn a_verdict_begins_anew_and_the_record_before_it_does_not() {
             PackResult::Packed
         });
     };
+
     updates.enqueue(NodeId(1), Update::Record);
     pack(&mut updates);
     pack(&mut updates);
     updates.enqueue(NodeId(1), Update::Verdict);
-    (0..9).for_each(|_| pack(&mut updates));
+    for _ in 0..9 {
+        pack(&mut updates);
+    }
+
     assert_eq!(sent, [[Update::Record; 3].as_slice(), &[Update::Verdict; 2]].concat());
 }
 
 #[test]
-fn an_update_that_is_useless_to_one_receiver_waits_for_the_next() {
+fn update_skipped_for_one_receiver_stays_queued() {
     let mut updates = table();
     updates.enqueue(NodeId(1), Update::Record);
-    updates.pack(3, |_, _, _| PackResult::Useless);
+    updates.pack(3, |_, _, _| PackResult::NotNeeded);
     assert_eq!(packed(&mut updates, 9, 1), [1]);
     assert_eq!(packed(&mut updates, 9, 1), [0; 0]);
 }
 
 // Rule G6.
 #[test]
-fn a_backlog_of_records_is_given_up_when_four_have_shown_the_same_table() {
+fn record_backlog_is_dropped_after_four_matching_root_hashes() {
     let queued_after = |records: u64, agreements: u32| {
         let mut updates = Table::new(NodeId(3));
-        (1..=records).for_each(|id| updates.insert(NodeId(id), CLAIM, 0));
+        for id in 1..=records {
+            updates.insert(NodeId(id), CLAIM, 0);
+        }
         updates.set_verdict(NodeId(2), Claim::new(CLAIM.incarnation, MemberState::Suspect), 0);
-        (2..=records).for_each(|id| updates.enqueue(NodeId(id), Update::Record));
-        (0..3).for_each(|_| updates.note_agreement());
+        for id in 2..=records {
+            updates.enqueue(NodeId(id), Update::Record);
+        }
+
+        for _ in 0..3 {
+            updates.note_agreement();
+        }
         updates.enqueue(NodeId(1), Update::Verdict);
-        (0..agreements).for_each(|_| updates.note_agreement());
+        for _ in 0..agreements {
+            updates.note_agreement();
+        }
         packed(&mut updates, 999, 1)
     };
+
     assert_eq!(queued_after(65, 4), [1, 3, 2], "a verdict, the local record and a suspect stay");
     assert_eq!(queued_after(65, 3).len(), 65, "an update resets the count");
     assert_eq!(queued_after(64, 9).len(), 64, "no backlog");

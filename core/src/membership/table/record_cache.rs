@@ -6,51 +6,52 @@ use alloc::vec::Vec;
 
 use crate::wire::{MESSAGE_BYTES, record_message};
 
-/// The most bytes that are kept. Then all are given up: what is missing is written from its parts.
+/// The cache's capacity in bytes. A full cache is cleared, and evicted records are re-encoded from the table.
 const BYTES_MAX: usize = 1 << 15;
-/// The fingerprint of a record, which stands before its message.
+/// The length of the fingerprint that precedes each cached message.
 const LEAF_BYTES: usize = 8;
-/// What stands before a record.
-const FRONT_BYTES: usize = LEAF_BYTES + MESSAGE_BYTES;
+/// The length of the prefix before each record: the fingerprint and the message header.
+const PREFIX_BYTES: usize = LEAF_BYTES + MESSAGE_BYTES;
 
 /// Encoded messages in order of arrival.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RecordCache {
     bytes: Vec<u8>,
-    /// The number of the first byte, among all that were ever kept.
-    first: u64,
+    /// The offset of `bytes[0]` among all bytes that were ever cached.
+    base_offset: u64,
 }
 
 /// The offset of a message's first byte plus one, or 0 for no message.
-pub(super) type Number = u64;
+pub(super) type CacheKey = u64;
 
 impl RecordCache {
-    /// Keeps the message of a record with this fingerprint.
+    /// Caches a record as an encoded message, with its fingerprint `leaf`.
     #[inline]
-    pub(super) fn keep(&mut self, leaf: u64, record: &[u8]) -> Number {
-        if self.bytes.len() + FRONT_BYTES + record.len() > BYTES_MAX {
+    pub(super) fn insert(&mut self, leaf: u64, record: &[u8]) -> CacheKey {
+        if self.bytes.len() + PREFIX_BYTES + record.len() > BYTES_MAX {
             self.clear();
         }
-        let number = self.first + self.bytes.len() as u64 + 1;
-        let mut front = [0; FRONT_BYTES];
-        front[..LEAF_BYTES].copy_from_slice(&leaf.to_le_bytes());
-        front[LEAF_BYTES..].copy_from_slice(&record_message(record.len()));
-        self.bytes.extend_from_slice(&front);
+
+        let key = self.base_offset + self.bytes.len() as u64 + 1;
+        let mut prefix = [0; PREFIX_BYTES];
+        prefix[..LEAF_BYTES].copy_from_slice(&leaf.to_le_bytes());
+        prefix[LEAF_BYTES..].copy_from_slice(&record_message(record.len()));
+        self.bytes.extend_from_slice(&prefix);
         self.bytes.extend_from_slice(record);
-        number
+        key
     }
 
-    /// The message with this number, if it is kept and the record still has this fingerprint.
-    pub(super) fn get(&self, number: Number, leaf: u64) -> Option<&[u8]> {
-        let start = usize::try_from(number.checked_sub(self.first + 1)?).ok()?;
-        let (held, message) = self.bytes.get(start..)?.split_first_chunk::<LEAF_BYTES>()?;
+    /// Returns a message if it is still cached and its fingerprint equals `leaf`.
+    pub(super) fn get(&self, key: CacheKey, leaf: u64) -> Option<&[u8]> {
+        let start = usize::try_from(key.checked_sub(self.base_offset + 1)?).ok()?;
+        let (stored, message) = self.bytes.get(start..)?.split_first_chunk::<LEAF_BYTES>()?;
         let [_, low, high] = *message.first_chunk::<MESSAGE_BYTES>()?;
         let len = MESSAGE_BYTES + usize::from(u16::from_le_bytes([low, high]));
-        message.get(..len).filter(|_| u64::from_le_bytes(*held) == leaf)
+        if u64::from_le_bytes(*stored) == leaf { message.get(..len) } else { None }
     }
 
     pub(super) fn clear(&mut self) {
-        self.first += self.bytes.len() as u64;
+        self.base_offset += self.bytes.len() as u64;
         self.bytes.clear();
     }
 }
@@ -60,15 +61,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_found_until_its_record_changes_or_room_is_needed() {
-        let mut came = RecordCache::default();
-        let numbers = [came.keep(7, b"one"), came.keep(8, b"three")];
-        assert_eq!(came.get(numbers[0], 7), Some(&[6, 3, 0, b'o', b'n', b'e'][..]));
-        assert_eq!(came.get(numbers[1], 8).map(<[u8]>::len), Some(MESSAGE_BYTES + 5));
-        assert_eq!([came.get(numbers[1], 7), came.get(0, 7)], [None, None], "another record, and none");
-        let full = came.keep(9, &[0; BYTES_MAX - 20]);
-        assert_eq!((came.get(numbers[0], 7), came.get(full, 9).is_some()), (None, true));
-        came.clear();
-        assert_eq!(came.get(full, 9), None);
+    fn message_is_cached_until_record_changes_or_cache_is_full() {
+        let mut cache = RecordCache::default();
+        let keys = [cache.insert(7, b"one"), cache.insert(8, b"three")];
+        assert_eq!(cache.get(keys[0], 7), Some(&[6, 3, 0, b'o', b'n', b'e'][..]));
+        assert_eq!(cache.get(keys[1], 8).map(<[u8]>::len), Some(MESSAGE_BYTES + 5));
+        assert_eq!([cache.get(keys[1], 7), cache.get(0, 7)], [None, None], "another record, and none");
+
+        let full = cache.insert(9, &[0; BYTES_MAX - 20]);
+        assert_eq!((cache.get(keys[0], 7), cache.get(full, 9).is_some()), (None, true));
+        cache.clear();
+        assert_eq!(cache.get(full, 9), None);
     }
 }

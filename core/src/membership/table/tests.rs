@@ -37,24 +37,29 @@ fn record_of(id: NodeId, boot: u64, incarnation: Incarnation) -> Vec<u8> {
 }
 
 #[test]
-fn the_members_of_the_local_view_are_counted_at_every_change() {
-    let (two, mut table) = (NodeId(2), Table::new(NodeId(1)));
+fn shown_member_count_tracks_every_change() {
+    let two = NodeId(2);
+    let mut table = Table::new(NodeId(1));
     let shown = |table: &Table, count, after: &str| {
         table.check();
         assert_eq!(table.shown(), count, "{after}");
     };
+
     let mut rng = Rng::new([0; 32], crate::base::rng::Stream::Membership);
     table.insert(two, claim(1, MemberState::Alive), NOW.as_nanos());
     table.enter_order(two, &mut rng);
     shown(&table, 0, "without a record");
     table.set_content(two, Record::trusted(&record(two)), false);
     shown(&table, 1, "with its record");
+
     table.set_visibility(two, Visibility::Hidden);
     shown(&table, 0, "hidden");
     table.set_visibility(two, Visibility::Announced);
     shown(&table, 1, "announced");
+
     table.set_content(two, Record::trusted(&record(two)), true);
     shown(&table, 0, "foreign");
+
     table.set_content(two, Record::trusted(&record(two)), false);
     table.set_verdict(two, claim(1, MemberState::Down), NOW.as_nanos());
     shown(&table, 0, "down");
@@ -63,17 +68,19 @@ fn the_members_of_the_local_view_are_counted_at_every_change() {
     assert_eq!(table.get(two).map(|entry| entry.visibility()), Some(Visibility::Admitted), "known before");
     table.expire_at(two, NOW);
     assert!(table.choose_down(0).is_some(), "its address is kept for healing");
+
     table.set_verdict(two, claim(2, MemberState::Alive), NOW.as_nanos());
     table.enter_order(two, &mut rng);
     shown(&table, 0, "back, and its record is to come");
     table.set_content(two, Record::trusted(&record(two)), false);
     shown(&table, 1, "back");
+
     table.remove(two);
     shown(&table, 0, "removed");
 }
 
 #[test]
-fn a_removal_ends_with_the_next_verdict_so_that_tables_agree() {
+fn next_verdict_clears_removed_flag_from_fingerprint() {
     let [one, other] = [true, false].map(|removed| {
         let mut table = Table::new(NodeId(1));
         table.insert(NodeId(2), claim(1, MemberState::Left), NOW.as_nanos());
@@ -82,21 +89,26 @@ fn a_removal_ends_with_the_next_verdict_so_that_tables_agree() {
             table.set_verdict(NodeId(2), claim(1, MemberState::Left), NOW.as_nanos());
             assert!(table.get(NodeId(2)).is_some_and(|entry| entry.is_removed()), "repeated, not replaced");
         }
+
         table.set_verdict(NodeId(2), claim(2, MemberState::Down), NOW.as_nanos());
         table.check();
         table.root()
     });
+
     assert_eq!(one, other);
 }
 
 // Rule B11.
 #[test]
-fn an_entry_has_one_expiry_and_down_members_take_turns() {
-    let (two, three, mut table) = (NodeId(2), NodeId(3), Table::new(NodeId(1)));
+fn entry_has_one_expiry_and_down_members_are_chosen_round_robin() {
+    let two = NodeId(2);
+    let three = NodeId(3);
+    let mut table = Table::new(NodeId(1));
     for id in [two, three] {
         table.insert(id, claim(1, MemberState::Left), NOW.as_nanos());
         table.set_content(id, Record::trusted(&record(id)), false);
     }
+
     for epoch in 1..50 {
         table.set_verdict(two, claim(epoch, MemberState::Down), NOW.as_nanos());
         table.expire_at(two, NOW + Duration::from_secs(epoch));
@@ -104,14 +116,16 @@ fn an_entry_has_one_expiry_and_down_members_take_turns() {
     table.set_verdict(three, claim(1, MemberState::Down), NOW.as_nanos());
     table.expire_at(three, NOW + Duration::from_secs(9));
     assert_eq!(table.expiries.len(), 2);
+
     let turns: Vec<_> = (0..4).filter_map(|turn| table.choose_down(turn)).map(|(id, _)| id).collect();
     assert_eq!(turns, [two, three, two, three]);
+
     table.remove(two);
     assert_eq!(table.expiries.len(), 1);
 }
 
 #[test]
-fn only_a_member_that_is_held_back_may_be_forgotten_early() {
+fn only_held_back_members_are_evictable() {
     let mut table = Table::new(NodeId(1));
     for (id, state, was_live, held_back) in [
         (2, MemberState::Down, true, false),
@@ -128,38 +142,45 @@ fn only_a_member_that_is_held_back_may_be_forgotten_early() {
         table.expire_at(NodeId(id), NOW + Duration::from_secs(id));
         table.check();
     }
+
     assert_eq!((table.members(), table.guards()), (3, 1));
     for id in [4, 3] {
-        assert_eq!(table.first_to_spare(), Some(NodeId(id)));
+        assert_eq!(table.first_evictable(), Some(NodeId(id)));
         table.remove(NodeId(id));
     }
-    assert_eq!(table.first_to_spare(), None);
+    assert_eq!(table.first_evictable(), None);
 }
 
-// The record of the second process replaces that of the first, and the verdict was about the first.
+// The second process's record replaces the first one's, but the verdict was about the first process.
 // Rule A1.
 #[test]
-fn of_two_processes_with_one_number_each_is_told_of_the_other() {
-    let (two, mut table) = (NodeId(2), Table::new(NodeId(1)));
-    let beside = |table: &Table, boot| table.get(two).map(|entry| entry.process_beside(boot));
+fn accusation_names_other_process_with_same_record_number() {
+    let two = NodeId(2);
+    let mut table = Table::new(NodeId(1));
+    let accused_boot = |table: &Table, boot| table.get(two).map(|entry| entry.boot_to_accuse(boot));
+
     table.insert(two, claim(1, MemberState::Alive), NOW.as_nanos());
     table.set_content(two, Record::trusted(&record_of(two, 5, Incarnation::first(1))), false);
-    assert_eq!(beside(&table, 5), Some(5));
+    assert_eq!(accused_boot(&table, 5), Some(5));
+
     table.set_verdict(two, claim(1, MemberState::Down), NOW.as_nanos());
     table.set_content(two, Record::trusted(&record_of(two, 6, Incarnation::first(1))), false);
-    assert_eq!((beside(&table, 6), beside(&table, 5)), (Some(5), Some(6)));
+    assert_eq!((accused_boot(&table, 6), accused_boot(&table, 5)), (Some(5), Some(6)));
+
     let refuted = Claim::new(Incarnation::first(1).refuted(), MemberState::Alive);
     table.set_verdict(two, refuted, NOW.as_nanos());
-    assert_eq!(beside(&table, 6), Some(5), "a refutation is of the same record");
+    assert_eq!(accused_boot(&table, 6), Some(5), "a refutation is of the same record");
+
     table.set_verdict(two, claim(2, MemberState::Alive), NOW.as_nanos());
     table.set_content(two, Record::trusted(&record_of(two, 6, Incarnation::first(2))), false);
-    assert_eq!(beside(&table, 6), Some(6), "it has moved above the other one");
-    assert!(table.get(two).is_some_and(|entry| entry.is_alone(6)));
+    assert_eq!(accused_boot(&table, 6), Some(6), "process 6 has moved above process 5");
+    assert!(table.get(two).is_some_and(|entry| entry.is_only_process(6)));
 }
 
-/// A table in which the application knows member 2, with this record.
+/// Returns a table in which member 2 has this record and has been announced.
 fn table_with(record: &[u8]) -> Table {
-    let (two, mut table) = (NodeId(2), Table::new(NodeId(1)));
+    let two = NodeId(2);
+    let mut table = Table::new(NodeId(1));
     table.insert(two, claim(1, MemberState::Alive), NOW.as_nanos());
     table.enter_order(two, &mut Rng::new([0; 32], crate::base::rng::Stream::Membership));
     table.set_content(two, Record::trusted(record), false);
@@ -174,18 +195,20 @@ fn renew(table: &mut Table, record: &[u8]) -> Renewal {
 }
 
 #[test]
-fn a_record_with_nothing_new_but_its_number_is_taken_without_reading_it() {
-    let (two, first) = (NodeId(2), Incarnation::first(1));
+fn renew_accepts_record_that_differs_only_in_incarnation() {
+    let two = NodeId(2);
+    let first = Incarnation::first(1);
     let [old, new] = [first, first.next()].map(|incarnation| record_of(two, 5, incarnation));
     let mut table = table_with(&old);
     assert_eq!(renew(&mut table, &old), Renewal::Known);
-    assert!(!table.has_updates(), "nobody is told again");
+    assert!(!table.has_updates(), "a duplicate is not gossiped");
+
     assert_eq!(renew(&mut table, &new), Renewal::Renewed);
     assert!(table.has_updates());
     assert_eq!(table.get(two).map(Entry::incarnation), Some(first.next()));
     assert_eq!(renew(&mut table, &old), Renewal::Known, "an older one changes nothing");
 
-    // The result is that of reading it.
+    // The general path gives the same root hash.
     let mut other = table_with(&old);
     other.set_verdict(two, Claim::new(first.next(), MemberState::Alive), NOW.as_nanos());
     other.set_content(two, Record::trusted(&new), false);
@@ -193,8 +216,10 @@ fn a_record_with_nothing_new_but_its_number_is_taken_without_reading_it() {
 }
 
 #[test]
-fn a_member_that_is_gone_is_not_found_at_its_former_place() {
-    let (two, six, mut table) = (NodeId(2), NodeId(6), Table::new(NodeId(1)));
+fn removed_member_is_not_found_after_its_row_is_reused() {
+    let two = NodeId(2);
+    let six = NodeId(6);
+    let mut table = Table::new(NodeId(1));
     table.insert(two, claim(1, MemberState::Alive), NOW.as_nanos());
     table.remove(two);
     assert!(table.get(two).is_none());
@@ -203,37 +228,41 @@ fn a_member_that_is_gone_is_not_found_at_its_former_place() {
 }
 
 #[test]
-fn a_record_that_says_something_else_is_not_taken_for_the_old_one() {
-    let (two, first) = (NodeId(2), Incarnation::first(1));
+fn renew_rejects_record_with_different_content() {
+    let two = NodeId(2);
+    let first = Incarnation::first(1);
     let mut table = table_with(&record_of(two, 5, first));
     let root = table.root();
     let next = record_of(two, 5, first.next());
-    // Every byte counts but those of the incarnation.
-    for place in (0..8).chain(20..next.len()) {
+
+    // A change to any byte outside the incarnation must be detected.
+    for index in (0..8).chain(20..next.len()) {
         let mut changed = next.clone();
-        changed[place] ^= 1;
-        assert_eq!(renew(&mut table, &changed), Renewal::Differs, "byte {place}");
+        changed[index] ^= 1;
+        assert_eq!(renew(&mut table, &changed), Renewal::Differs, "byte {index}");
     }
     for len in 0..next.len() {
         assert_eq!(renew(&mut table, &next[..len]), Renewal::Differs, "{len} bytes");
     }
+
     table.set_verdict(two, claim(1, MemberState::Suspect), NOW.as_nanos());
-    assert_eq!(renew(&mut table, &next), Renewal::Differs, "a suspicion ends, and the application is told");
+    assert_eq!(renew(&mut table, &next), Renewal::Differs, "ending a suspicion needs a notice");
     table.set_verdict(two, claim(1, MemberState::Alive), NOW.as_nanos());
     assert_eq!(table.root(), root);
 }
 
-/// What a record can say beside its number: nothing, a long name, an IPv6 address, and texts that nobody shares.
+/// Returns six records that cover empty and long names, IPv4 and IPv6, and shared and unshared profiles.
 fn records(id: u64) -> Vec<Vec<u8>> {
     let texts = ["", "a", "a-name-of-a-member-in-a-large-cluster"];
-    let own = alloc::format!("{id:0100}");
+    let unique_meta = alloc::format!("{id:0100}");
     let all = texts.iter().flat_map(|name| [("10.0.0.2:7", *name), ("[2001:db8::7]:9", *name)]);
+
     all.enumerate()
-        .map(|(place, (addr, name))| {
+        .map(|(index, (addr, name))| {
             let fields = RecordFields {
                 id: NodeId(id),
                 incarnation: Incarnation::first(1),
-                rank: Rank { seniority: 1 + place as u64 % 2, draws: 0, boot: id },
+                rank: Rank { seniority: 1 + index as u64 % 2, draws: 0, boot: id },
                 shared: 3,
                 roster: 0,
                 candidacy: Candidacy::default(),
@@ -245,7 +274,7 @@ fn records(id: u64) -> Vec<Vec<u8>> {
                 addr: addr.parse().expect("an address"),
                 name,
                 zone: "",
-                meta: if place % 3 == 0 { own.as_bytes() } else { &[] },
+                meta: if index % 3 == 0 { unique_meta.as_bytes() } else { &[] },
                 tags: &[],
             };
             fields.encode()
@@ -253,17 +282,20 @@ fn records(id: u64) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// The record of a member in a round.
+/// Selects one of a member's six records, rotating with `round`.
 fn record_in(id: u64, round: u64) -> Vec<u8> {
-    records(id).swap_remove(usize::try_from((id + round) % 6).expect("small"))
+    records(id).swap_remove(usize::try_from((id + round) % 6).expect("the value fits"))
 }
 
 #[test]
 #[ignore = "long"]
-fn a_clone_goes_on_in_the_same_bytes() {
-    // Check CS6. A clone has reserved less memory.
+fn cloned_table_serialises_like_original_after_same_changes() {
+    // Check CS6. A clone has less reserved capacity than the original.
     let mut table = Table::new(NodeId(1));
-    (2..200).for_each(|id| table.insert(NodeId(id), claim(1, MemberState::Left), NOW.as_nanos()));
+    for id in 2..200 {
+        table.insert(NodeId(id), claim(1, MemberState::Left), NOW.as_nanos());
+    }
+
     for round in 0..200_u64 {
         let mut clone = table.clone();
         for table in [&mut table, &mut clone] {
@@ -272,29 +304,33 @@ fn a_clone_goes_on_in_the_same_bytes() {
                 table.set_content(NodeId(id), Record::trusted(record), false);
             }
         }
-        let bytes = |table: &Table| postcard::to_allocvec(table).expect("plain data");
+
+        let bytes = |table: &Table| postcard::to_allocvec(table).expect("the state is serialisable");
         assert_eq!(bytes(&table), bytes(&clone), "round {round}");
     }
 }
 
 #[test]
-fn every_record_comes_out_as_it_went_in() {
+fn stored_records_round_trip() {
     let mut table = Table::new(NodeId(1));
     for id in 2..200 {
         table.insert(NodeId(id), claim(1, MemberState::Left), NOW.as_nanos());
     }
-    // More profiles than are shared, each record in place of another one, and members that go in between.
+
+    // Exceed the limit of shared profiles, overwrite each record, and remove some members in every round.
     for round in 0..6 {
         for id in (2..200).filter(|id| id % 7 != round) {
             let record = &record_in(id, round);
             table.set_content(NodeId(id), Record::trusted(record), false);
         }
+
         for id in (2..200).filter(|id| id % 7 != round) {
             let record = &record_in(id, round);
             let mut buffer = RecordBuffer::new();
-            let held = table.get(NodeId(id)).and_then(|entry| entry.record(&mut buffer)).map(Record::bytes);
-            assert_eq!(held, Some(&record[..]), "member {id} in round {round}");
+            let stored = table.get(NodeId(id)).and_then(|entry| entry.record(&mut buffer)).map(Record::bytes);
+            assert_eq!(stored, Some(&record[..]), "member {id} in round {round}");
         }
+
         for id in (2..200).filter(|id| id % 7 == round) {
             table.remove(NodeId(id));
             table.insert(NodeId(id), claim(1, MemberState::Left), NOW.as_nanos());
@@ -304,22 +340,27 @@ fn every_record_comes_out_as_it_went_in() {
 }
 
 #[test]
-fn a_large_table_answers_as_a_walk_does_while_it_grows_and_shrinks() {
-    let (ids, mut table) = ((2..1_300).map(NodeId), Table::new(NodeId(1)));
-    let is_as_walked = |table: &Table| {
+fn cached_sums_match_full_scan_while_table_grows_and_shrinks() {
+    let ids = (2..1_300).map(NodeId);
+    let mut table = Table::new(NodeId(1));
+    let matches_scan = |table: &Table| {
         table.check();
         table.read_ahead((0..1_400).map(NodeId));
         assert_eq!(table.unordered().count(), table.iter().count());
         let mut ranges = (0..16).map(|way| KeyRange::ROOT.child(way));
         ranges.all(|range| table.parts(range) == table.sum_parts(range))
     };
+
     for id in ids.clone() {
         assert_eq!(table.seek(id), None);
         table.insert(id, claim(1, MemberState::Down), NOW.as_nanos());
         table.set_content(id, Record::trusted(&record(id)), false);
     }
-    assert!(table.is_large() && is_as_walked(&table));
-    assert!(ids.clone().filter(|id| table.line.guess(*id) == table.find(*id)).count() > 1_200);
-    ids.step_by(2).for_each(|id| table.remove(id));
-    assert!(!table.is_large() && is_as_walked(&table));
+    assert!(table.is_large() && matches_scan(&table));
+    assert!(ids.clone().filter(|id| table.by_position.guess(*id) == table.find(*id)).count() > 1_200);
+
+    for id in ids.step_by(2) {
+        table.remove(id);
+    }
+    assert!(!table.is_large() && matches_scan(&table));
 }

@@ -26,7 +26,7 @@ fn crashed(members: u64) -> Lan {
 }
 
 fn writes(lan: &Lan, id: u64) -> Vec<Vec<u8>> {
-    let hints = lan.stored.iter().filter(|(of, slot, ..)| (*of, *slot) == (id, Slot::Members));
+    let hints = lan.stored.iter().filter(|(owner, slot, ..)| (*owner, *slot) == (id, Slot::Members));
     hints.map(|(.., bytes)| bytes.clone()).collect()
 }
 
@@ -43,7 +43,9 @@ fn joins(lan: &Lan) -> u64 {
 #[test]
 fn restarted_members_find_each_other_without_their_seed() {
     let mut lan = crashed(5);
-    (2..=5).for_each(|id| restart(&mut lan, id, &config(), &[1]));
+    for id in 2..=5 {
+        restart(&mut lan, id, &config(), &[1]);
+    }
     lan.run(6_000);
     assert!(lan.nodes.values().all(|node| node.live_members().count() == 4));
 }
@@ -57,8 +59,10 @@ fn members_that_left_one_by_one_find_each_other_in_any_order() {
     }
     lan.run(2_000);
     lan.nodes.clear();
+
     restart(&mut lan, 1, &config(), &[]);
     lan.run(200_000);
+
     restart(&mut lan, 3, &config(), &[]);
     lan.run(2_000);
     assert_eq!(lan.nodes[&3].live_members().count(), 2);
@@ -76,12 +80,13 @@ fn hints_expire_and_do_not_delay_readiness() {
 }
 
 #[test]
-fn a_different_member_at_a_remembered_address_is_not_joined() {
+fn different_member_at_remembered_address_is_not_joined() {
     for cluster in ["test", "other"] {
         let mut lan = crashed(2);
         let mut other = boot(9, 1);
         other.addr = addr(1);
         lan.start_with_seeds(9, other, &Config::lan(cluster), &[]);
+
         restart(&mut lan, 2, &config(), &[]);
         lan.run(70_000);
         assert!(lan.nodes.values().all(|node| node.live_members().count() == 1));
@@ -90,7 +95,7 @@ fn a_different_member_at_a_remembered_address_is_not_joined() {
 }
 
 #[test]
-fn a_seed_that_responds_replaces_the_hints() {
+fn responsive_seed_replaces_hints() {
     let mut lan = crashed(2);
     lan.start_with_seeds(1, boot(1, lan.now.as_nanos()), &config(), &[]);
     lan.start_with_seeds(9, boot(9, 1), &config(), &[]);
@@ -102,8 +107,9 @@ fn a_seed_that_responds_replaces_the_hints() {
 }
 
 #[test]
-fn the_setting_erases_the_hints_without_trying_them() {
-    let (mut lan, mut off) = (crashed(3), config());
+fn disabling_remember_members_erases_hints_without_trying_them() {
+    let mut lan = crashed(3);
+    let mut off = config();
     off.membership.remember_members = false;
     for config in [off, config()] {
         restart(&mut lan, 2, &config, &[]);
@@ -121,7 +127,7 @@ fn hints_of_another_cluster_are_ignored() {
 }
 
 #[test]
-fn a_stable_cluster_stores_sixteen_members_and_stops_writing() {
+fn stable_cluster_stores_sixteen_hints_and_stops_writing() {
     let mut lan = Lan::new(20);
     lan.run(5_000);
     let before = writes(&lan, 2);

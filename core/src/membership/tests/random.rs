@@ -1,4 +1,4 @@
-//! Random histories: whatever happens, one process of each id goes on, all tables agree, and notices tell what is shown.
+//! Randomised tests: one process survives for each id, all tables converge, and notices match the view.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -15,28 +15,37 @@ use crate::lan::addr;
 use crate::membership::*;
 use crate::node::Node;
 
-/// Runs a random history for each round below `rounds`; `FROM` and `TO` choose others, and a single one tells its notices.
-fn all_hold(rounds: u64, history: impl Fn(u64, bool) -> Result<(), String>) {
-    let var = |name: &str, or: u64| std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(or);
-    let (from, to) = (var("FROM", 0), var("TO", rounds));
+/// Runs `history` for each round below `rounds`. The environment variables `FROM` and `TO` override the
+/// range, and a range of one round also prints its notices.
+fn check_rounds(rounds: u64, history: impl Fn(u64, bool) -> Result<(), String>) {
+    let var = |name: &str, default: u64| {
+        std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
+    };
+    let from = var("FROM", 0);
+    let to = var("TO", rounds);
     let failed: Vec<_> = (from..to).filter_map(|round| history(round, to - from == 1).err()).collect();
-    failed.iter().take(3).for_each(|text| std::println!("{text}\n"));
+
+    for text in failed.iter().take(3) {
+        std::println!("{text}\n");
+    }
     let first: Vec<_> = failed.iter().map(|text| text.lines().next().unwrap_or("").to_string()).collect();
     assert!(failed.is_empty(), "{} of {}: {first:#?}", failed.len(), to - from);
 }
 
-/// Processes start, crash, leave, are cut off, copied and resumed, under four ids.
-fn fuzz(round: u64, verbose: bool) -> Result<(), String> {
+/// Starts, crashes, partitions, clones and resumes processes with four ids, and makes them leave.
+fn fuzz_duplicates(round: u64, verbose: bool) -> Result<(), String> {
     let mut seed = [5; 32];
     seed[..8].copy_from_slice(&u64::to_le_bytes(round));
     let mut rng = Rng::new(seed, Stream::Membership);
     let config = Config::lan("test");
+
     let mut net = Net::new();
     let seeds = vec![addr(1), addr(2)];
     for key in 1..=4 {
         net.start(key, key, 1_000 + rng.below(5) as u64, addr(key), seeds.clone(), &config);
     }
     net.run(5_000);
+
     let mut next = 20;
     let mut saved: Vec<Node> = Vec::new();
     let mut log: Vec<String> = Vec::new();
@@ -52,7 +61,7 @@ fn fuzz(round: u64, verbose: bool) -> Result<(), String> {
                 net.start(next, id, epoch, addr(next), seeds.clone(), &config);
                 next += 1;
             }
-            2 => saved.extend(net.nodes.get(&key).filter(|p| p.id().0 != 1).cloned()),
+            2 => saved.extend(net.nodes.get(&key).filter(|node| node.id().0 != 1).cloned()),
             3 if net.nodes.len() > 4 && key != 1 => {
                 log.push(std::format!("{now} crash {key}"));
                 net.nodes.remove(&key);
@@ -91,8 +100,9 @@ fn fuzz(round: u64, verbose: bool) -> Result<(), String> {
         }
         net.run([1, 50, 500, 3_000, 20_000][rng.below(5)]);
     }
+
     net.side.clear();
-    // Who still leaves, or has left, joins again; who announces another address is told its own one.
+    // Rejoin the processes that have left, and correct wrong advertised addresses.
     for _ in 0..3 {
         let keys: Vec<u64> = net.nodes.keys().copied().collect();
         for key in keys {
@@ -107,45 +117,53 @@ fn fuzz(round: u64, verbose: bool) -> Result<(), String> {
     }
     log.push(std::format!("{} calm", net.now));
     net.run(200_000);
+
+    // Each id has at most one process, and all tables agree.
     let mut errors = Vec::new();
-    let ids: BTreeSet<u64> = net.nodes.values().map(|p| p.id().0).collect();
+    let ids: BTreeSet<u64> = net.nodes.values().map(|node| node.id().0).collect();
     for id in &ids {
         let running = net.running(*id);
         if running.len() > 1 {
             errors.push(std::format!("id {id}: running {running:?}"));
         }
     }
-    let runs = || net.nodes.iter().filter(|(_, p)| p.phase() == Phase::Running);
-    errors.extend(net.told(20).err());
-    for orphan in &net.orphans {
-        errors.push(std::format!("stopped alone: {orphan:?}"));
+    let running_nodes = || net.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
+    errors.extend(net.replay_notices(20).err());
+    for stop in &net.false_stops {
+        errors.push(std::format!("stopped alone: {stop:?}"));
     }
-    let mut roots: Vec<_> = runs().map(|(_, p)| p.roots()).collect();
+
+    let mut roots: Vec<_> = running_nodes().map(|(_, node)| node.roots()).collect();
     roots.dedup();
     if roots.len() != 1 {
         errors.push("roots differ".into());
     }
-    for (key, p) in runs() {
-        for (other, q) in runs() {
-            let held = p.member(q.id());
-            if !held.as_ref().is_some_and(|m| {
-                m.state == MemberState::Alive && m.boot == q.boot() && m.addr == addr(*other)
+    for (key, node) in running_nodes() {
+        for (other, peer) in running_nodes() {
+            let stored = node.member(peer.id());
+            if !stored.as_ref().is_some_and(|member| {
+                member.state == MemberState::Alive
+                    && member.boot == peer.boot()
+                    && member.addr == addr(*other)
             }) {
-                errors.push(std::format!("{key} holds {held:?} of {other}"));
+                errors.push(std::format!("{key} holds {stored:?} of {other}"));
             }
         }
     }
-    let before: u64 = runs().map(|(_, p)| p.stats().reconciliations).sum();
-    let incarnations: Vec<_> = runs().map(|(_, p)| p.incarnation()).collect();
+
+    // The converged state is stable.
+    let before: u64 = running_nodes().map(|(_, node)| node.stats().reconciliations).sum();
+    let incarnations: Vec<_> = running_nodes().map(|(_, node)| node.incarnation()).collect();
     net.run(60_000);
-    let runs = || net.nodes.iter().filter(|(_, p)| p.phase() == Phase::Running);
-    let after: u64 = runs().map(|(_, p)| p.stats().reconciliations).sum();
+    let running_nodes = || net.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
+    let after: u64 = running_nodes().map(|(_, node)| node.stats().reconciliations).sum();
     if before != after {
-        errors.push(std::format!("{} comparisons in calm", after.saturating_sub(before)));
+        errors.push(std::format!("{} comparisons in the steady state", after.saturating_sub(before)));
     }
-    if incarnations != runs().map(|(_, p)| p.incarnation()).collect::<Vec<_>>() {
-        errors.push("incarnations move in calm".into());
+    if incarnations != running_nodes().map(|(_, node)| node.incarnation()).collect::<Vec<_>>() {
+        errors.push("incarnations move in the steady state".into());
     }
+
     if errors.is_empty() {
         return Ok(());
     }
@@ -161,15 +179,17 @@ fn fuzz(round: u64, verbose: bool) -> Result<(), String> {
 
 #[test]
 #[ignore = "long"]
-fn of_any_processes_of_one_id_one_goes_on() {
-    all_hold(40, fuzz);
+fn random_duplicates_leave_one_survivor_per_id() {
+    check_rounds(40, fuzz_duplicates);
 }
 
-/// Members start, sleep, leave, are removed, vetoed and cut off, with small tables and short memories.
+/// Starts, pauses, removes, vetoes and partitions members, and makes them leave, with low tombstone limits
+/// and lifetimes.
 fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
     let mut seed = [6; 32];
     seed[..8].copy_from_slice(&u64::to_le_bytes(round));
     let mut rng = Rng::new(seed, Stream::Membership);
+
     let mut config = Config::lan("test");
     let settings = &mut config.membership;
     settings.forget_after = Duration::from_secs([60, 200][rng.below(2)]);
@@ -181,14 +201,16 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
     if rng.below(3) == 0 {
         settings.last_word = false;
     }
-    let forget = settings.forget_after;
+    let forget_after = settings.forget_after;
+
     let mut net = Net::new();
     let seeds = vec![addr(1), addr(2)];
     for key in 1..=6 {
         net.start(key, key, 1_000, addr(key), seeds.clone(), &config);
     }
     net.run(5_000);
-    let mut asleep: BTreeMap<u64, Node> = BTreeMap::new();
+
+    let mut paused: BTreeMap<u64, Node> = BTreeMap::new();
     let mut log: Vec<String> = Vec::new();
     for _ in 0..40 {
         let keys: Vec<u64> = net.nodes.keys().copied().collect();
@@ -198,7 +220,7 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
         match rng.below(13) {
             0 | 1 => {
                 let key = 2 + rng.below(8) as u64;
-                if !net.nodes.contains_key(&key) && !asleep.contains_key(&key) {
+                if !net.nodes.contains_key(&key) && !paused.contains_key(&key) {
                     let epoch = [1, 1_003, now.as_nanos()][rng.below(3)];
                     log.push(std::format!("{now} start {key} epoch {epoch}"));
                     net.start(key, key, epoch, addr(key), seeds.clone(), &config);
@@ -210,13 +232,13 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
             }
             3 if key != 1 => {
                 log.push(std::format!("{now} sleep {key}"));
-                let proc = net.nodes.remove(&key).expect("runs");
-                asleep.insert(key, proc);
+                let node = net.nodes.remove(&key).expect("the node exists");
+                paused.insert(key, node);
             }
             4 | 5 => {
-                if let Some((key, proc)) = asleep.pop_first() {
+                if let Some((key, node)) = paused.pop_first() {
                     log.push(std::format!("{now} wake {key}"));
-                    net.nodes.insert(key, proc);
+                    net.nodes.insert(key, node);
                     net.event(key, Event::Tick);
                 }
             }
@@ -239,7 +261,8 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
                 net.event(key, Event::Command(Command::Join { seeds: seeds.clone() }));
             }
             10 => {
-                let alive = net.nodes[&key].member(other).is_some_and(|m| m.state != MemberState::Left);
+                let alive =
+                    net.nodes[&key].member(other).is_some_and(|member| member.state != MemberState::Left);
                 if alive && other.0 != 1 {
                     log.push(std::format!("{now} {key} removes {other}"));
                     net.event(key, Event::Command(Command::RemovePeer(other)));
@@ -255,42 +278,51 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
         }
         net.run([1, 50, 500, 3_000, 20_000, 60_000][rng.below(6)]);
     }
+
+    // End all faults, and wait until the tombstones have expired.
     net.side.clear();
-    for (key, proc) in asleep {
-        net.nodes.insert(key, proc);
+    for (key, node) in paused {
+        net.nodes.insert(key, node);
         net.event(key, Event::Tick);
     }
     log.push(std::format!("{} calm", net.now));
-    net.run(60_000 + u64::try_from(forget.as_millis()).expect("short") * 2);
+    net.run(60_000 + u64::try_from(forget_after.as_millis()).expect("the duration fits") * 2);
+
     let mut errors = Vec::new();
-    errors.extend(net.told(20).err());
-    let runs = || net.nodes.iter().filter(|(_, p)| p.phase() == Phase::Running);
-    let mut roots: Vec<_> = runs().map(|(_, p)| p.roots()).collect();
+    errors.extend(net.replay_notices(20).err());
+    let running_nodes = || net.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
+    let mut roots: Vec<_> = running_nodes().map(|(_, node)| node.roots()).collect();
     roots.dedup();
     if roots.len() != 1 {
         errors.push("roots differ".into());
     }
-    for (key, p) in runs() {
-        for (other, q) in runs() {
-            let id = q.id();
-            let held = p.machines().membership.members.table.get(id);
-            if !held.is_some_and(|e| e.state() == MemberState::Alive && e.boot() == Some(q.boot())) {
-                errors.push(std::format!("{key} holds {held:?} of {other}"));
+
+    for (key, node) in running_nodes() {
+        for (other, peer) in running_nodes() {
+            let id = peer.id();
+            let stored = node.machines().membership.members.table.get(id);
+            if !stored
+                .is_some_and(|entry| entry.state() == MemberState::Alive && entry.boot() == Some(peer.boot()))
+            {
+                errors.push(std::format!("{key} holds {stored:?} of {other}"));
             }
         }
-        let live = p.machines().membership.members.table.live();
-        if live != runs().count() {
+        let live = node.machines().membership.members.table.live();
+        if live != running_nodes().count() {
             errors.push(std::format!("{key} holds {live} live"));
         }
     }
-    let before: u64 = runs().map(|(_, p)| p.stats().reconciliations).sum();
-    let was: Vec<_> = runs().map(|(key, _)| *key).collect();
+
+    // Converged tables cause no further reconciliation.
+    let before: u64 = running_nodes().map(|(_, node)| node.stats().reconciliations).sum();
+    let running_before: Vec<_> = running_nodes().map(|(key, _)| *key).collect();
     net.run(60_000);
-    let runs = || net.nodes.iter().filter(|(_, p)| p.phase() == Phase::Running);
-    let after: u64 = runs().map(|(_, p)| p.stats().reconciliations).sum();
-    if was == runs().map(|(key, _)| *key).collect::<Vec<_>>() && before != after {
-        errors.push(std::format!("{} comparisons in calm", after.saturating_sub(before)));
+    let running_nodes = || net.nodes.iter().filter(|(_, node)| node.phase() == Phase::Running);
+    let after: u64 = running_nodes().map(|(_, node)| node.stats().reconciliations).sum();
+    if running_before == running_nodes().map(|(key, _)| *key).collect::<Vec<_>>() && before != after {
+        errors.push(std::format!("{} comparisons in the steady state", after.saturating_sub(before)));
     }
+
     if errors.is_empty() {
         return Ok(());
     }
@@ -301,7 +333,7 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
     }
     errors.truncate(3);
     Err(std::format!(
-        "round {round}: {errors:?} forget {forget:?} tombstones {}\n{}",
+        "round {round}: {errors:?} forget {forget_after:?} tombstones {}\n{}",
         config.membership.tombstones_max,
         log.join("\n")
     ))
@@ -309,25 +341,29 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
 
 #[test]
 #[ignore = "long"]
-fn any_tables_agree_in_the_end() {
-    all_hold(40, fuzz_tables);
+fn tables_converge_after_random_faults() {
+    check_rounds(40, fuzz_tables);
 }
 
-/// The first observer and member of which the last notice and the view do not agree, or whose notices are out of order.
-fn disorder(net: &Net, vetoed: &BTreeSet<(u64, u64)>) -> Option<String> {
-    let told = match net.told(u64::MAX) {
-        Ok(told) => told,
+/// Describes the first case in which an observer's notices are out of order or disagree with its view.
+fn find_view_mismatch(net: &Net, vetoed: &BTreeSet<(u64, u64)>) -> Option<String> {
+    let notified = match net.replay_notices(u64::MAX) {
+        Ok(notified) => notified,
         Err(error) => return Some(error),
     };
+
     for (observer, node) in &net.nodes {
         for subject in (1..=9_u64).filter(|subject| subject != observer) {
             let view = node.member(NodeId(subject)).map(|member| member.state);
-            let told = told.get(&(*observer, subject)).and_then(|(_, state)| *state);
-            let is_unseen = told.is_none() || vetoed.contains(&(*observer, subject));
-            if view != told && !(is_unseen && view.is_none_or(|state| !state.is_live())) {
-                return Some(std::format!("{observer} shows {view:?} of {subject}, told was {told:?}"));
+            let notified = notified.get(&(*observer, subject)).and_then(|(_, state)| *state);
+            let is_unseen = notified.is_none() || vetoed.contains(&(*observer, subject));
+            if view != notified && !(is_unseen && view.is_none_or(|state| !state.is_live())) {
+                return Some(std::format!(
+                    "{observer} shows {view:?} of {subject}, but notified {notified:?}"
+                ));
             }
         }
+
         let live = node.members().filter(|member| member.state.is_live()).count();
         if live != node.member_count() {
             return Some(std::format!("{observer} counts {} of {live}", node.member_count()));
@@ -336,11 +372,12 @@ fn disorder(net: &Net, vetoed: &BTreeSet<(u64, u64)>) -> Option<String> {
     None
 }
 
-/// Two to five members flap, crash, rejoin, sleep, and veto and accept each other.
-fn small_group(round: u64) -> Result<(), String> {
+/// Makes two to five members flap, crash, rejoin, pause, and veto and accept each other.
+fn fuzz_view(round: u64) -> Result<(), String> {
     let mut seed = [6; 32];
     seed[..8].copy_from_slice(&round.to_le_bytes());
     let mut rng = Rng::new(seed, Stream::Membership);
+
     let mut config = Config::lan("test");
     config.membership.forget_after = Duration::from_secs([60, 3_600][rng.below(2)]);
     config.membership.probation_returns = [1, 2, 3][rng.below(3)];
@@ -349,35 +386,42 @@ fn small_group(round: u64) -> Result<(), String> {
     if rng.below(3) == 0 {
         config.membership.admission = AdmissionPolicy::Ask(Duration::from_secs(3));
     }
+
     let mut net = Net::new();
     net.rng = Rng::new(seed, Stream::Epoch);
     let members = 2 + rng.below(4);
     let n = members as u64;
     let seeds = vec![addr(1), addr(2)];
-    (1..=n).for_each(|key| net.begin(key, addr(key), seeds.clone(), &config));
+    for key in 1..=n {
+        net.begin(key, addr(key), seeds.clone(), &config);
+    }
     net.run(5_000);
+
     let mut vetoed = BTreeSet::new();
     let mut log: Vec<String> = Vec::new();
-    let mut gone: BTreeSet<u64> = BTreeSet::new();
+    let mut crashed: BTreeSet<u64> = BTreeSet::new();
     for _ in 0..40 {
         let key = 1 + rng.below(members) as u64;
         let other = 1 + rng.below(members) as u64;
         match rng.below(12) {
             0..=3 => {
-                net.cuts = (1..=n).filter(|k| *k != key).map(|k| (k.min(key), k.max(key))).collect();
+                net.broken_links = (1..=n)
+                    .filter(|peer_key| *peer_key != key)
+                    .map(|peer_key| (peer_key.min(key), peer_key.max(key)))
+                    .collect();
                 net.run(6_000 + rng.below(15_000) as u64);
-                net.cuts.clear();
+                net.broken_links.clear();
                 log.push(std::format!("{} flap {key}", net.now));
             }
             4 if net.nodes.len() > 2 => {
                 log.push(std::format!("{} crash {key}", net.now));
                 net.nodes.remove(&key);
-                gone.insert(key);
-                net.notices.retain(|(of, ..)| *of != key);
-                vetoed.retain(|(of, _)| *of != key);
+                crashed.insert(key);
+                net.notices.retain(|(observer, ..)| *observer != key);
+                vetoed.retain(|(observer, _)| *observer != key);
             }
             5 => {
-                for key in core::mem::take(&mut gone) {
+                for key in core::mem::take(&mut crashed) {
                     log.push(std::format!("{} start {key}", net.now));
                     net.begin(key, addr(key), seeds.clone(), &config);
                 }
@@ -403,8 +447,8 @@ fn small_group(round: u64) -> Result<(), String> {
                 if let Some(node) = net.nodes.remove(&key) {
                     log.push(std::format!("{} {key} sleeps", net.now));
                     net.run([3_000, 40_000, 700_000][rng.below(3)]);
-                    let bytes = postcard::to_allocvec(&node).expect("plain data");
-                    net.nodes.insert(key, postcard::from_bytes(&bytes).expect("just written"));
+                    let bytes = postcard::to_allocvec(&node).expect("the state is serialisable");
+                    net.nodes.insert(key, postcard::from_bytes(&bytes).expect("the bytes were just encoded"));
                     net.event(
                         key,
                         Event::Seed(rng.next_u64().to_le_bytes().repeat(4).try_into().expect("32 bytes")),
@@ -421,30 +465,38 @@ fn small_group(round: u64) -> Result<(), String> {
                 Event::Seed(rng.next_u64().to_le_bytes().repeat(4).try_into().expect("32 bytes")),
             ),
         }
+
         net.run([10, 500, 5_000, 20_000][rng.below(4)]);
-        if let Some(error) = disorder(&net, &vetoed) {
+        if let Some(error) = find_view_mismatch(&net, &vetoed) {
             return Err(std::format!("round {round}, {n} members: {error}\n{}", log.join("\n")));
         }
     }
+
+    // Restart the stopped members, and wait until flap damping has ended.
     for key in 1..=n {
         if net.nodes.get(&key).is_none_or(|node| node.phase() != Phase::Running) {
             net.nodes.remove(&key);
-            net.notices.retain(|(of, ..)| *of != key);
-            vetoed.retain(|(of, _)| *of != key);
+            net.notices.retain(|(observer, ..)| *observer != key);
+            vetoed.retain(|(observer, _)| *observer != key);
             net.begin(key, addr(key), seeds.clone(), &config);
         }
     }
     net.run(1_000_000);
-    if let Some(error) = disorder(&net, &vetoed) {
+    if let Some(error) = find_view_mismatch(&net, &vetoed) {
         return Err(std::format!("round {round}, {n} members, calm: {error}\n{}", log.join("\n")));
     }
-    for (a, node) in &net.nodes {
-        for b in net.nodes.keys().filter(|b| *b != a && !vetoed.contains(&(*a, **b))) {
-            if net.state(*a, *b) != Some(MemberState::Alive) {
+
+    for (observer, node) in &net.nodes {
+        for subject in net
+            .nodes
+            .keys()
+            .filter(|subject| *subject != observer && !vetoed.contains(&(*observer, **subject)))
+        {
+            if net.state(*observer, *subject) != Some(MemberState::Alive) {
                 return Err(std::format!(
-                    "round {round}: {a} shows {:?} of {b}, probation {:?}\n{}",
-                    net.state(*a, *b),
-                    node.probation(NodeId(*b)),
+                    "round {round}: {observer} shows {:?} of {subject}, probation {:?}\n{}",
+                    net.state(*observer, *subject),
+                    node.probation(NodeId(*subject)),
                     log.join("\n")
                 ));
             }
@@ -455,6 +507,6 @@ fn small_group(round: u64) -> Result<(), String> {
 
 #[test]
 #[ignore = "long"]
-fn view_and_notices_agree_in_small_groups() {
-    all_hold(6, |round, _| small_group(round));
+fn view_matches_notices_after_random_faults() {
+    check_rounds(6, |round, _| fuzz_view(round));
 }

@@ -1,12 +1,12 @@
-//! What the unit tests of membership share.
+//! Shared helpers for the membership unit tests.
 
 use crate::base::id::Incarnation;
 use crate::lan::Lan;
 use crate::membership::*;
 use crate::wire::{self, Header, Verdict};
 
-/// The members that node `id` holds alive or suspected, and those that it holds Down, in its table.
-pub(super) fn held(lan: &Lan, id: u64) -> (Vec<u64>, Vec<u64>) {
+/// Returns the ids of the live members and of the tombstones in node `id`'s table.
+pub(super) fn live_and_gone(lan: &Lan, id: u64) -> (Vec<u64>, Vec<u64>) {
     let (live, gone): (Vec<_>, Vec<_>) = table(lan, id).iter().partition(|entry| entry.is_live());
     let ids = |entries: Vec<table::Entry<'_>>| entries.iter().map(|entry| entry.id().0).collect();
     (ids(live), ids(gone))
@@ -16,14 +16,14 @@ pub(super) fn table(lan: &Lan, id: u64) -> &Table {
     &lan.nodes[&id].machines().membership.members.table
 }
 
-/// A datagram with these messages from the running member `sender` to `receiver`.
+/// Builds a datagram from the running member `sender` to `receiver`.
 pub(super) fn datagram(lan: &Lan, sender: u64, receiver: u64, messages: &[Message<'_>]) -> Vec<u8> {
     let node = &lan.nodes[&sender];
-    letter(sender, node.incarnation(), node.boot(), receiver, messages)
+    forged_datagram(sender, node.incarnation(), node.boot(), receiver, messages)
 }
 
-/// A datagram with these messages under a header of any sender.
-pub(in crate::membership) fn letter(
+/// Builds a datagram with an arbitrary header.
+pub(in crate::membership) fn forged_datagram(
     sender: u64,
     incarnation: Incarnation,
     boot: u64,
@@ -38,13 +38,22 @@ pub(in crate::membership) fn letter(
         receiver: NodeId(receiver),
         sequence: 1 << 40,
     };
+
     let mut body = Vec::new();
-    messages.iter().for_each(|message| message.encode(&mut body));
+    for message in messages {
+        message.encode(&mut body);
+    }
     wire::compose(&header, &body)
 }
 
-/// What a member says of the state of another one at its first incarnation.
+/// Builds a verdict about member `id` at the first incarnation of epoch 1.
 pub(super) fn verdict(id: u64, state: MemberState) -> Verdict {
-    let (incarnation, author) = (Incarnation::first(1), NodeId::NOBODY);
-    Verdict { id: NodeId(id), incarnation, state, removed: false, age: 0, author }
+    Verdict {
+        id: NodeId(id),
+        incarnation: Incarnation::first(1),
+        state,
+        removed: false,
+        age: 0,
+        author: NodeId::NOBODY,
+    }
 }

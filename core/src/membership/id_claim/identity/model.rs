@@ -1,16 +1,19 @@
-//! An exhaustive model of the processes of one id, over the functions of [`Identity`] themselves.
+//! A model checker for processes that share an id. It runs the real [`Identity`] code.
 //!
-//! There are three processes: the old one, a newcomer that takes the id at any time (it may be told wrongly that the id is
-//! free), and a copy that is resumed from a saved state of the old one. The wire is a bag: whatever was ever sent may arrive at
-//! any time, any number of times, or never. Every order of these happenings is explored, breadth first, to a bound on the
-//! number of states. From every state a *fair* ending is run, in which all that run hear each other.
+//! There are three processes: the old process, a newcomer that claims the id at any time (possibly after a
+//! wrong report that the id is free), and a clone that resumes from a snapshot of the old process. The
+//! network may deliver any sent message at any time, any number of times, or never. All interleavings are
+//! explored breadth first, up to a bound on the number of states. From every state, a *fair* ending is run,
+//! in which all running processes can communicate.
 //!
-//! - **Safe**: a process stops only if another one of the id has run beside it, and never do all of them stop.
-//! - **Stable**: all that a process has published under one boot number shows one rank.
-//! - **Established**: a newcomer that has been alone until after the old process's start never stops the old process.
-//! - **Live**: in the fair ending exactly one is left, within a few epochs.
+//! - **Safe**: a process stops only if it has overlapped with a duplicate, and the processes never all stop.
+//! - **Stable**: all messages with the same boot number carry the same rank.
+//! - **Established**: a newcomer that was isolated until after the old process started never stops the old
+//!   process.
+//! - **Live**: exactly one process survives the fair ending, within a few epochs.
 //!
-//! A process of 0.1.1 fixes its rank at its start, and is otherwise the same: it never calls [`Identity::meet`].
+//! A process of release 0.1.1 differs only in fixing its rank at startup: it never calls
+//! [`Identity::on_first_contact`].
 //!
 //! `BRUIT_MODEL_STATES=2000000 cargo test --release -p bruit-core model -- --nocapture` explores deeper.
 
@@ -23,38 +26,38 @@ use std::{format, println};
 
 use super::*;
 
-/// The places of the processes: the old one, the newcomer, the copy.
+/// The indexes of the old process, the newcomer and the clone.
 const OLD: usize = 0;
 const NEW: usize = 1;
-const COPY: usize = 2;
+const CLONE: usize = 2;
 
-/// The place with this address.
-fn place_of(addr: SocketAddr) -> usize {
+/// Returns the index of the process at `addr`.
+fn index_of(addr: SocketAddr) -> usize {
     usize::from(addr.port() - 7_000)
 }
 
-fn addr(place: usize) -> SocketAddr {
-    SocketAddr::from(([10, 0, 0, 1], 7_000 + u16::try_from(place).expect("three places")))
+fn addr(index: usize) -> SocketAddr {
+    SocketAddr::from(([10, 0, 0, 1], 7_000 + u16::try_from(index).expect("there are three processes")))
 }
 
-/// Whatever is on the wire.
+/// A message on the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Sent {
+enum Packet {
     Record {
-        place: usize,
+        index: usize,
         incarnation: Incarnation,
         rank: Rank,
     },
-    /// A question of one place, sent to the address of another.
+    /// A challenge from process `index` to process `to`.
     Ask {
-        place: usize,
+        index: usize,
         to: usize,
         nonce: u64,
     },
-    /// An answer from one place to the question of another.
+    /// The response of process `from` to a challenge from process `index`.
     Claim {
         from: usize,
-        place: usize,
+        index: usize,
         nonce: u64,
         rank: Rank,
     },
@@ -70,28 +73,30 @@ enum Status {
 
 /// A process, with its time normalised to zero.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Place {
+struct Process {
     identity: Identity,
     status: Status,
-    /// Whether another process of the id has run beside this one.
-    met: bool,
+    /// Whether a duplicate has run at the same time as this process.
+    has_overlapped: bool,
     ranking: Ranking,
 }
 
 /// How a process gets its final rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Ranking {
-    /// When it takes the id: it had a contact before, or it is a process of 0.1.1.
+    /// The rank is fixed when the id is claimed, because the process had an earlier contact or runs release
+    /// 0.1.1.
     AtStart,
-    /// At its first contact, after this many nanoseconds alone. It publishes nothing before.
+    /// The rank is fixed at the first contact, after `alone` nanoseconds. The process publishes nothing
+    /// before that.
     AtContact { alone: u64, holder: Option<u64> },
 }
 
-/// What may still happen.
+/// The events that may still occur, which bounds the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Budget {
     newcomer: bool,
-    copies: bool,
+    clones: bool,
     crashes: u8,
     refutations: u8,
     waits: u8,
@@ -101,10 +106,10 @@ struct Budget {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct World {
-    places: [Place; 3],
-    wire: BTreeSet<Sent>,
+    processes: [Process; 3],
+    wire: BTreeSet<Packet>,
     saved: Option<Identity>,
-    /// Whether a process crashed after it met another one: then all may be gone.
+    /// Whether a process crashed after overlapping with a duplicate, in which case there may be no survivor.
     late_crash: bool,
     /// Whether the old process must outlive the newcomer.
     protects_old: bool,
@@ -113,34 +118,34 @@ struct World {
     budget: Budget,
 }
 
-/// Makes all times of an identity count from `by` on.
+/// Simulates the passing of time by moving an identity's deadlines earlier by `by`.
 fn shift(identity: &mut Identity, by: Duration) {
-    if let Some(doubt) = &mut identity.doubt {
-        doubt.due = Time::ZERO + doubt.due.since(Time::ZERO + by);
+    if let Some(challenge) = &mut identity.challenge {
+        challenge.due = Time::ZERO + challenge.due.since(Time::ZERO + by);
     }
-    if let Some(ask) = &mut identity.self_ask {
+    if let Some(ask) = &mut identity.self_challenge {
         ask.until = Time::ZERO + ask.until.since(Time::ZERO + by);
     }
-    identity.self_ask = identity.self_ask.filter(|ask| ask.until > Time::ZERO);
+    identity.self_challenge = identity.self_challenge.filter(|ask| ask.until > Time::ZERO);
 }
 
 impl World {
     fn new(old_epoch: u64, new_epoch: u64, boots: [u64; 2], budget: Budget) -> Self {
-        let place = |epoch, boot, status| {
+        let process = |epoch, boot, status| {
             let mut identity = Identity::new(epoch, boot);
-            identity.take(None);
-            Place { identity, status, met: false, ranking: Ranking::AtStart }
+            identity.init_seniority(None);
+            Process { identity, status, has_overlapped: false, ranking: Ranking::AtStart }
         };
-        let places = [
-            place(old_epoch, boots[0], Status::Running),
-            place(new_epoch, boots[1], Status::Absent),
-            place(0, 0, Status::Absent),
+        let processes = [
+            process(old_epoch, boots[0], Status::Running),
+            process(new_epoch, boots[1], Status::Absent),
+            process(0, 0, Status::Absent),
         ];
-        let (wire, saved) = (BTreeSet::new(), None);
+
         let mut world = Self {
-            places,
-            wire,
-            saved,
+            processes,
+            wire: BTreeSet::new(),
+            saved: None,
             late_crash: false,
             protects_old: false,
             boots: 100,
@@ -151,28 +156,29 @@ impl World {
         world
     }
 
-    /// Makes a world in which both processes run from the start, and get their ranks in these ways.
+    /// Creates a world in which both processes run from the start, with the given rankings.
     fn with_both(epochs: [u64; 2], rankings: [Ranking; 2], budget: Budget) -> Self {
         let mut world = Self::new(epochs[OLD], epochs[NEW], [11, 22], budget);
         world.wire.clear();
-        for place in [OLD, NEW] {
-            world.places[place].status = Status::Running;
-            world.places[place].ranking = rankings[place];
-            world.publish(place);
+        for index in [OLD, NEW] {
+            world.processes[index].status = Status::Running;
+            world.processes[index].ranking = rankings[index];
+            world.publish(index);
         }
+
         // The old process serves a cluster.
-        world.meet(OLD);
+        world.on_first_contact(OLD);
         world.protects_old = rankings[NEW] != Ranking::AtStart;
-        world.note_meetings();
+        world.note_overlaps();
         world
     }
 
     /// Gives a process its first contact, unless it has had one.
-    fn meet(&mut self, place: usize) {
-        let Place { identity, ranking, .. } = &mut self.places[place];
+    fn on_first_contact(&mut self, index: usize) {
+        let Process { identity, ranking, .. } = &mut self.processes[index];
         if let Ranking::AtContact { alone, holder } = core::mem::replace(ranking, Ranking::AtStart) {
-            identity.meet(Duration::from_nanos(alone), holder);
-            self.publish(place);
+            identity.on_first_contact(Duration::from_nanos(alone), holder);
+            self.publish(index);
         }
     }
 
@@ -180,87 +186,89 @@ impl World {
     fn has_stable_ranks(&self) -> bool {
         let ranks: BTreeSet<Rank> = (self.wire.iter())
             .filter_map(|sent| match *sent {
-                Sent::Record { rank, .. } | Sent::Claim { rank, .. } => Some(rank),
-                Sent::Ask { .. } => None,
+                Packet::Record { rank, .. } | Packet::Claim { rank, .. } => Some(rank),
+                Packet::Ask { .. } => None,
             })
             .collect();
         ranks.iter().map(|rank| rank.boot).collect::<BTreeSet<u64>>().len() == ranks.len()
     }
 
-    fn runs(&self, place: usize) -> bool {
-        self.places[place].status == Status::Running
+    fn runs(&self, index: usize) -> bool {
+        self.processes[index].status == Status::Running
     }
 
     fn running(&self) -> Vec<usize> {
-        (0..3).filter(|place| self.runs(*place)).collect()
+        (0..3).filter(|index| self.runs(*index)).collect()
     }
 
-    fn record(&self, place: usize) -> Sent {
-        let identity = &self.places[place].identity;
-        // A copy does not know that it is elsewhere: its record names the address of the old process.
-        let place = if place == COPY { OLD } else { place };
-        Sent::Record { place, incarnation: identity.incarnation(), rank: identity.rank() }
+    fn record(&self, index: usize) -> Packet {
+        let identity = &self.processes[index].identity;
+        // A clone does not know its real address, so its record has the old process's address.
+        let index = if index == CLONE { OLD } else { index };
+        Packet::Record { index, incarnation: identity.incarnation(), rank: identity.rank() }
     }
 
-    fn publish(&mut self, place: usize) {
-        if self.places[place].ranking == Ranking::AtStart {
-            let record = self.record(place);
+    fn publish(&mut self, index: usize) {
+        if self.processes[index].ranking == Ranking::AtStart {
+            let record = self.record(index);
             self.wire.insert(record);
         }
     }
 
-    fn own_addr(place: usize) -> SocketAddr {
-        addr(if place == COPY { OLD } else { place })
+    fn advertised_addr(index: usize) -> SocketAddr {
+        addr(if index == CLONE { OLD } else { index })
     }
 
-    fn react(&mut self, place: usize, reaction: Reaction) {
+    fn react(&mut self, index: usize, reaction: Reaction) {
         let boot = self.boots + 1;
-        let identity = &mut self.places[place].identity;
+        let identity = &mut self.processes[index].identity;
         match reaction {
             Reaction::Nothing => return,
             Reaction::Refute => identity.refute(),
-            Reaction::Jump(heard) | Reaction::Outrank { above: Some(heard), .. } => {
-                assert!(identity.jump(heard, 0), "epochs are few here");
+            Reaction::Jump(reported) | Reaction::Outrank { above: Some(reported), .. } => {
+                assert!(identity.jump(reported, 0), "the model's epochs are small");
             }
             Reaction::Outrank { above: None, .. } => return,
-            Reaction::Redraw { heard, below, route } => {
-                identity.redraw(boot, below, route, Time::ZERO);
-                assert!(identity.jump(heard, 0), "epochs are few here");
+            Reaction::Reseed { reported, below, route } => {
+                identity.reseed(boot, below, route, Time::ZERO);
+                assert!(identity.jump(reported, 0), "the model's epochs are small");
                 self.boots = boot;
             }
             Reaction::Stop { .. } => {
-                self.places[place].status = Status::Stopped;
+                self.processes[index].status = Status::Stopped;
                 return;
             }
         }
-        self.publish(place);
+
+        self.publish(index);
     }
 
     /// Takes the steps that are due now.
-    fn steps(&mut self, place: usize) {
-        while self.runs(place) {
+    fn steps(&mut self, index: usize) {
+        while self.runs(index) {
             let nonce = self.nonces + 1;
-            match self.places[place].identity.step(Time::ZERO, nonce) {
+            match self.processes[index].identity.step(Time::ZERO, nonce) {
                 Step::Sleep(_) | Step::Done => return,
-                Step::Jump(heard) => self.react(place, Reaction::Jump(heard)),
+                Step::Jump(reported) => self.react(index, Reaction::Jump(reported)),
                 Step::Ask { nonce, route } => {
                     self.nonces = self.nonces.max(nonce);
-                    let to = place_of(route.addr.unwrap_or(Self::own_addr(place)));
-                    self.wire.insert(Sent::Ask { place, to, nonce });
+                    let to = index_of(route.addr.unwrap_or(Self::advertised_addr(index)));
+                    self.wire.insert(Packet::Ask { index, to, nonce });
                 }
             }
         }
     }
 
-    fn deliver(&mut self, place: usize, sent: Sent) {
-        self.meet(place);
-        let own = Self::own_addr(place);
-        let identity = &mut self.places[place].identity;
+    fn deliver(&mut self, index: usize, sent: Packet) {
+        self.on_first_contact(index);
+
+        let local = Self::advertised_addr(index);
+        let identity = &mut self.processes[index].identity;
         let reaction = match sent {
-            Sent::Record { place, incarnation, rank } => {
-                let route = Route { addr: Some(addr(place)), via: None };
+            Packet::Record { index, incarnation, rank } => {
+                let route = Route { addr: Some(addr(index)), via: None };
                 let boot = rank.boot;
-                let news = Signed {
+                let update = SignedUpdate {
                     boot,
                     incarnation,
                     rank: Some(rank),
@@ -268,209 +276,242 @@ impl World {
                     differs: false,
                     route,
                 };
-                identity.on_signed(news, own, Time::ZERO)
+                identity.on_signed(update, local, Time::ZERO)
             }
-            Sent::Ask { place: asker, nonce, .. } => match identity.on_ask(nonce, own, Time::ZERO) {
+            Packet::Ask { index: requester, nonce, .. } => match identity.on_ask(nonce, local, Time::ZERO) {
                 Answer::Own(reaction) => reaction,
                 Answer::Claim => {
                     let rank = identity.rank();
-                    self.wire.insert(Sent::Claim { from: place, place: asker, nonce, rank });
+                    self.wire.insert(Packet::Claim { from: index, index: requester, nonce, rank });
                     Reaction::Nothing
                 }
             },
-            Sent::Claim { from, nonce, rank, .. } => {
+            Packet::Claim { from, nonce, rank, .. } => {
                 let route = Route { addr: Some(addr(from)), via: None };
-                identity.on_claim(nonce, rank, route, own, Time::ZERO)
+                identity.on_claim(nonce, rank, route, local, Time::ZERO)
             }
         };
-        self.react(place, reaction);
-        self.steps(place);
+
+        self.react(index, reaction);
+        self.steps(index);
     }
 
-    /// Lets the time pass until the next step of a process.
-    fn wait(&mut self, place: usize) {
-        let identity = &mut self.places[place].identity;
-        let due = identity.doubt.map_or(NAME_ASK, |doubt| doubt.due.since(Time::ZERO));
+    /// Advances time to a process's next step.
+    fn wait(&mut self, index: usize) {
+        let identity = &mut self.processes[index].identity;
+        let due = identity.challenge.map_or(CHALLENGE_TIMEOUT, |challenge| challenge.due.since(Time::ZERO));
         shift(identity, due.max(Duration::from_nanos(1)));
-        self.steps(place);
+        self.steps(index);
     }
 
-    /// A process asks its own address: who is there answers.
-    fn ask_self(&mut self, place: usize) {
+    /// Makes a process challenge its advertised address. The process at that address responds.
+    fn challenge_self(&mut self, index: usize) {
         let nonce = self.nonces + 1;
-        let Some(nonce) = self.places[place].identity.ask_self(Time::ZERO, nonce) else { return };
+        let Some(nonce) = self.processes[index].identity.challenge_self(Time::ZERO, nonce) else { return };
         self.nonces = nonce;
-        if place == COPY
+
+        if index == CLONE
             && self.runs(OLD)
-            && self.places[OLD].identity.on_ask(nonce, addr(OLD), Time::ZERO) == Answer::Claim
+            && self.processes[OLD].identity.on_ask(nonce, addr(OLD), Time::ZERO) == Answer::Claim
         {
-            let rank = self.places[OLD].identity.rank();
-            self.deliver(place, Sent::Claim { from: OLD, place, nonce, rank });
+            let rank = self.processes[OLD].identity.rank();
+            self.deliver(index, Packet::Claim { from: OLD, index, nonce, rank });
         }
     }
 
-    fn note_meetings(&mut self) {
+    fn note_overlaps(&mut self) {
         let running = self.running();
         if running.len() > 1 {
-            running.into_iter().for_each(|place| self.places[place].met = true);
+            for index in running {
+                self.processes[index].has_overlapped = true;
+            }
         }
     }
 
-    fn take_name(&mut self, heard: Option<(Incarnation, u64)>) {
-        let newcomer = &mut self.places[NEW];
+    fn claim_id(&mut self, reported: Option<(Incarnation, u64)>) {
+        let newcomer = &mut self.processes[NEW];
         newcomer.status = Status::Running;
-        newcomer.identity.take(heard.map(|(_, seniority)| seniority));
-        if let Some((incarnation, _)) = heard.filter(|(heard, _)| *heard >= newcomer.identity.incarnation()) {
-            assert!(newcomer.identity.jump(incarnation, 0), "epochs are few here");
+        newcomer.identity.init_seniority(reported.map(|(_, seniority)| seniority));
+        if let Some((incarnation, _)) =
+            reported.filter(|(reported, _)| *reported >= newcomer.identity.incarnation())
+        {
+            assert!(newcomer.identity.jump(incarnation, 0), "the model's epochs are small");
         }
         self.publish(NEW);
     }
 
-    /// Every world that can follow this one.
+    /// Returns all successor states, each with a description of its transition.
     fn next(&self) -> Vec<(String, Self)> {
         let mut all = Vec::new();
-        let mut add = |what: String, change: &dyn Fn(&mut Self)| {
+        let mut add = |label: String, change: &dyn Fn(&mut Self)| {
             let mut world = self.clone();
             change(&mut world);
-            world.note_meetings();
+            world.note_overlaps();
             if world != *self {
-                all.push((what, world));
+                all.push((label, world));
             }
         };
-        if self.budget.newcomer && self.places[NEW].status == Status::Absent {
-            add("the newcomer takes the id, told nothing".into(), &|world| world.take_name(None));
+
+        if self.budget.newcomer && self.processes[NEW].status == Status::Absent {
+            add("the newcomer takes the id, told nothing".into(), &|world| world.claim_id(None));
             for sent in &self.wire {
-                if let Sent::Record { incarnation, rank, .. } = *sent {
-                    let what = format!("the newcomer takes the id above {incarnation}");
-                    add(what, &|world| world.take_name(Some((incarnation, rank.seniority))));
+                if let Packet::Record { incarnation, rank, .. } = *sent {
+                    let label = format!("the newcomer takes the id above {incarnation}");
+                    add(label, &|world| world.claim_id(Some((incarnation, rank.seniority))));
                 }
             }
         }
-        if self.budget.copies && self.saved.is_none() && self.runs(OLD) {
+
+        if self.budget.clones && self.saved.is_none() && self.runs(OLD) {
             add("the old one is saved".into(), &|world| {
-                world.saved = Some(world.places[OLD].identity.clone());
+                world.saved = Some(world.processes[OLD].identity.clone());
             });
         }
-        if let Some(saved) = self.saved.as_ref().filter(|_| self.places[COPY].status == Status::Absent) {
+        if self.processes[CLONE].status == Status::Absent
+            && let Some(saved) = &self.saved
+        {
             add("the copy is resumed".into(), &|world| {
                 let mut identity = saved.clone();
-                // Its first event is late.
-                identity.void();
-                world.places[COPY] =
-                    Place { identity, status: Status::Running, met: false, ranking: Ranking::AtStart };
-                world.publish(COPY);
+                // The first event after a resume is always late.
+                identity.restart_challenges();
+                world.processes[CLONE] = Process {
+                    identity,
+                    status: Status::Running,
+                    has_overlapped: false,
+                    ranking: Ranking::AtStart,
+                };
+                world.publish(CLONE);
             });
         }
-        for place in self.running() {
+
+        for index in self.running() {
             for sent in &self.wire {
                 match *sent {
-                    Sent::Claim { place: to, .. } if to != place => {}
-                    // Only who is at the address that it asks hears its own question.
-                    Sent::Ask { place: from, to, .. } if from == place && to != place => {}
-                    sent @ (Sent::Record { .. } | Sent::Ask { .. } | Sent::Claim { .. }) => {
-                        add(format!("{place} gets {sent:?}"), &|world| world.deliver(place, sent));
+                    Packet::Claim { index: to, .. } if to != index => {}
+                    // A process receives its own challenge only if it is at the destination address.
+                    Packet::Ask { index: from, to, .. } if from == index && to != index => {}
+                    sent @ (Packet::Record { .. } | Packet::Ask { .. } | Packet::Claim { .. }) => {
+                        add(format!("{index} gets {sent:?}"), &|world| world.deliver(index, sent));
                     }
                 }
             }
+
             if self.budget.waits > 0 {
-                add(format!("{place} waits"), &|world| {
+                add(format!("{index} waits"), &|world| {
                     world.budget.waits -= 1;
-                    world.wait(place);
+                    world.wait(index);
                 });
             }
-            add(format!("{place} meets a member"), &|world| world.meet(place));
-            add(format!("{place} asks itself"), &|world| world.ask_self(place));
+            add(format!("{index} meets a member"), &|world| world.on_first_contact(index));
+            add(format!("{index} asks itself"), &|world| world.challenge_self(index));
             if self.budget.refutations > 0 {
-                add(format!("{place} refutes"), &|world| {
+                add(format!("{index} refutes"), &|world| {
                     world.budget.refutations -= 1;
-                    world.react(place, Reaction::Refute);
+                    world.react(index, Reaction::Refute);
                 });
             }
             if self.budget.crashes > 0 {
-                add(format!("{place} crashes"), &|world| {
+                add(format!("{index} crashes"), &|world| {
                     world.budget.crashes -= 1;
-                    world.late_crash |= world.places[place].met;
-                    world.places[place].status = Status::Crashed;
+                    world.late_crash |= world.processes[index].has_overlapped;
+                    world.processes[index].status = Status::Crashed;
                 });
             }
         }
+
         all
     }
 
-    fn highest(&self) -> u64 {
-        self.places.iter().map(|place| place.identity.incarnation().epoch).max().expect("three places")
+    fn highest_epoch(&self) -> u64 {
+        self.processes
+            .iter()
+            .map(|process| process.identity.incarnation().epoch)
+            .max()
+            .expect("there are three processes")
     }
 
-    /// Delivers every question to the process at its address, and every answer.
-    fn carry_questions(&mut self) {
+    /// Delivers all challenges and their responses.
+    fn deliver_challenges(&mut self) {
         while let Some(sent) = self.wire.pop_first() {
             match sent {
-                Sent::Ask { to, .. } if self.runs(to) => self.deliver(to, sent),
-                Sent::Claim { place, .. } if self.runs(place) => self.deliver(place, sent),
-                Sent::Record { .. } | Sent::Ask { .. } | Sent::Claim { .. } => {}
+                Packet::Ask { to, .. } if self.runs(to) => self.deliver(to, sent),
+                Packet::Claim { index, .. } if self.runs(index) => self.deliver(index, sent),
+                Packet::Record { .. } | Packet::Ask { .. } | Packet::Claim { .. } => {}
             }
         }
     }
 
-    /// All that run hear each other's records, and time passes: how many are left, and how many epochs that took.
+    /// Runs a fair ending, in which all running processes exchange records while time passes. Returns the
+    /// number of survivors and the number of epochs used.
     fn end_fairly(&self) -> (usize, u64) {
         let mut world = self.clone();
-        let before = world.highest();
-        (0..3).for_each(|place| world.meet(place));
+        let before = world.highest_epoch();
+        for index in 0..3 {
+            world.on_first_contact(index);
+        }
         world.wire.clear();
+
         for _ in 0..40 {
-            for place in 0..3 {
+            for index in 0..3 {
                 for other in 0..3 {
-                    if place != other && world.runs(place) && world.runs(other) {
+                    if index != other && world.runs(index) && world.runs(other) {
                         let record = world.record(other);
-                        world.deliver(place, record);
-                        world.carry_questions();
+                        world.deliver(index, record);
+                        world.deliver_challenges();
                     }
                 }
-                if world.runs(place) {
-                    world.ask_self(place);
+                if world.runs(index) {
+                    world.challenge_self(index);
                 }
-                if world.runs(place) {
-                    world.wait(place);
-                    world.carry_questions();
+                if world.runs(index) {
+                    world.wait(index);
+                    world.deliver_challenges();
                 }
             }
         }
+
         assert!(world.runs(OLD) || !world.protects_old, "a lone newcomer stops the old process: {self:#?}");
-        (world.running().len(), world.highest() - before)
+        (world.running().len(), world.highest_epoch() - before)
     }
 }
 
-/// Explores every order of happenings from a start, up to a bound on states. Returns the number of states, whether the
-/// space was explored to its end, and the most epochs of a fair ending.
+/// Explores the interleavings from `start`, up to `states` states. Returns the number of states, whether the
+/// search was exhaustive, and the maximum number of epochs in a fair ending.
 fn explore(start: World, states: usize) -> (usize, bool, u64) {
     let mut seen = HashSet::from([start.clone()]);
     let mut queue = VecDeque::from([(start, Vec::<String>::new())]);
     let mut epochs = 0;
+
     while let Some((world, trace)) = queue.pop_front() {
         if seen.len() > states {
             return (seen.len(), false, epochs);
         }
-        for (what, next) in world.next() {
-            let bounded = next.nonces <= next.budget.nonces && next.highest() <= next.budget.epochs;
+        for (label, next) in world.next() {
+            let bounded = next.nonces <= next.budget.nonces && next.highest_epoch() <= next.budget.epochs;
             if !bounded || !seen.insert(next.clone()) {
                 continue;
             }
+
             let mut trace = trace.clone();
-            trace.push(what);
+            trace.push(label);
             assert!(next.has_stable_ranks(), "a published rank has changed: {trace:#?}");
-            let stopped = (0..3).find(|place| {
-                next.places[*place].status == Status::Stopped
-                    && world.places[*place].status == Status::Running
+
+            let stopped = (0..3).find(|index| {
+                next.processes[*index].status == Status::Stopped
+                    && world.processes[*index].status == Status::Running
             });
-            if let Some(place) = stopped {
-                assert!(next.places[place].met, "{place} stops, and no other has run beside it: {trace:#?}");
+            if let Some(index) = stopped {
+                assert!(
+                    next.processes[index].has_overlapped,
+                    "{index} stops, without ever having had a duplicate: {trace:#?}"
+                );
                 assert!(!next.running().is_empty() || next.late_crash, "all have stopped: {trace:#?}");
             }
+
             if !next.running().is_empty() {
-                let (left, took) = next.end_fairly();
-                assert_eq!(left, 1, "that many are left in the end: {trace:#?}\n{next:#?}");
-                epochs = epochs.max(took);
+                let (survivors, epochs_used) = next.end_fairly();
+                assert_eq!(survivors, 1, "exactly one process must survive: {trace:#?}\n{next:#?}");
+                epochs = epochs.max(epochs_used);
             }
             queue.push_back((next, trace));
         }
@@ -485,28 +526,30 @@ fn states_max() -> usize {
 // Rule A2b.
 #[test]
 #[ignore = "long"]
-fn one_process_of_an_id_goes_on_and_none_stops_alone() {
+fn exactly_one_duplicate_survives_every_interleaving() {
     let budget =
-        Budget { newcomer: true, copies: false, crashes: 0, refutations: 1, waits: 6, nonces: 3, epochs: 14 };
-    let copies = Budget { newcomer: false, copies: true, refutations: 2, ..budget };
+        Budget { newcomer: true, clones: false, crashes: 0, refutations: 1, waits: 6, nonces: 3, epochs: 14 };
+    let clones = Budget { newcomer: false, clones: true, refutations: 2, ..budget };
+
     let starts = [
         ("a newcomer, its clock set back", World::new(4, 2, [11, 22], budget)),
         ("a newcomer", World::new(4, 6, [11, 22], budget)),
         ("a newcomer, equal clocks", World::new(4, 4, [22, 11], budget)),
         ("a newcomer, a crash", World::new(4, 6, [11, 22], Budget { crashes: 1, ..budget })),
-        ("a copy", World::new(4, 0, [11, 22], copies)),
-        ("a copy, a crash", World::new(4, 0, [11, 22], Budget { crashes: 1, ..copies })),
-        ("a copy and a newcomer", World::new(4, 6, [11, 22], Budget { copies: true, ..budget })),
+        ("a copy", World::new(4, 0, [11, 22], clones)),
+        ("a copy, a crash", World::new(4, 0, [11, 22], Budget { crashes: 1, ..clones })),
+        ("a copy and a newcomer", World::new(4, 6, [11, 22], Budget { clones: true, ..budget })),
         (
             "a copy and a newcomer, its clock set back, a crash",
-            World::new(4, 2, [11, 22], Budget { copies: true, crashes: 1, ..budget }),
+            World::new(4, 2, [11, 22], Budget { clones: true, crashes: 1, ..budget }),
         ),
     ];
+
     for (name, start) in starts {
-        let (states, whole, epochs) = explore(start, states_max());
+        let (states, is_exhaustive, epochs) = explore(start, states_max());
         println!(
             "{name}: {states} states{}, fair endings within {epochs} epochs",
-            if whole { ", all" } else { "" }
+            if is_exhaustive { ", all" } else { "" }
         );
         assert!(epochs <= 4, "{name}: {epochs} epochs");
     }
@@ -515,16 +558,17 @@ fn one_process_of_an_id_goes_on_and_none_stops_alone() {
 // Rule A2b.
 #[test]
 #[ignore = "long"]
-fn a_process_that_was_alone_yields_to_the_serving_one() {
+fn isolated_process_yields_to_serving_process_in_every_interleaving() {
     let budget = Budget {
         newcomer: false,
-        copies: false,
+        clones: false,
         crashes: 0,
         refutations: 1,
         waits: 6,
         nonces: 3,
         epochs: 14,
     };
+
     let alone = |alone, holder| Ranking::AtContact { alone, holder };
     let starts = [
         ("a lone process that started first", [4, 2], [alone(1, None), alone(4, None)]),
@@ -534,6 +578,7 @@ fn a_process_that_was_alone_yields_to_the_serving_one() {
         // Only safety and liveness hold here: the earlier start wins.
         ("a lone process of 0.1.1", [4, 2], [alone(1, None), Ranking::AtStart]),
     ];
+
     for (name, epochs, rankings) in starts {
         let (states, _, epochs) = explore(World::with_both(epochs, rankings, budget), states_max());
         println!("{name}: {states} states, fair endings within {epochs} epochs");
