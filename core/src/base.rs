@@ -1,4 +1,5 @@
-//! Values and tools that know nothing of the protocol: ids, time, limits, keys, tags, timers, random numbers, maps, logarithms, text.
+//! Protocol-independent types and utilities: ids, time, limits, keys, tags, timers, random numbers,
+//! collections, logarithms and text.
 
 pub(crate) mod changes;
 pub(crate) mod collections;

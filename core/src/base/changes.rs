@@ -1,4 +1,4 @@
-//! The latest changes of keys, so that a watcher can go on where it was (rule D8).
+//! A bounded log of key changes, from which a watcher can resume at its cursor (rule D8).
 
 use alloc::collections::VecDeque;
 
@@ -9,9 +9,9 @@ use crate::base::limits::CHANGES_MAX;
 /// A position in a node's change log. It is valid only for the process that returned it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cursor {
-    /// A random number of the process.
+    /// The random number that identifies the process.
     pub(crate) boot: u64,
-    /// The number of changes before it.
+    /// The number of changes before this position.
     pub(crate) at: u64,
 }
 
@@ -28,59 +28,65 @@ impl core::fmt::Display for Resync {
 
 impl core::error::Error for Resync {}
 
-/// The latest changes. Each names what has changed and not its value: a reader is shown what is there now.
+/// The log of recent changes. An entry identifies the changed key but has no value, so readers see the
+/// current value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Changes<T> {
     boot: u64,
-    /// The number of changes that are not kept any more.
-    before: u64,
-    kept: VecDeque<T>,
-    /// The number of changes of which the application was told.
-    told: u64,
+    /// The number of changes that were evicted from the log.
+    evicted: u64,
+    entries: VecDeque<T>,
+    /// The number of changes that were reported to the application.
+    reported: u64,
 }
 
 impl<T> Changes<T> {
     pub(crate) const fn new(boot: u64) -> Self {
-        Self { boot, before: 0, kept: VecDeque::new(), told: 0 }
+        Self { boot, evicted: 0, entries: VecDeque::new(), reported: 0 }
     }
 
-    /// The place behind the last change.
+    /// Returns the cursor after the last change.
     pub(crate) fn end(&self) -> Cursor {
-        Cursor { boot: self.boot, at: self.before + self.kept.len() as u64 }
+        Cursor { boot: self.boot, at: self.evicted + self.entries.len() as u64 }
     }
 
-    /// Whether something has changed of which the application was not told.
+    /// Returns whether a change has not been reported to the application yet.
     pub(crate) fn has_untold(&self) -> bool {
-        self.told != self.end().at
+        self.reported != self.end().at
     }
 
-    /// Whether an unreported change matches, or is no longer kept and so may have matched.
+    /// Returns whether an unreported change matches. An evicted change is assumed to match.
     pub(crate) fn may_have_untold(&self, matches: impl FnMut(&T) -> bool) -> bool {
-        self.since(Cursor { boot: self.boot, at: self.told }).map_or(true, |mut untold| untold.any(matches))
+        self.since(Cursor { boot: self.boot, at: self.reported })
+            .map_or(true, |mut unreported| unreported.any(matches))
     }
 
-    /// Notes that the application is told of all changes up to here.
+    /// Marks all changes as reported to the application.
     pub(crate) fn tell(&mut self) {
-        self.told = self.end().at;
+        self.reported = self.end().at;
     }
 
     pub(crate) fn push(&mut self, changed: T) {
-        if self.kept.len() == CHANGES_MAX {
-            self.kept.pop_front();
-            self.before += 1;
+        if self.entries.len() == CHANGES_MAX {
+            self.entries.pop_front();
+            self.evicted += 1;
         }
-        self.kept.push_back(changed);
+        self.entries.push_back(changed);
     }
 
-    /// The changes behind `since`.
+    /// Iterates over the changes after the cursor `since`.
     ///
     /// # Errors
-    /// Not all of them are kept, or the place is of another process.
+    /// Fails if some of these changes were evicted, or if the cursor belongs to a different process.
     pub(crate) fn since(&self, since: Cursor) -> Result<impl DoubleEndedIterator<Item = &T>, Resync> {
-        let skipped = since.at.checked_sub(self.before).filter(|_| since.boot == self.boot);
+        if since.boot != self.boot {
+            return Err(Resync);
+        }
+
+        let skipped = since.at.checked_sub(self.evicted);
         let skipped = skipped.and_then(|skipped| usize::try_from(skipped).ok());
-        let skipped = skipped.filter(|skipped| *skipped <= self.kept.len()).ok_or(Resync)?;
-        Ok(self.kept.range(skipped..))
+        let skipped = skipped.filter(|skipped| *skipped <= self.entries.len()).ok_or(Resync)?;
+        Ok(self.entries.range(skipped..))
     }
 }
 
@@ -92,7 +98,9 @@ mod tests {
     fn a_watcher_that_lags_by_more_than_the_limit_must_resync() {
         let mut changes = Changes::new(1);
         let start = changes.end();
-        (0..CHANGES_MAX).for_each(|change| changes.push(change));
+        for change in 0..CHANGES_MAX {
+            changes.push(change);
+        }
         assert_eq!(changes.since(start).map(Iterator::count), Ok(CHANGES_MAX));
         assert!(!changes.may_have_untold(|_| false));
 

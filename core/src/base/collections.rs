@@ -1,4 +1,4 @@
-//! A hash map for look-ups only, and a slab. What is iterated often is kept in an ordered collection.
+//! A hash map for lookups only, and a slab. Use an ordered collection for data that is iterated often.
 
 use core::hash::{BuildHasher, Hash, Hasher};
 
@@ -6,7 +6,8 @@ use alloc::vec::Vec;
 use hashbrown::{Equivalent, HashMap, hash_map::Entry};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Fills a tree item by item. `collect` sorts first, and brings four kilobytes of code for that with each type of tree.
+/// Builds a B-tree by inserting each item. `collect` would sort the items first, which adds 4 kB of code per
+/// collection type.
 pub(crate) fn one_by_one<T, C: Default + Extend<T>>(items: impl Iterator<Item = T>) -> C {
     let mut tree = C::default();
     tree.extend(items);
@@ -15,19 +16,19 @@ pub(crate) fn one_by_one<T, C: Default + Extend<T>>(items: impl Iterator<Item = 
 
 /// A hash map that cannot be iterated, so that no decision can depend on its order.
 ///
-/// The hasher is keyed from the node's seed. A replay therefore hashes alike, and a peer cannot choose ids that
-/// fall into one bucket.
+/// The hasher is keyed from the node's seed. A replay therefore computes the same hashes, and a peer cannot
+/// choose ids that collide.
 #[derive(Clone, Debug)]
 pub(crate) struct Lookup<K, V> {
-    map: HashMap<K, V, Keyed>,
+    map: HashMap<K, V, KeyedHasherBuilder>,
 }
 
 impl<K: Eq + Hash, V> Lookup<K, V> {
     pub(crate) fn new(key: u64) -> Self {
-        Self { map: HashMap::with_hasher(Keyed { key }) }
+        Self { map: HashMap::with_hasher(KeyedHasherBuilder { key }) }
     }
 
-    /// The number that keys the hashes.
+    /// Returns the hasher's secret key.
     pub(crate) fn secret(&self) -> u64 {
         self.map.hasher().key
     }
@@ -36,7 +37,7 @@ impl<K: Eq + Hash, V> Lookup<K, V> {
         self.map.get(key)
     }
 
-    /// The key as the map holds it, and its value.
+    /// Returns the stored key and its value.
     pub(crate) fn find<Q: Equivalent<K> + Hash + ?Sized>(&self, key: &Q) -> Option<(&K, &V)> {
         self.map.get_key_value(key)
     }
@@ -49,29 +50,30 @@ impl<K: Eq + Hash, V> Lookup<K, V> {
         self.map.insert(key, value)
     }
 
-    /// Adds what `make` returns, unless the key is there. Returns whether it was added.
+    /// Inserts the result of `make` if the key is absent. Returns whether a value was inserted.
     pub(crate) fn insert_with(&mut self, key: K, make: impl FnOnce() -> V) -> bool {
-        let Entry::Vacant(place) = self.map.entry(key) else { return false };
-        place.insert(make());
+        let Entry::Vacant(entry) = self.map.entry(key) else { return false };
+        entry.insert(make());
         true
     }
 
-    /// Removes a key, and returns it as the map held it, with its value.
+    /// Removes an entry, and returns the stored key and its value.
     pub(crate) fn take<Q: Equivalent<K> + Hash + ?Sized>(&mut self, key: &Q) -> Option<(K, V)> {
         self.map.remove_entry(key)
     }
 
-    /// Removes and returns what is there, if `is_it`.
-    pub(crate) fn remove_if(&mut self, key: K, is_it: impl Fn(&V) -> bool) -> Option<V> {
+    /// Removes and returns the value of `key`, if the value satisfies `predicate`.
+    pub(crate) fn remove_if(&mut self, key: K, predicate: impl Fn(&V) -> bool) -> Option<V> {
         match self.map.entry(key) {
-            Entry::Occupied(place) if is_it(place.get()) => Some(place.remove()),
+            Entry::Occupied(entry) if predicate(entry.get()) => Some(entry.remove()),
             Entry::Occupied(_) | Entry::Vacant(_) => None,
         }
     }
 
-    /// Removes what `keeps` does not keep. It is asked in no order, so it must depend on the entry alone.
-    pub(crate) fn retain(&mut self, keeps: impl Fn(&K) -> bool) {
-        self.map.retain(|key, _| keeps(key));
+    /// Keeps only the keys that satisfy `predicate`. The order of the calls is unspecified, so the result
+    /// must depend only on the key.
+    pub(crate) fn retain(&mut self, predicate: impl Fn(&K) -> bool) {
+        self.map.retain(|key, _| predicate(key));
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -80,7 +82,7 @@ impl<K: Eq + Hash, V> Lookup<K, V> {
 }
 
 impl<K: Ord, V> Lookup<K, V> {
-    /// All entries in the order of their keys, which costs a sort.
+    /// Returns all entries in key order. Each call sorts them.
     pub(crate) fn sorted(&self) -> Vec<(&K, &V)> {
         let mut sorted: Vec<(&K, &V)> = self.map.iter().collect();
         sorted.sort_unstable_by(|a, b| a.0.cmp(b.0));
@@ -104,13 +106,14 @@ impl<'de, K: Eq + Hash + Deserialize<'de>, V: Deserialize<'de>> Deserialize<'de>
     }
 }
 
-/// Makes hashers that multiply each word with a secret key and fold the product: a few cycles for an id.
+/// Builds hashers that multiply each word by a secret key and fold the product. Hashing an id takes a few CPU
+/// cycles.
 #[derive(Clone, Copy, Debug)]
-struct Keyed {
+struct KeyedHasherBuilder {
     key: u64,
 }
 
-impl BuildHasher for Keyed {
+impl BuildHasher for KeyedHasherBuilder {
     type Hasher = KeyedHasher;
 
     fn build_hasher(&self) -> KeyedHasher {
@@ -127,7 +130,10 @@ struct KeyedHasher {
 impl Hasher for KeyedHasher {
     fn write(&mut self, bytes: &[u8]) {
         let (words, rest) = bytes.as_chunks();
-        words.iter().for_each(|word| self.write_u64(u64::from_le_bytes(*word)));
+        for word in words {
+            self.write_u64(u64::from_le_bytes(*word));
+        }
+
         if !rest.is_empty() {
             let mut word = [0; 8];
             word[..rest.len()].copy_from_slice(rest);
@@ -139,7 +145,7 @@ impl Hasher for KeyedHasher {
         self.write_u64(word.into());
     }
 
-    #[expect(clippy::cast_possible_truncation, reason = "the two halves of the product are what is wanted")]
+    #[expect(clippy::cast_possible_truncation, reason = "the casts extract the two halves of the product")]
     fn write_u64(&mut self, word: u64) {
         let product = u128::from(self.state ^ word) * u128::from(self.key);
         self.state = (product as u64) ^ ((product >> 64) as u64);
@@ -150,9 +156,9 @@ impl Hasher for KeyedHasher {
     }
 }
 
-/// Things in numbered places. The place of a thing that was removed is given to another one.
+/// A collection that gives each value a stable index. The index of a removed value is reused.
 ///
-/// The places lie in pages, so that things need not be moved when there are more of them.
+/// Values are stored in pages, so that growing the slab does not move the full pages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Slab<T> {
     /// All pages but the last one are full.
@@ -161,8 +167,8 @@ pub(crate) struct Slab<T> {
     len: usize,
 }
 
-/// The number of places in a page.
-const PAGE: usize = 64;
+/// The number of values in a full page.
+const PAGE_LEN: usize = 64;
 
 impl<T> Default for Slab<T> {
     fn default() -> Self {
@@ -171,47 +177,50 @@ impl<T> Default for Slab<T> {
 }
 
 impl<T> Slab<T> {
-    pub(crate) fn insert(&mut self, thing: T) -> u32 {
+    pub(crate) fn insert(&mut self, value: T) -> u32 {
         self.len += 1;
-        if let Some(place) = self.vacant.pop() {
-            self.pages[place as usize / PAGE][place as usize % PAGE] = Some(thing);
-            return place;
+        if let Some(index) = self.vacant.pop() {
+            self.pages[index as usize / PAGE_LEN][index as usize % PAGE_LEN] = Some(value);
+            return index;
         }
-        if self.len % PAGE == 1 {
-            // A few things take no whole page.
-            self.pages.push(if self.len == 1 { Vec::new() } else { Vec::with_capacity(PAGE) });
+
+        if self.len % PAGE_LEN == 1 {
+            // The first page grows on demand, so that a small slab does not allocate a whole page.
+            self.pages.push(if self.len == 1 { Vec::new() } else { Vec::with_capacity(PAGE_LEN) });
         }
-        let page = &mut self.pages[(self.len - 1) / PAGE];
-        if page.len() >= PAGE / 2 && page.len() == page.capacity() {
+        let page = &mut self.pages[(self.len - 1) / PAGE_LEN];
+        if page.len() >= PAGE_LEN / 2 && page.len() == page.capacity() {
             // Doubling would waste a tenth of the heap of `Config::small`.
-            page.reserve_exact(PAGE / 4);
+            page.reserve_exact(PAGE_LEN / 4);
         }
-        page.push(Some(thing));
-        u32::try_from(self.len - 1).expect("fewer than 2³² things")
+
+        page.push(Some(value));
+        u32::try_from(self.len - 1).expect("a slab holds fewer than 2³² values")
     }
 
-    pub(crate) fn get(&self, place: u32) -> Option<&T> {
-        self.pages.get(place as usize / PAGE)?.get(place as usize % PAGE)?.as_ref()
+    pub(crate) fn get(&self, index: u32) -> Option<&T> {
+        self.pages.get(index as usize / PAGE_LEN)?.get(index as usize % PAGE_LEN)?.as_ref()
     }
 
-    pub(crate) fn get_mut(&mut self, place: u32) -> Option<&mut T> {
-        self.pages.get_mut(place as usize / PAGE)?.get_mut(place as usize % PAGE)?.as_mut()
+    pub(crate) fn get_mut(&mut self, index: u32) -> Option<&mut T> {
+        self.pages.get_mut(index as usize / PAGE_LEN)?.get_mut(index as usize % PAGE_LEN)?.as_mut()
     }
 
-    pub(crate) fn remove(&mut self, place: u32) -> Option<T> {
-        let thing = self.pages.get_mut(place as usize / PAGE)?.get_mut(place as usize % PAGE)?.take()?;
-        self.vacant.push(place);
+    pub(crate) fn remove(&mut self, index: u32) -> Option<T> {
+        let value =
+            self.pages.get_mut(index as usize / PAGE_LEN)?.get_mut(index as usize % PAGE_LEN)?.take()?;
+        self.vacant.push(index);
         self.len -= 1;
-        Some(thing)
+        Some(value)
     }
 
     pub(crate) const fn len(&self) -> usize {
         self.len
     }
 
-    /// All things in the order of their places.
+    /// Iterates over the values in index order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
-        (0..).zip(self.pages.iter().flatten()).filter_map(|(place, thing)| Some((place, thing.as_ref()?)))
+        (0..).zip(self.pages.iter().flatten()).filter_map(|(index, value)| Some((index, value.as_ref()?)))
     }
 }
 
@@ -220,26 +229,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slab_gives_vacant_places_away_before_it_makes_new_ones() {
+    fn slab_reuses_vacant_indexes_before_growing() {
         let mut slab = Slab::default();
-        let places: Vec<u32> = (0..200).map(|thing| slab.insert(thing)).collect();
-        assert!(places.iter().copied().eq(0..200));
-        assert_eq!([70, 130, 70].map(|place| slab.remove(place)), [Some(70), Some(130), None]);
+        let indexes: Vec<u32> = (0..200).map(|value| slab.insert(value)).collect();
+        assert!(indexes.iter().copied().eq(0..200));
+
+        assert_eq!([70, 130, 70].map(|index| slab.remove(index)), [Some(70), Some(130), None]);
         assert_eq!((slab.len(), slab.get(70), slab.get(200)), (198, None, None));
-        assert_eq!([1, 2, 3].map(|thing| slab.insert(thing)), [130, 70, 200]);
+
+        assert_eq!([1, 2, 3].map(|value| slab.insert(value)), [130, 70, 200]);
         assert_eq!((slab.len(), slab.iter().count(), slab.iter().last()), (201, 201, Some((200, &3))));
     }
 
     #[test]
-    fn the_same_content_is_written_in_the_same_bytes() {
-        let (mut one, mut two) = (Lookup::new(7), Lookup::new(7));
+    fn lookup_serialisation_is_independent_of_insertion_order() {
+        let mut ascending = Lookup::new(7);
+        let mut descending = Lookup::new(7);
         for id in 0..100_u64 {
-            one.insert(id, id);
-            two.insert(99 - id, 99 - id);
+            ascending.insert(id, id);
+            descending.insert(99 - id, 99 - id);
         }
-        let bytes = postcard::to_allocvec(&one).expect("plain data");
-        assert_eq!(bytes, postcard::to_allocvec(&two).expect("plain data"));
-        let back: Lookup<u64, u64> = postcard::from_bytes(&bytes).expect("just written");
-        assert_eq!((back.len(), back.get(&42)), (100, Some(&42)));
+
+        let bytes = postcard::to_allocvec(&ascending).expect("serialisation succeeds");
+        assert_eq!(bytes, postcard::to_allocvec(&descending).expect("serialisation succeeds"));
+
+        let decoded: Lookup<u64, u64> = postcard::from_bytes(&bytes).expect("the encoding is valid");
+        assert_eq!((decoded.len(), decoded.get(&42)), (100, Some(&42)));
     }
 }

@@ -1,4 +1,4 @@
-//! Identifiers: of members, of their incarnations, of broadcasts, of pings and of durable slots.
+//! Identifiers of members, incarnations, broadcasts, pings and durable slots.
 
 use core::fmt;
 use core::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
@@ -32,13 +32,13 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// The only hash whose results cross the wire (ids of names, the cluster tag, fingerprints): SipHash-2-4 under the
-/// all-zero key.
+/// Computes SipHash-2-4 with an all-zero key. This is the only hash function whose results are sent to other
+/// members, as member ids, cluster tags and fingerprints.
 pub(crate) fn hash64(bytes: &[u8]) -> u64 {
     SipHasher24::new().hash(bytes)
 }
 
-/// The [`hash64`] of no bytes.
+/// The [`hash64`] of the empty byte string.
 pub(crate) const HASH_OF_NOTHING: u64 = 0x1e92_4b9d_7377_00d7;
 
 /// The version of a member's record, ordered by epoch and then by counter. The record contains the member's
@@ -68,11 +68,11 @@ impl Incarnation {
     /// The exclusive upper bound for counters. Larger values are protocol violations (rule A3).
     pub const COUNTER_END: u32 = 1 << 31;
 
-    /// The incarnation in the header of a process that waits for its id: it publishes none.
+    /// The placeholder in the headers of a process that has not claimed its id, and so has no incarnation.
     pub(crate) const NONE: Self = Self { epoch: 0, counter: 0 };
 
     /// The bits of the counter that count refutations.
-    const REFUTATIONS: u32 = 0xffff;
+    const REFUTATION_MASK: u32 = 0xffff;
 
     /// Returns the first incarnation of an epoch, with counter 0.
     #[must_use]
@@ -89,26 +89,26 @@ impl Incarnation {
     /// Returns the incarnation at which the record was published, that is, without refutations.
     #[must_use]
     pub const fn published(self) -> Self {
-        Self { epoch: self.epoch, counter: self.counter & !Self::REFUTATIONS }
+        Self { epoch: self.epoch, counter: self.counter & !Self::REFUTATION_MASK }
     }
 
     /// Returns the record number within the epoch.
     #[must_use]
     pub const fn record(self) -> u32 {
-        self.counter >> Self::REFUTATIONS.count_ones()
+        self.counter >> Self::REFUTATION_MASK.count_ones()
     }
 
     /// Returns the number of refutations since the record was published.
     #[must_use]
     pub const fn refutations(self) -> u32 {
-        self.counter & Self::REFUTATIONS
+        self.counter & Self::REFUTATION_MASK
     }
 
     /// Returns the incarnation for a changed record. It moves to the next epoch if the counter is exhausted
     /// (rule A1).
     #[must_use]
     pub const fn next(self) -> Self {
-        let counter = (self.counter | Self::REFUTATIONS) + 1;
+        let counter = (self.counter | Self::REFUTATION_MASK) + 1;
         if counter < Self::COUNTER_END {
             Self { epoch: self.epoch, counter }
         } else {
@@ -120,7 +120,7 @@ impl Incarnation {
     /// is exhausted.
     #[must_use]
     pub const fn refuted(self) -> Self {
-        if self.refutations() < Self::REFUTATIONS {
+        if self.refutations() < Self::REFUTATION_MASK {
             Self { epoch: self.epoch, counter: self.counter + 1 }
         } else {
             self.next()
@@ -269,8 +269,8 @@ pub enum Slot {
     /// The ids and addresses of some members, which the node contacts after a restart in addition to its
     /// seeds (rule B25).
     Members,
-    /// The summary of the held locks, which a sole voter writes when it leaves. It lets the next start skip the
-    /// start-up wait, and is valid only once. **Do not restore it from a backup.**
+    /// The summary of the held locks, which a sole voter writes when it leaves. It lets the next start skip
+    /// the start-up wait, and is valid only once. **Do not restore it from a backup.**
     Locks,
 }
 
@@ -327,7 +327,7 @@ pub fn virtual_addr(number: u64) -> SocketAddr {
     SocketAddr::V6(SocketAddrV6::new(Ipv6Addr::new(0xfdb7, 0x7569, 0, 0, a, b, c, d), 1, 0, 0))
 }
 
-/// Whether datagrams to this address reach a group of hosts.
+/// Returns whether this is a multicast or broadcast address.
 pub(crate) const fn is_group(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_multicast() || ip.is_broadcast(),
@@ -335,7 +335,7 @@ pub(crate) const fn is_group(ip: IpAddr) -> bool {
     }
 }
 
-/// Whether a datagram can be sent to this address, and reaches one process.
+/// Returns whether this is a valid unicast destination.
 pub(crate) const fn is_reachable(addr: SocketAddr) -> bool {
     !addr.ip().is_unspecified() && !is_group(addr.ip()) && addr.port() != 0
 }
@@ -345,7 +345,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_hash_to_frozen_ids() {
+    fn ids_derived_from_names_are_stable() {
         assert_eq!(NodeId::from_name(""), NodeId(0x1e92_4b9d_7377_00d7));
         assert_eq!(HASH_OF_NOTHING, hash64(&[]));
         assert_eq!(NodeId::from_name("web-1"), NodeId(hash64(b"web-1")));
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_at_its_end_moves_to_the_next_epoch() {
+    fn exhausted_incarnation_counter_moves_to_the_next_epoch() {
         let last = Incarnation { epoch: 7, counter: Incarnation::COUNTER_END - 1 };
         assert!(last.is_sane());
         assert_eq!(last.next(), Incarnation::first(8));
@@ -363,6 +363,6 @@ mod tests {
     #[test]
     fn virtual_addresses_are_distinct() {
         assert_ne!(virtual_addr(1), virtual_addr(1 << 32));
-        assert_eq!(virtual_addr(258), "[fdb7:7569::102]:1".parse().expect("a valid address"));
+        assert_eq!(virtual_addr(258), "[fdb7:7569::102]:1".parse().expect("the address is valid"));
     }
 }

@@ -1,5 +1,5 @@
-//! The key of an entry of the store, or of one of the cluster. Several lists hold each key, and look-ups compare it, so a short text stands in the
-//! key itself.
+//! A key of a member map or of the KV store. Several collections hold each key and lookups compare keys
+//! often, so short keys are stored inline.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -12,100 +12,106 @@ use core::num::NonZeroU8;
 use hashbrown::Equivalent;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The bytes that an entry counts beside its key and value, a deleted one included.
+/// The bytes that each entry or tombstone counts towards size limits, in addition to its key and value.
 pub(crate) const ENTRY_BYTES: usize = 32;
-/// The longest text that needs no memory of its own. With it a key has 24 bytes.
-const SHORT_MAX: usize = 23;
-/// A text of at most so many bytes is read as one block.
-const BLOCK: usize = 16;
+/// The maximum length of an inline key. With this limit, a `Key` takes 24 bytes.
+const INLINE_BYTES_MAX: usize = 23;
+/// The block size of UTF-8 validation. Shorter keys are validated with their padding, as one block.
+const UTF8_BLOCK_BYTES: usize = 16;
 
-/// A key: its text, ordered by its bytes.
+/// A UTF-8 key, ordered by its bytes.
 #[derive(Clone)]
 pub(crate) enum Key {
-    Short(Short),
-    /// A longer text, which all places that list the key share.
-    Long(Arc<str>),
+    Inline(Inline),
+    /// A longer key, whose clones share one allocation.
+    Heap(Arc<str>),
 }
 
-/// A text in a fixed number of bytes. They come first, so that they are aligned like the key.
+/// A short string that is stored inline. `bytes` is the first field, so that it has the alignment of `Key`.
 #[derive(Clone, Copy)]
 #[repr(C)]
-pub(crate) struct Short {
-    /// The text, and zeros behind it.
-    bytes: [u8; SHORT_MAX],
-    /// One more than the length. The zero that is left tells the two kinds of keys apart.
-    end: NonZeroU8,
+pub(crate) struct Inline {
+    /// The string, padded with zeros.
+    bytes: [u8; INLINE_BYTES_MAX],
+    /// The length plus one. The compiler uses the value 0 to distinguish the variants of `Key`.
+    len_plus_one: NonZeroU8,
 }
 
-impl Short {
+impl Inline {
     fn new(text: &str) -> Option<Self> {
-        let mut bytes = [0; SHORT_MAX];
+        let mut bytes = [0; INLINE_BYTES_MAX];
         bytes.get_mut(..text.len())?.copy_from_slice(text.as_bytes());
-        let end = u8::try_from(text.len() + 1).ok().and_then(NonZeroU8::new)?;
-        Some(Self { bytes, end })
+        let len_plus_one = u8::try_from(text.len() + 1).ok().and_then(NonZeroU8::new)?;
+        Some(Self { bytes, len_plus_one })
     }
 
-    /// The same numbers as [`words`] has for the text.
+    /// Returns the same integers as [`words`] does for this string.
     fn words(&self) -> [u64; 3] {
         let word = |from: usize| word(&self.bytes[from..from + 8]);
-        [word(0), word(8), word(SHORT_MAX - 8) << 8 | u64::from(self.end.get())]
+        [word(0), word(8), word(INLINE_BYTES_MAX - 8) << 8 | u64::from(self.len_plus_one.get())]
     }
 
     fn len(&self) -> usize {
-        usize::from(self.end.get()) - 1
+        usize::from(self.len_plus_one.get()) - 1
     }
 
     fn as_str(&self) -> &str {
-        let read = self.len().max(BLOCK);
-        let text = core::str::from_utf8(&self.bytes[..read]).expect("it was made from a text");
+        let padded_len = self.len().max(UTF8_BLOCK_BYTES);
+        let text =
+            core::str::from_utf8(&self.bytes[..padded_len]).expect("the bytes were copied from a `str`");
         &text[..self.len()]
     }
 }
 
-/// Three numbers that are ordered like the short texts: those of the bytes, then the length. `None` for a
-/// longer text.
+/// Packs the bytes and then the length of a short string into three integers, which sort like the string.
+/// Returns `None` if the string is too long.
 #[inline]
 fn words(text: &[u8]) -> Option<[u64; 3]> {
     let len = text.len();
-    // The last word of at least eight bytes overlaps the one before, which is shifted out of it.
-    let last = |behind: usize| word(&text[len - 8..]) << (8 * (behind - len));
-    let end = len as u64 + 1;
+    // The last eight bytes can overlap the previous word, so the shift discards the overlap.
+    let last = |word_end: usize| word(&text[len - 8..]) << (8 * (word_end - len));
+    let len_plus_one = len as u64 + 1;
+
     match len {
         0..8 => {
             let word = text.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
-            Some([word << ((64 - 8 * len) % 64), 0, end])
+            Some([word << ((64 - 8 * len) % 64), 0, len_plus_one])
         }
-        8 => Some([word(text), 0, end]),
-        9..=16 => Some([word(&text[..8]), last(16), end]),
-        17..=SHORT_MAX => Some([word(&text[..8]), word(&text[8..16]), last(24) | end]),
+        8 => Some([word(text), 0, len_plus_one]),
+        9..=16 => Some([word(&text[..8]), last(16), len_plus_one]),
+        17..=INLINE_BYTES_MAX => Some([word(&text[..8]), word(&text[8..16]), last(24) | len_plus_one]),
         _ => None,
     }
 }
 
 #[inline]
 fn word(bytes: &[u8]) -> u64 {
-    u64::from_be_bytes(bytes.try_into().expect("eight bytes"))
+    u64::from_be_bytes(bytes.try_into().expect("callers pass eight bytes"))
 }
 
-/// The text of a key that is looked up.
+/// A borrowed key, for hash map lookups.
 #[derive(Clone, Copy)]
 pub(crate) enum Sought<'a> {
-    /// The words of a short text.
-    Short([u64; 3]),
-    Long(&'a str),
+    /// A short key, packed by [`words`].
+    Inline([u64; 3]),
+    Heap(&'a str),
 }
 
 impl<'a> From<&'a str> for Sought<'a> {
     fn from(text: &'a str) -> Self {
-        words(text.as_bytes()).map_or(Self::Long(text), Self::Short)
+        words(text.as_bytes()).map_or(Self::Heap(text), Self::Inline)
     }
 }
 
 impl Hash for Sought<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {
-            Self::Short(words) => words.iter().for_each(|word| state.write_u64(*word)),
-            Self::Long(text) => text.hash(state),
+            Self::Inline(words) => {
+                for word in words {
+                    state.write_u64(*word);
+                }
+            }
+            Self::Heap(text) => text.hash(state),
         }
     }
 }
@@ -113,44 +119,44 @@ impl Hash for Sought<'_> {
 impl Equivalent<Key> for Sought<'_> {
     fn equivalent(&self, key: &Key) -> bool {
         match (self, key) {
-            (Self::Short(sought), Key::Short(short)) => *sought == short.words(),
-            (Self::Long(sought), Key::Long(text)) => **sought == **text,
+            (Self::Inline(words), Key::Inline(inline)) => *words == inline.words(),
+            (Self::Heap(wanted), Key::Heap(text)) => **wanted == **text,
             _ => false,
         }
     }
 }
 
 impl Key {
-    /// The text of this key, to look it up.
-    fn sought(&self) -> Sought<'_> {
+    /// Borrows this key for a lookup.
+    fn as_key_ref(&self) -> Sought<'_> {
         match self {
-            Self::Short(short) => Sought::Short(short.words()),
-            Self::Long(text) => Sought::Long(text),
+            Self::Inline(inline) => Sought::Inline(inline.words()),
+            Self::Heap(text) => Sought::Heap(text),
         }
     }
 
     pub(crate) fn as_str(&self) -> &str {
         match self {
-            Self::Short(short) => short.as_str(),
-            Self::Long(text) => text,
+            Self::Inline(inline) => inline.as_str(),
+            Self::Heap(text) => text,
         }
     }
 
     pub(crate) fn as_bytes(&self) -> &[u8] {
         match self {
-            Self::Short(short) => &short.bytes[..short.len()],
-            Self::Long(text) => text.as_bytes(),
+            Self::Inline(inline) => &inline.bytes[..inline.len()],
+            Self::Heap(text) => text.as_bytes(),
         }
     }
 }
 
 impl From<&str> for Key {
     fn from(text: &str) -> Self {
-        Short::new(text).map_or_else(|| Self::Long(text.into()), Self::Short)
+        Inline::new(text).map_or_else(|| Self::Heap(text.into()), Self::Inline)
     }
 }
 
-/// Ordered maps find a key by the bytes of its text, which are not checked again.
+/// Lets ordered maps look up a key by its bytes, without repeating the UTF-8 validation.
 impl Borrow<[u8]> for Key {
     fn borrow(&self) -> &[u8] {
         self.as_bytes()
@@ -159,7 +165,7 @@ impl Borrow<[u8]> for Key {
 
 impl PartialEq for Key {
     fn eq(&self, other: &Self) -> bool {
-        self.sought().equivalent(other)
+        self.as_key_ref().equivalent(other)
     }
 }
 
@@ -174,7 +180,7 @@ impl PartialOrd for Key {
 impl Ord for Key {
     fn cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
-            (Self::Short(one), Self::Short(two)) => one.words().cmp(&two.words()),
+            (Self::Inline(left), Self::Inline(right)) => left.words().cmp(&right.words()),
             _ => self.as_bytes().cmp(other.as_bytes()),
         }
     }
@@ -182,7 +188,7 @@ impl Ord for Key {
 
 impl Hash for Key {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.sought().hash(state);
+        self.as_key_ref().hash(state);
     }
 }
 
@@ -217,17 +223,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_and_long_keys_are_ordered_and_written_like_their_texts() {
+    fn inline_and_heap_keys_sort_and_serialise_like_strings() {
         let texts = ["", "a", "a\0", "aaaaaaaaaaaaaaaaaaaaaaa", "aaaaaaaaaaaaaaaaaaaaaaaa", "ab", "é"];
         let keys: Vec<Key> = texts.map(Key::from).into();
         assert!(keys.is_sorted() && texts.is_sorted());
+
         for (key, text) in keys.iter().zip(texts) {
             assert_eq!(key.as_str(), text);
             assert!(Sought::from(text).equivalent(key));
-            let bytes = postcard::to_allocvec(key).expect("plain data");
-            assert_eq!(bytes, postcard::to_allocvec(text).expect("plain data"));
-            assert_eq!(postcard::from_bytes::<Key>(&bytes).expect("just written"), *key);
+
+            let bytes = postcard::to_allocvec(key).expect("serialisation succeeds");
+            assert_eq!(bytes, postcard::to_allocvec(text).expect("serialisation succeeds"));
+            assert_eq!(postcard::from_bytes::<Key>(&bytes).expect("the encoding is valid"), *key);
         }
+
         assert_eq!(size_of::<Key>(), 24);
     }
 }

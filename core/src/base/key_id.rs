@@ -1,4 +1,4 @@
-//! The ids of keys. They stand on the wire in place of the keys.
+//! Key ids, which identify encryption keys on the wire.
 
 use core::fmt;
 

@@ -1,5 +1,4 @@
-//! Measures round trips, and computes from them how long to wait for an answer (Jacobson, SIGCOMM
-//! 1988; rule C10).
+//! Estimates round-trip times, and derives response timeouts from them (Jacobson, SIGCOMM 1988; rule C10).
 
 use alloc::collections::VecDeque;
 use core::time::Duration;
@@ -9,9 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::NodeId;
 use crate::base::time::nanos;
 
+/// The mean round-trip time above which `measure_path` may reset the estimate.
 const LONG_DELAY: Duration = Duration::from_millis(100);
 
-/// The smoothed round trip, and how much it varies; both zero before the first measurement.
+/// The smoothed round-trip time and its mean deviation, in nanoseconds. Both are zero before the first
+/// sample.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RoundTrip {
     mean: u64,
@@ -19,49 +20,50 @@ pub(crate) struct RoundTrip {
 }
 
 impl RoundTrip {
-    /// Takes a measurement. Answers to repeated questions must not be measured (Karn's rule).
-    pub(crate) fn measure(&mut self, took: Duration) {
-        let took = nanos(took);
+    /// Adds a sample. Responses to retransmitted requests must not be sampled (Karn's rule).
+    pub(crate) fn measure(&mut self, sample: Duration) {
+        let sample = nanos(sample);
         if *self == Self::default() {
-            *self = Self { mean: took, deviation: took / 2 };
+            *self = Self { mean: sample, deviation: sample / 2 };
             return;
         }
-        self.deviation = self.deviation - self.deviation / 4 + took.abs_diff(self.mean) / 4;
-        self.mean = self.mean - self.mean / 8 + took / 8;
+
+        self.deviation = self.deviation - self.deviation / 4 + sample.abs_diff(self.mean) / 4;
+        self.mean = self.mean - self.mean / 8 + sample / 8;
     }
 
-    /// Takes a measurement of a single path. If a long delay has ended, the estimate restarts, because it would
-    /// take dozens of samples to decay.
-    pub(crate) fn measure_path(&mut self, took: Duration) {
-        if self.mean > nanos(took).saturating_mul(8).max(nanos(LONG_DELAY)) {
+    /// Adds a sample for a single path. A sample far below a long mean resets the estimate, which would
+    /// otherwise take dozens of samples to decay.
+    pub(crate) fn measure_path(&mut self, sample: Duration) {
+        if self.mean > nanos(sample).saturating_mul(8).max(nanos(LONG_DELAY)) {
             *self = Self::default();
         }
-        self.measure(took);
+        self.measure(sample);
     }
 
-    /// The time after which an answer is late; `None` before the first measurement.
+    /// Returns the response timeout, or `None` before the first sample.
     pub(crate) fn timeout(self) -> Option<Duration> {
         (self != Self::default()).then(|| Duration::from_nanos(self.mean.saturating_add(4 * self.deviation)))
     }
 }
 
-/// The latest round trips, each with the member that was measured.
+/// The most recent round-trip samples, each with the member that responded.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RecentRoundTrips(VecDeque<(NodeId, u64)>);
 
 impl RecentRoundTrips {
     const SAMPLES: usize = 16;
 
-    pub(crate) fn measure(&mut self, member: NodeId, took: Duration) {
+    pub(crate) fn measure(&mut self, member: NodeId, sample: Duration) {
         self.0.truncate(Self::SAMPLES - 1);
-        self.0.push_front((member, nanos(took)));
+        self.0.push_front((member, nanos(sample)));
     }
 
-    /// Estimates the round trip to a member without queueing. A member that was not measured is assumed to be
-    /// as distant as the most distant one.
+    /// Estimates the round-trip time to a member without queueing delay. For a member without samples, the
+    /// estimate is the longest sample of any member.
     pub(crate) fn unloaded(&self, member: NodeId) -> Option<Duration> {
-        let shortest = self.0.iter().filter(|(id, _)| *id == member).map(|(_, took)| *took).min();
-        shortest.or_else(|| self.0.iter().map(|(_, took)| *took).max()).map(Duration::from_nanos)
+        let shortest = self.0.iter().filter(|(id, _)| *id == member).map(|(_, sample)| *sample).min();
+        shortest.or_else(|| self.0.iter().map(|(_, sample)| *sample).max()).map(Duration::from_nanos)
     }
 }
 
@@ -70,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unmeasured_member_counts_as_the_most_distant() {
+    fn unmeasured_member_gets_the_longest_round_trip() {
         let mut recent = RecentRoundTrips::default();
         for (member, millis) in [(1, 2), (2, 80), (1, 30)] {
             recent.measure(NodeId(member), Duration::from_millis(millis));
@@ -81,14 +83,20 @@ mod tests {
     }
 
     #[test]
-    fn a_timeout_lies_above_what_was_measured_and_follows_it() {
-        let mut trip = RoundTrip::default();
-        assert_eq!(trip.timeout(), None);
-        (0..100).for_each(|i| trip.measure(Duration::from_millis(5 + i % 10)));
-        let timeout = trip.timeout().expect("it was measured");
+    fn timeout_exceeds_and_tracks_the_measured_round_trip() {
+        let mut estimate = RoundTrip::default();
+        assert_eq!(estimate.timeout(), None);
+
+        for i in 0..100 {
+            estimate.measure(Duration::from_millis(5 + i % 10));
+        }
+        let timeout = estimate.timeout().expect("the estimate has samples");
         assert!((15..30).contains(&timeout.as_millis()), "{timeout:?}");
-        (0..100).for_each(|_| trip.measure(Duration::from_millis(100)));
-        let timeout = trip.timeout().expect("it was measured");
+
+        for _ in 0..100 {
+            estimate.measure(Duration::from_millis(100));
+        }
+        let timeout = estimate.timeout().expect("the estimate has samples");
         assert!((100..110).contains(&timeout.as_millis()), "{timeout:?}");
     }
 }

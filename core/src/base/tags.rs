@@ -1,7 +1,9 @@
-//! The tags of a member: a small map of texts, such as `role=db`, that every member sees in [`Member::tags`](crate::Member).
+//! A member's tags: a small map of strings, such as `role=db`, that every member sees in
+//! [`Member::tags`](crate::Member).
 //!
-//! Tags stand in the member's record as they stand here, sorted by key, so that equal tags are equal bytes. They are for people
-//! and for choosing members; bytes that only the application understands belong into the metadata.
+//! Tags have the same encoding in memory and in the member's record. They are sorted by key, so equal tags
+//! have equal bytes. Tags are meant for operators and for selecting members; opaque application data belongs
+//! in the metadata.
 
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
@@ -18,21 +20,21 @@ use crate::base::limits::{TAG_BYTES_MAX, TAGS_BYTES_MAX};
 /// Their keys and values, plus 2 bytes per tag, must not exceed `limits::TAGS_BYTES_MAX` (192) bytes.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Tags<'a> {
-    /// For each tag the length of the key, the key, the length of the value and the value.
+    /// The encoded tags: each key and each value, preceded by a length byte.
     bytes: Cow<'a, [u8]>,
 }
 
-/// Why texts cannot be tags.
+/// The reason why tags cannot be encoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TagError {
     /// The key is empty or contains `=`, or the key or the value is longer than [`TAG_BYTES_MAX`].
     Invalid {
-        /// The key.
+        /// The key of the invalid tag.
         key: String,
     },
-    /// The tags count more than [`TAGS_BYTES_MAX`].
+    /// The encoded tags exceed [`TAGS_BYTES_MAX`].
     TooLong {
-        /// What they count.
+        /// The encoded length in bytes.
         len: usize,
     },
 }
@@ -67,16 +69,16 @@ impl<'a> Tags<'a> {
         Tags { bytes: Cow::Owned(self.bytes.into_owned()) }
     }
 
-    /// Tags from bytes that [`are_tags`] has accepted before.
+    /// Wraps bytes that [`are_valid_tags`] has already accepted.
     pub(crate) const fn trusted(bytes: &'a [u8]) -> Self {
         Self { bytes: Cow::Borrowed(bytes) }
     }
 }
 
-/// The bytes of these tags as they stand in a record.
+/// Encodes tags for a member record.
 ///
 /// # Errors
-/// A tag cannot be written, or the tags are too long.
+/// Fails if a tag is invalid, or if the tags are too long in total.
 pub(crate) fn encode(tags: &BTreeMap<String, String>) -> Result<Vec<u8>, TagError> {
     let mut bytes = Vec::new();
     for (key, value) in tags {
@@ -84,34 +86,38 @@ pub(crate) fn encode(tags: &BTreeMap<String, String>) -> Result<Vec<u8>, TagErro
         if key.is_empty() || key.contains('=') || !fits(key) || !fits(value) {
             return Err(TagError::Invalid { key: key.clone() });
         }
+
         for text in [key, value] {
             bytes.push(u8::try_from(text.len()).unwrap_or(u8::MAX));
             bytes.extend_from_slice(text.as_bytes());
         }
     }
+
     if bytes.len() > TAGS_BYTES_MAX { Err(TagError::TooLong { len: bytes.len() }) } else { Ok(bytes) }
 }
 
-/// Whether a member can have encoded its tags as these bytes: keys are not empty and rise, and all is text.
-pub(crate) fn are_tags(bytes: &[u8]) -> bool {
-    let mut last = "";
+/// Returns whether the bytes are valid encoded tags: all strings are UTF-8, and the keys are non-empty,
+/// ascending and free of `=`.
+pub(crate) fn are_valid_tags(bytes: &[u8]) -> bool {
+    let mut previous_key = "";
     bytes.len() <= TAGS_BYTES_MAX
         && pairs(bytes).all(|pair| {
             pair.is_some_and(|(key, _)| {
-                let rises = key > last && !key.contains('=');
-                last = key;
-                rises
+                let is_valid_key = key > previous_key && !key.contains('=');
+                previous_key = key;
+                is_valid_key
             })
         })
 }
 
-/// The tags in these bytes; the last item is `None` if the bytes are not tags.
+/// Iterates over encoded tags. At a malformed tag, the iterator yields `None` and stops.
 fn pairs(mut bytes: &[u8]) -> impl Iterator<Item = Option<(&str, &str)>> {
     core::iter::from_fn(move || {
         if bytes.is_empty() {
             return None;
         }
-        let pair = text(&mut bytes).and_then(|key| Some((key, text(&mut bytes)?)));
+
+        let pair = read_str(&mut bytes).and_then(|key| Some((key, read_str(&mut bytes)?)));
         if pair.is_none() {
             bytes = &[];
         }
@@ -119,8 +125,8 @@ fn pairs(mut bytes: &[u8]) -> impl Iterator<Item = Option<(&str, &str)>> {
     })
 }
 
-/// Takes a length and a text from the front of `bytes`.
-fn text<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
+/// Reads a length-prefixed string from the front of `bytes`.
+fn read_str<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
     let (len, rest) = bytes.split_first()?;
     let (text, rest) = rest.split_at_checked(usize::from(*len))?;
     *bytes = rest;
@@ -130,8 +136,8 @@ fn text<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
 /// Formats the tags as comma-separated `key=value` pairs.
 impl fmt::Display for Tags<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, (key, value)) in self.iter().enumerate() {
-            write!(f, "{}{key}={value}", if place > 0 { "," } else { "" })?;
+        for (index, (key, value)) in self.iter().enumerate() {
+            write!(f, "{}{key}={value}", if index > 0 { "," } else { "" })?;
         }
         Ok(())
     }
@@ -166,12 +172,13 @@ mod tests {
     }
 
     #[test]
-    fn tags_are_read_as_they_were_set() {
-        let set = map(&[("role", "db"), ("dc", ""), ("größe", "µ=1,2")]);
-        let bytes = encode(&set).expect("short texts");
-        assert!(are_tags(&bytes));
+    fn tags_round_trip_through_their_encoding() {
+        let original = map(&[("role", "db"), ("dc", ""), ("größe", "µ=1,2")]);
+        let bytes = encode(&original).expect("the tags are valid");
+        assert!(are_valid_tags(&bytes));
+
         let tags = Tags::trusted(&bytes);
-        assert_eq!(tags.to_map(), set);
+        assert_eq!(tags.to_map(), original);
         assert_eq!((tags.get("role"), tags.get("dc"), tags.get("ro")), (Some("db"), Some(""), None));
         assert_eq!(format!("{tags}"), "dc=,größe=µ=1,2,role=db");
         assert_eq!(tags.clone().into_owned(), tags);
@@ -179,21 +186,23 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_cannot_be_tags_are_refused() {
+    fn invalid_and_oversized_tags_are_rejected() {
         let long = "x".repeat(TAG_BYTES_MAX + 1);
         for (key, value) in [("", "x"), ("a=b", "x"), (&long, "x"), ("x", &long)] {
             assert_eq!(encode(&map(&[(key, value)])), Err(TagError::Invalid { key: key.into() }));
         }
-        let most = "x".repeat(TAGS_BYTES_MAX - 3);
-        assert!(encode(&map(&[("a", &most)])).is_ok_and(|bytes| are_tags(&bytes)));
+
+        let longest = "x".repeat(TAGS_BYTES_MAX - 3);
+        assert!(encode(&map(&[("a", &longest)])).is_ok_and(|bytes| are_valid_tags(&bytes)));
         let len = TAGS_BYTES_MAX + 1;
-        assert_eq!(encode(&map(&[("ab", &most)])), Err(TagError::TooLong { len }));
+        assert_eq!(encode(&map(&[("ab", &longest)])), Err(TagError::TooLong { len }));
     }
 
     #[test]
-    fn bytes_that_no_member_encodes_are_no_tags() {
-        assert!(are_tags(b"") && are_tags(b"\x01a\x00\x01b\x01x"));
-        let wrong: [&[u8]; 7] = [
+    fn malformed_tag_encodings_are_rejected() {
+        assert!(are_valid_tags(b"") && are_valid_tags(b"\x01a\x00\x01b\x01x"));
+
+        let malformed: [&[u8]; 7] = [
             b"\x01b\x00\x01a\x00",
             b"\x01a\x00\x01a\x00",
             b"\x00\x01x",
@@ -202,9 +211,10 @@ mod tests {
             b"\x01=\x00",
             b"\x01\xff\x00",
         ];
-        for bytes in wrong {
-            assert!(!are_tags(bytes), "{bytes:?}");
+        for bytes in malformed {
+            assert!(!are_valid_tags(bytes), "{bytes:?}");
         }
-        assert!(!are_tags(&[1, b'a', 191].iter().copied().chain([b'x'; 191]).collect::<Vec<_>>()));
+
+        assert!(!are_valid_tags(&[1, b'a', 191].iter().copied().chain([b'x'; 191]).collect::<Vec<_>>()));
     }
 }

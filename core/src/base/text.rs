@@ -16,11 +16,12 @@ pub use escape::{abridged, escaped, escaped_lines, needs_escape, quoted};
 /// # Errors
 /// Fails on any encoding other than that or UTF-8. The message explains how to fix the file.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    if let Some(text) = utf16(bytes) {
+    if let Some(text) = try_decode_utf16(bytes) {
         return text;
     }
+
     match str::from_utf8(bytes) {
-        Ok(text) => Ok(plain(text)),
+        Ok(text) => Ok(normalize(text)),
         Err(error) => {
             let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
             Err(format!("line {line} is not UTF-8; save the file as UTF-8"))
@@ -34,13 +35,14 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 /// # Errors
 /// Fails on corrupt UTF-16, and on UTF-16 without a byte-order mark.
 pub fn decode_lossy(bytes: &[u8]) -> Result<String, String> {
-    utf16(bytes).unwrap_or_else(|| Ok(plain(&String::from_utf8_lossy(bytes))))
+    try_decode_utf16(bytes).unwrap_or_else(|| Ok(normalize(&String::from_utf8_lossy(bytes))))
 }
 
-/// Text in UTF-16; `None` if it is something else. It begins with one of two marks. Without one it has zero
-/// bytes, and is refused, because the order of its bytes would be a guess.
-fn utf16(bytes: &[u8]) -> Option<Result<String, String>> {
-    let of_two: fn([u8; 2]) -> u16 = match bytes {
+/// Decodes UTF-16, or returns `None` if the bytes do not look like UTF-16.
+///
+/// Input with zero bytes but no byte-order mark is rejected, because its byte order is unknown.
+fn try_decode_utf16(bytes: &[u8]) -> Option<Result<String, String>> {
+    let to_code_unit: fn([u8; 2]) -> u16 = match bytes {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] => u16::from_be_bytes,
         _ if bytes.contains(&0) => {
@@ -48,19 +50,21 @@ fn utf16(bytes: &[u8]) -> Option<Result<String, String>> {
         }
         _ => return None,
     };
+
     let (units, rest) = bytes.as_chunks::<2>();
-    let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(of_two)).collect();
+    let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(to_code_unit)).collect();
     Some(match text {
-        Ok(text) if rest.is_empty() && !text.contains('\0') => Ok(plain(&text)),
+        Ok(text) if rest.is_empty() && !text.contains('\0') => Ok(normalize(&text)),
         Ok(_) | Err(_) => Err("it begins like UTF-16 and is damaged; save it as UTF-8".to_owned()),
     })
 }
 
-fn plain(text: &str) -> String {
+/// Removes the byte-order mark and converts all line endings to `\n`.
+fn normalize(text: &str) -> String {
     text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n").replace('\r', "\n")
 }
 
-/// The units with their nanoseconds.
+/// The duration units, each with its length in nanoseconds.
 const UNITS: [(&str, u64); 7] = [
     ("ns", 1),
     ("us", 1_000),
@@ -76,23 +80,27 @@ const UNITS: [(&str, u64); 7] = [
 /// # Errors
 /// Fails on any other format, and on durations above 584 years.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let wrong =
+    let syntax_error =
         || format!("{text:?} is not a duration: give a number and ns, us, ms, s, m, h or d, such as 500ms");
+
     let trimmed = text.trim();
-    let digits = trimmed.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(wrong)?;
+    let digits = trimmed.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(syntax_error)?;
     let (number, unit) = trimmed.split_at(digits);
-    let (_, nanos) = UNITS.iter().find(|(name, _)| *name == unit.trim()).ok_or_else(wrong)?;
-    let (whole, part) = number.split_once('.').unwrap_or((number, ""));
-    let whole: u64 = whole.parse().map_err(|_| wrong())?;
-    if part.contains('.') {
-        return Err(wrong());
+    let (_, nanos) = UNITS.iter().find(|(name, _)| *name == unit.trim()).ok_or_else(syntax_error)?;
+
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let whole: u64 = whole.parse().map_err(|_| syntax_error())?;
+    if fraction.contains('.') {
+        return Err(syntax_error());
     }
-    // Further digits are less than a nanosecond in every unit.
-    let part = &part[..part.len().min(18)];
-    let digits = u32::try_from(part.len()).expect("at most 18");
-    let part: u64 = if part.is_empty() { 0 } else { part.parse().map_err(|_| wrong())? };
-    let part = u128::from(part) * u128::from(*nanos) / 10_u128.pow(digits);
-    let total = u128::from(whole) * u128::from(*nanos) + part;
+
+    // Digits after the 18th amount to less than a nanosecond in every unit.
+    let fraction = &fraction[..fraction.len().min(18)];
+    let digits = u32::try_from(fraction.len()).expect("the fraction has at most 18 digits");
+    let fraction: u64 = if fraction.is_empty() { 0 } else { fraction.parse().map_err(|_| syntax_error())? };
+    let fraction = u128::from(fraction) * u128::from(*nanos) / 10_u128.pow(digits);
+
+    let total = u128::from(whole) * u128::from(*nanos) + fraction;
     u64::try_from(total).map(Duration::from_nanos).map_err(|_| format!("{text:?} is longer than 584 years"))
 }
 
@@ -103,13 +111,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations() {
+    fn duration_parser_accepts_units_and_fractions_and_rejects_other_input() {
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
         assert_eq!(duration("1.5m"), Ok(Duration::from_secs(90)));
         assert_eq!(duration(" 10 s "), Ok(Duration::from_secs(10)));
         assert_eq!(duration("1.s"), Ok(Duration::from_secs(1)));
         assert_eq!(duration("1.00000000010000000000001s"), Ok(Duration::from_secs(1)));
+
         for text in ["", "5", "s", "-1s", ".", ".s", ".5s", "1.2.3s", "1,5s"] {
             assert!(duration(text).is_err(), "{text}");
         }
@@ -117,27 +126,29 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_and_foreign_line_ends_are_left_out() {
+    fn decode_strips_byte_order_mark_and_normalises_line_endings() {
         for text in ["a\nb\n", "\u{feff}a\nb\n", "a\r\nb\r\n", "a\rb\r"] {
             assert_eq!(decode(text.as_bytes()).as_deref(), Ok("a\nb\n"), "{text:?}");
         }
     }
 
     #[test]
-    fn utf16_with_a_mark_is_read_as_powershell_writes_it() {
+    fn decode_accepts_utf16_with_a_byte_order_mark() {
         let units = || "\u{feff}büro\r\n".encode_utf16();
-        let [little, big]: [Vec<u8>; 2] =
-            [units().flat_map(u16::to_le_bytes).collect(), units().flat_map(u16::to_be_bytes).collect()];
-        for bytes in [&little, &big] {
+        let little_endian: Vec<u8> = units().flat_map(u16::to_le_bytes).collect();
+        let big_endian: Vec<u8> = units().flat_map(u16::to_be_bytes).collect();
+        for bytes in [&little_endian, &big_endian] {
             assert_eq!(decode(bytes).as_deref(), Ok("büro\n"));
             assert_eq!(decode_lossy(bytes).as_deref(), Ok("büro\n"));
         }
-        let cut = decode(&little[..little.len() - 1]).expect_err("half a character");
-        assert!(cut.ends_with("damaged; save it as UTF-8"), "{cut}");
+
+        let error =
+            decode(&little_endian[..little_endian.len() - 1]).expect_err("the last code unit is truncated");
+        assert!(error.ends_with("damaged; save it as UTF-8"), "{error}");
     }
 
     #[test]
-    fn other_encodings_are_refused_with_advice() {
+    fn decode_rejects_other_encodings_and_suggests_utf8() {
         assert_eq!(
             decode(b"a\0b\0"),
             Err("it looks like UTF-16 without a mark; save it as UTF-8".to_owned())

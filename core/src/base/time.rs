@@ -1,7 +1,7 @@
-//! Time as the core sees it: nanoseconds since an origin that the driver picks.
+//! Monotonic time, in nanoseconds since an origin that the driver picks.
 //!
-//! The core never reads a clock; every call brings its `now`. Arithmetic saturates, so no deadline that a
-//! configuration or a peer can cause overflows.
+//! The core never reads a clock: the driver passes `now` to every call. Arithmetic saturates, so no setting
+//! or peer can make a deadline overflow.
 
 use core::fmt;
 use core::ops::{Add, Sub};
@@ -59,7 +59,7 @@ impl Time {
     }
 }
 
-/// The nanoseconds of a duration, at most 584 years of them.
+/// Converts a duration to nanoseconds, saturating at 584 years.
 pub(crate) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
@@ -110,7 +110,7 @@ mod tests {
     use alloc::string::ToString;
 
     #[test]
-    fn arithmetic_saturates_and_prints_milliseconds() {
+    fn time_saturates_and_displays_with_millisecond_precision() {
         assert_eq!((Time::from_millis(1_250)).to_string(), "1.250s");
         assert_eq!(Time::MAX + Duration::from_secs(1), Time::MAX);
         assert_eq!(Time::ZERO - Duration::from_secs(1), Time::ZERO);

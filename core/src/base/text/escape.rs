@@ -54,6 +54,7 @@ pub fn abridged(message: &str) -> String {
         if count <= LINE_CHARS_MAX {
             return escaped(line);
         }
+
         let start: String = line.chars().take(END_CHARS).collect();
         let end: String = line.chars().skip(count - END_CHARS).collect();
         escaped(&format!("{start} [{} characters omitted] {end}", count - 2 * END_CHARS))
@@ -75,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn no_control_character_survives() {
+    fn control_characters_are_escaped_to_printable_ascii() {
         for c in (char::MIN..'\u{3000}').filter(|c| needs_escape(*c)) {
             assert!(escaped(&String::from(c)).bytes().all(|byte| byte.is_ascii_graphic()), "{c:?}");
         }
@@ -84,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_of_a_message_keeps_both_ends() {
+    fn abridged_line_keeps_its_start_and_end() {
         let message = abridged(&format!("line 1\nstart{}end\nreason", "é".repeat(100_000)));
         assert!(message.starts_with("line 1\nstart") && message.ends_with("end\nreason"), "{message}");
         assert!(message.chars().count() < LINE_CHARS_MAX);
