@@ -1,37 +1,38 @@
-//! CRC-32C (Castagnoli), the checksum of unsealed datagrams.
+//! CRC-32C (Castagnoli), the checksum of unencrypted datagrams.
 //!
-//! In software the checksum would be half of the work of a ping. The feature `std` therefore uses the processor's
-//! instruction where there is one. Both ways give the same result.
+//! In software, the checksum takes half of the CPU time of a ping. The `std` feature therefore uses the CPU's
+//! CRC instruction if available. Both implementations give the same result.
 
 #[cfg(feature = "std")]
-mod way {
+mod imp {
     pub(super) fn extend(checksum: u32, bytes: &[u8]) -> u32 {
         crc32c::crc32c_append(checksum, bytes)
     }
 }
 
 #[cfg(not(feature = "std"))]
-mod way {
+mod imp {
     use crc::{CRC_32_ISCSI, Crc, Table};
 
     static CRC: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
 
     pub(super) fn extend(checksum: u32, bytes: &[u8]) -> u32 {
-        // A register is finalised by its complement, and taken in again by its reflection.
+        // To resume from a checksum, undo its final complement. Also reverse its bits, because the digest
+        // reflects its initial value.
         let mut digest = CRC.digest_with_initial((!checksum).reverse_bits());
         digest.update(bytes);
         digest.finalize()
     }
 }
 
-/// The checksum of a byte string.
+/// Returns the checksum of `bytes`.
 pub(crate) fn checksum(bytes: &[u8]) -> u32 {
-    way::extend(0, bytes)
+    imp::extend(0, bytes)
 }
 
-/// The checksum of a byte string that consists of one with this checksum, followed by `bytes`.
+/// Extends the checksum of a prefix to cover the following `bytes`.
 pub(super) fn extend(checksum: u32, bytes: &[u8]) -> u32 {
-    way::extend(checksum, bytes)
+    imp::extend(checksum, bytes)
 }
 
 #[cfg(test)]
@@ -39,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_the_castagnoli_checksum_in_one_piece_and_in_two() {
+    fn checksum_matches_the_crc32c_check_value_and_can_be_extended() {
         // The check value of the CRC catalogue.
         assert_eq!(checksum(b"123456789"), 0xe306_9283);
         assert_eq!(extend(checksum(b"1234"), b"56789"), 0xe306_9283);

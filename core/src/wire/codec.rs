@@ -1,4 +1,4 @@
-//! Reading and writing the primitive fields, and the trait that a message implements with them.
+//! Codecs for primitive fields, and the trait that each message implements.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -7,20 +7,20 @@ use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use super::error::DecodeError;
 use crate::base::id::{Incarnation, NodeId, Rank};
 
-/// The codec of one message: reads and writes its body, and prints it in a trace. The message's tag and name stand in the
-/// table of kinds.
+/// The codec of a message body. The table in `kind.rs` defines the message's tag and name.
 pub(super) trait Body<'a>: Sized {
-    /// Reads the body. Bytes behind the known fields are ignored: a newer version put them there (rule G5).
+    /// Decodes the body. Bytes after the known fields are ignored, so that newer releases can add fields
+    /// (rule G5).
     fn decode(body: Reader<'a>) -> Result<Self, DecodeError>;
 
     /// Appends the body to `out`.
     fn encode(&self, out: &mut Vec<u8>);
 
-    /// Prints the message for a trace, beginning with `name`, its name in the table.
+    /// Formats the message for a trace. `name` is the name of the message kind.
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result;
 }
 
-/// Takes fields from the front of a byte string. Each method fails if fewer bytes are left than its field needs.
+/// Reads fields from the front of a byte string. Each method fails if too few bytes remain.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
@@ -31,7 +31,7 @@ impl<'a> Reader<'a> {
         Self { rest: bytes }
     }
 
-    /// The number of bytes that are left.
+    /// Returns the number of unread bytes.
     pub(crate) const fn remaining(&self) -> usize {
         self.rest.len()
     }
@@ -42,7 +42,7 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// Takes all that is left.
+    /// Consumes and returns all remaining bytes.
     pub(crate) const fn rest(&mut self) -> &'a [u8] {
         let rest = self.rest;
         self.rest = &[];
@@ -55,7 +55,7 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
-    /// Takes a message: returns its tag and its body.
+    /// Reads a framed message, and returns its tag and body.
     pub(crate) fn message(&mut self) -> Result<(u8, &'a [u8]), DecodeError> {
         let ([tag, low, high], rest) = self.rest.split_first_chunk().ok_or(DecodeError::Truncated)?;
         let len = usize::from(u16::from_le_bytes([*low, *high]));
@@ -80,25 +80,28 @@ impl<'a> Reader<'a> {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// Takes several numbers at once.
+    /// Reads `N` integers with a single bounds check.
     pub(super) fn u64s<const N: usize>(&mut self) -> Result<[u64; N], DecodeError> {
         let (numbers, _) = self.bytes(8 * N)?.as_chunks();
-        Ok(core::array::from_fn(|place| u64::from_le_bytes(numbers[place])))
+        Ok(core::array::from_fn(|index| u64::from_le_bytes(numbers[index])))
     }
 
     pub(crate) fn u128(&mut self) -> Result<u128, DecodeError> {
         self.array().map(u128::from_le_bytes)
     }
 
-    /// Takes a number of 1 to 10 bytes, seven bits in each, the lowest first.
+    /// Reads a varint: 1 to 10 bytes with seven bits each, least significant first.
     pub(crate) fn varint(&mut self) -> Result<u64, DecodeError> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.u8()?;
             let bits = u64::from(byte & 0x7f);
+
+            // Reject bits that would overflow a `u64`.
             if bits << shift >> shift != bits {
                 return Err(DecodeError::Invalid("number"));
             }
+
             value |= bits << shift;
             if byte & 0x80 == 0 {
                 return Ok(value);
@@ -107,11 +110,11 @@ impl<'a> Reader<'a> {
         Err(DecodeError::Invalid("number"))
     }
 
-    /// Takes a number that was written as its difference to the one before, with the sign in the lowest bit.
-    pub(super) fn number_after(&mut self, before: u64) -> Result<u64, DecodeError> {
-        let step = self.varint()?;
-        let half = step >> 1;
-        Ok(before.wrapping_add(if step & 1 == 0 { half } else { half.wrapping_neg() }))
+    /// Reads an integer that is encoded as its difference from `previous`, with the sign in the lowest bit.
+    pub(super) fn delta_encoded(&mut self, previous: u64) -> Result<u64, DecodeError> {
+        let encoded = self.varint()?;
+        let magnitude = encoded >> 1;
+        Ok(previous.wrapping_add(if encoded & 1 == 0 { magnitude } else { magnitude.wrapping_neg() }))
     }
 
     pub(crate) fn id(&mut self) -> Result<NodeId, DecodeError> {
@@ -126,7 +129,7 @@ impl<'a> Reader<'a> {
         Ok(Rank { seniority: self.u64()?, draws: self.u16()?, boot: self.u64()? })
     }
 
-    /// Takes an address: a family byte (4 or 6), the port, the IP address.
+    /// Reads an address: the family byte (4 or 6), the port and the IP address.
     pub(crate) fn addr(&mut self) -> Result<SocketAddr, DecodeError> {
         let family = self.u8()?;
         let port = self.u16()?;
@@ -159,7 +162,7 @@ pub(crate) trait Put {
         self.put(&value.to_le_bytes());
     }
 
-    /// Appends several numbers at once.
+    /// Appends `N` integers in a single write.
     fn put_u64s<const N: usize>(&mut self, values: [u64; N]) {
         self.put(values.map(u64::to_le_bytes).as_flattened());
     }
@@ -176,10 +179,11 @@ pub(crate) trait Put {
         self.put_u8(value.to_le_bytes()[0]);
     }
 
-    /// Appends a number as its difference to the one before, below 2⁶³, with the sign in the lowest bit.
-    fn put_number_after(&mut self, before: u64, number: u64) {
-        let forward = number.wrapping_sub(before);
-        self.put_varint(if number >= before { forward << 1 } else { forward.wrapping_neg() << 1 | 1 });
+    /// Appends an integer as its difference from `previous`, with the sign in the lowest bit. The absolute
+    /// difference must be below 2⁶³.
+    fn put_delta_encoded(&mut self, previous: u64, number: u64) {
+        let delta = number.wrapping_sub(previous);
+        self.put_varint(if number >= previous { delta << 1 } else { delta.wrapping_neg() << 1 | 1 });
     }
 
     fn put_id(&mut self, id: NodeId) {
@@ -213,19 +217,21 @@ impl Put for Vec<u8> {
     }
 }
 
-/// The encoded length of an address.
+/// Returns the encoded length of an address.
 pub(crate) const fn addr_bytes(addr: SocketAddr) -> usize {
     if addr.is_ipv4() { 7 } else { 19 }
 }
 
-pub(super) fn short<'a>(
+/// Reads a length byte and that many bytes. Fails with an error that names `field` if the length exceeds
+/// `max`.
+pub(super) fn read_prefixed<'a>(
     reader: &mut Reader<'a>,
     max: usize,
-    what: &'static str,
+    field: &'static str,
 ) -> Result<&'a [u8], DecodeError> {
     let len = usize::from(reader.u8()?);
     if len > max {
-        return Err(DecodeError::Invalid(what));
+        return Err(DecodeError::Invalid(field));
     }
     reader.bytes(len)
 }

@@ -1,4 +1,5 @@
-//! Prints datagrams for people: for traces, hooks by message kind, and the simulator's timeline.
+//! Human-readable descriptions of datagrams, for traces, filters by message kind, and the simulator's
+//! timeline.
 
 use core::fmt;
 
@@ -48,6 +49,7 @@ impl fmt::Display for Described<'_> {
         if self.key != KeyId::UNSEALED {
             write!(f, " encrypted with {}", self.key)?;
         }
+
         for (i, message) in self.messages.enumerate() {
             f.write_str(if i == 0 { " " } else { ", " })?;
             match message {

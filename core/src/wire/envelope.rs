@@ -48,7 +48,7 @@ pub struct Datagram<'a> {
 }
 
 impl Header {
-    /// Reads all but the version and the cipher.
+    /// Decodes a header, skipping the version and the encryption fields.
     #[inline]
     pub(super) fn read(bytes: &[u8; HEADER_BYTES]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(&bytes[8..]);
@@ -77,19 +77,20 @@ impl Header {
     }
 }
 
-/// The front part of the header, which all datagrams of one incarnation share, with its checksum.
+/// The start of the header, which all datagrams of one incarnation share, with its checksum.
 ///
-/// To encode and checksum it once saves a third of the work of a small datagram.
+/// Encoding and checksumming the prefix only once saves a third of the CPU time of a small datagram.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct HeaderPrefix {
     bytes: [[u8; 4]; PREFIX_BYTES / 4],
-    /// The checksum of the first [`SUMMED_BYTES`].
+    /// The checksum of the first [`CHECKSUMMED_BYTES`].
     checksum: u32,
 }
 
 const PREFIX_BYTES: usize = HEADER_BYTES - 16;
-/// The part of the prefix whose checksum is kept. Eight bytes at a time are summed where they are aligned, so the rest begins aligned.
-const SUMMED_BYTES: usize = PREFIX_BYTES / 8 * 8;
+/// The number of prefix bytes whose checksum is cached. The CRC processes aligned 8-byte words, so this is a
+/// multiple of 8 to keep the remaining bytes aligned.
+const CHECKSUMMED_BYTES: usize = PREFIX_BYTES / 8 * 8;
 
 impl HeaderPrefix {
     pub(crate) fn new(cluster: u64, sender: NodeId, incarnation: Incarnation, boot: u64) -> Self {
@@ -97,7 +98,7 @@ impl HeaderPrefix {
         let header = header.bytes();
         let mut bytes = [[0; 4]; PREFIX_BYTES / 4];
         bytes.as_flattened_mut().copy_from_slice(&header[..PREFIX_BYTES]);
-        Self { bytes, checksum: checksum::checksum(&header[..SUMMED_BYTES]) }
+        Self { bytes, checksum: checksum::checksum(&header[..CHECKSUMMED_BYTES]) }
     }
 
     /// Appends the header of a datagram to `out`.
@@ -109,28 +110,28 @@ impl HeaderPrefix {
         out.put(&header);
     }
 
-    /// The checksum of the front part of the prefix, for [`finish`].
+    /// Returns the cached checksum, to pass to [`finish`].
     pub(crate) const fn checksum(&self) -> u32 {
         self.checksum
     }
 }
 
-/// Writes the checksum over the last bytes of an unsealed datagram, which hold its place. `prefix` is the checksum of
-/// the [`HeaderPrefix`] that the datagram begins with.
-pub(crate) fn finish(datagram: &mut [u8], prefix: u32) {
+/// Writes the checksum into the last four bytes of an unencrypted datagram. `prefix_checksum` comes from the
+/// datagram's [`HeaderPrefix`].
+pub(crate) fn finish(datagram: &mut [u8], prefix_checksum: u32) {
     let end = datagram.len() - CRC_BYTES;
-    let checksum = checksum::extend(prefix, &datagram[SUMMED_BYTES..end]);
+    let checksum = checksum::extend(prefix_checksum, &datagram[CHECKSUMMED_BYTES..end]);
     datagram[end..].copy_from_slice(&checksum.to_le_bytes());
 }
 
-/// Writes the checksum as [`finish`] does, without the help of a prefix.
-pub(crate) fn finish_whole(datagram: &mut [u8]) {
+/// Writes the checksum like [`finish`], without a cached prefix checksum.
+pub(crate) fn write_checksum(datagram: &mut [u8]) {
     let end = datagram.len() - CRC_BYTES;
     let checksum = checksum::checksum(&datagram[..end]);
     datagram[end..].copy_from_slice(&checksum.to_le_bytes());
 }
 
-/// Composes an unsealed datagram from a header and encoded messages: for tests, fuzzing and tools.
+/// Builds an unencrypted datagram from a header and encoded messages, for tests, fuzzing and tools.
 #[must_use]
 pub fn compose(header: &Header, messages: &[u8]) -> Vec<u8> {
     let mut out = header.bytes().to_vec();
@@ -143,26 +144,27 @@ pub fn compose(header: &Header, messages: &[u8]) -> Vec<u8> {
 /// Checks the envelope of a datagram; `cluster` is the tag of the receiver's cluster.
 ///
 /// # Errors
-/// The bytes are not a datagram of this version and cluster, or were damaged on the way.
+/// Fails if the datagram is corrupt or encrypted, or has a different format version or cluster.
 pub fn open(bytes: &[u8], cluster: u64) -> Result<Datagram<'_>, DecodeError> {
-    open_of(bytes, Some(cluster))
+    check_envelope(bytes, Some(cluster))
 }
 
 /// Checks the envelope of a datagram of any cluster.
 ///
 /// # Errors
-/// The bytes are not a datagram of this version, or were damaged on the way.
+/// Fails if the datagram is corrupt or encrypted, or has a different format version.
 pub(crate) fn open_any(bytes: &[u8]) -> Result<Datagram<'_>, DecodeError> {
-    open_of(bytes, None)
+    check_envelope(bytes, None)
 }
 
 #[inline]
-fn open_of(bytes: &[u8], cluster: Option<u64>) -> Result<Datagram<'_>, DecodeError> {
+fn check_envelope(bytes: &[u8], cluster: Option<u64>) -> Result<Datagram<'_>, DecodeError> {
     let (head, _) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or(DecodeError::Truncated)?;
     let [version, cipher, ..] = *head;
     if version != VERSION {
         return Err(DecodeError::Version(version));
     }
+
     let header = Header::read(head)?;
     if cluster.is_some_and(|cluster| header.cluster != cluster) {
         return Err(DecodeError::OtherCluster);
@@ -170,6 +172,7 @@ fn open_of(bytes: &[u8], cluster: Option<u64>) -> Result<Datagram<'_>, DecodeErr
     if cipher != CIPHER_NONE {
         return Err(DecodeError::Sealed);
     }
+
     let (covered, checksum) = bytes.split_last_chunk::<CRC_BYTES>().ok_or(DecodeError::Truncated)?;
     if checksum::checksum(covered) != u32::from_le_bytes(*checksum) {
         return Err(DecodeError::Checksum);
@@ -177,8 +180,8 @@ fn open_of(bytes: &[u8], cluster: Option<u64>) -> Result<Datagram<'_>, DecodeErr
     datagram(header, covered)
 }
 
-/// A datagram whose tag was right, with its messages decrypted. The place of the checksum is empty.
-pub(crate) fn unsealed(bytes: &[u8]) -> Result<Datagram<'_>, DecodeError> {
+/// Parses a datagram that was already authenticated and decrypted. Its checksum field is ignored.
+pub(crate) fn open_decrypted(bytes: &[u8]) -> Result<Datagram<'_>, DecodeError> {
     let header = Header::read(bytes.first_chunk().ok_or(DecodeError::Truncated)?)?;
     let (covered, _) = bytes.split_last_chunk::<CRC_BYTES>().ok_or(DecodeError::Truncated)?;
     datagram(header, covered)
@@ -193,17 +196,18 @@ fn datagram(header: Header, covered: &[u8]) -> Result<Datagram<'_>, DecodeError>
     Ok(Datagram { header, messages: Messages { reader: Reader::new(body) } })
 }
 
-/// The messages of a datagram, in order. The first unreadable message yields an error and ends the iteration.
+/// The messages of a datagram, in order. The first undecodable message yields an error and ends the
+/// iteration.
 #[derive(Clone, Copy, Debug)]
 pub struct Messages<'a> {
     reader: Reader<'a>,
 }
 
 impl<'a> Messages<'a> {
-    /// Those of a datagram that cannot be read.
+    /// An empty list, for a datagram that is still encrypted.
     pub(super) const NONE: Self = Self { reader: Reader::new(&[]) };
 
-    /// The bytes of the record that comes next, unread, and the messages behind it; `None` if something else does.
+    /// If the next message is an Alive, returns its unvalidated record and the messages that follow.
     #[inline]
     pub(crate) fn next_record(&self) -> Option<(&'a [u8], Self)> {
         let mut reader = self.reader;
@@ -211,7 +215,7 @@ impl<'a> Messages<'a> {
         (Kind::Alive.tag() == Some(tag)).then_some((body, Self { reader }))
     }
 
-    /// The bytes of all records among the messages, unread.
+    /// Iterates over the unvalidated records of all Alive messages.
     #[inline]
     pub(crate) fn records(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let mut reader = self.reader;
@@ -228,7 +232,7 @@ impl<'a> Messages<'a> {
         Some(reader.message().map(|(_, body)| message.with_trailer(body)))
     }
 
-    /// The probe of a settled group, if it is all there is.
+    /// Returns the ping or ack if it is the only message, which is the usual case in steady state.
     #[inline]
     pub(crate) fn lone_probe(&self) -> Option<LoneProbe> {
         let mut reader = self.reader;
@@ -244,6 +248,7 @@ impl<'a> Iterator for Messages<'a> {
         if self.reader.remaining() == 0 {
             return None;
         }
+
         let message = self.reader.message().and_then(|(tag, body)| Message::decode(tag, body));
         if message.is_err() {
             self.reader.rest();

@@ -21,7 +21,7 @@ pub struct Forward<'a> {
 pub struct Forwarded<'a> {
     /// The original sender.
     pub from: NodeId,
-    /// The boot of the original sender's process.
+    /// The original sender's boot number.
     pub boot: u64,
     /// One whole message: tag, length and body.
     pub message: &'a [u8],

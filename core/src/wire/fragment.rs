@@ -1,6 +1,6 @@
-//! Cuts items that are longer than a datagram into fragments (rule C8).
+//! Splits items that do not fit in a datagram into fragments (rule C8).
 //!
-//! The size of a fragment is a constant of the protocol, so that any relay can serve any fragment whatever its own mtu.
+//! The fragment size is a protocol constant, so that any relay can serve any fragment regardless of its MTU.
 
 use alloc::vec::Vec;
 
@@ -11,25 +11,28 @@ use crate::base::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX};
 /// One fragment of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fragment<'a> {
-    /// The place of the fragment in the item, from 0.
+    /// The index of the fragment, starting at 0.
     pub index: u8,
     /// The number of fragments that the item has, at most [`FRAGMENTS_MAX`].
     pub count: u8,
-    /// The bytes of the fragment: [`FRAGMENT_BYTES`], or 1 to as many in the last one.
+    /// The fragment's data: exactly [`FRAGMENT_BYTES`], except that the last fragment may be shorter but not
+    /// empty.
     pub bytes: &'a [u8],
 }
 
 impl<'a> Fragment<'a> {
     pub(crate) fn decode(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
-        let (index, count) = (reader.u8()?, reader.u8()?);
+        let index = reader.u8()?;
+        let count = reader.u8()?;
         let bytes = reader.rest();
-        let last = index.checked_add(1) == Some(count);
-        let whole = if last {
+
+        let is_last = index.checked_add(1) == Some(count);
+        let has_valid_len = if is_last {
             !bytes.is_empty() && bytes.len() <= FRAGMENT_BYTES
         } else {
             bytes.len() == FRAGMENT_BYTES
         };
-        if index >= count || usize::from(count) > FRAGMENTS_MAX || !whole {
+        if index >= count || usize::from(count) > FRAGMENTS_MAX || !has_valid_len {
             return Err(DecodeError::Invalid("fragment"));
         }
         Ok(Self { index, count, bytes })
@@ -41,7 +44,7 @@ impl<'a> Fragment<'a> {
     }
 }
 
-/// Cuts an item into fragments. `None` if the item is empty or would need more than [`FRAGMENTS_MAX`].
+/// Splits an item into fragments. Returns `None` if the item is empty or needs more than [`FRAGMENTS_MAX`].
 pub fn fragments(bytes: &[u8]) -> Option<impl Iterator<Item = Fragment<'_>>> {
     let count = u8::try_from(bytes.len().div_ceil(FRAGMENT_BYTES)).ok()?;
     if count == 0 || usize::from(count) > FRAGMENTS_MAX {

@@ -1,5 +1,5 @@
-//! The messages of the broadcast: one carries or offers broadcasts, one answers that, one states what a member has, and one
-//! asks for what is missing.
+//! The broadcast messages: [`Publish`] and [`PublishAck`] for dissemination, and [`States`] and [`Request`]
+//! for repair.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -17,45 +17,45 @@ use super::sizes::STATE_GAPS_MAX;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::MISSING_MAX;
 
-/// Carries a broadcast, or a fragment of a long one, or offers it. The receiver delivers what is new to it, answers an offer
-/// of what it lacks, and does the errand.
+/// Carries a broadcast, a fragment or an offer. The receiver delivers a new broadcast, requests an offered
+/// broadcast that it is missing, and performs the forward task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Publish<'a> {
     /// The id of the broadcast.
     pub id: MessageId,
-    /// The number of nodes that have sent the broadcast on its way, the sender included.
+    /// The number of nodes that have sent this copy, including the sender.
     pub hops: u8,
-    /// The part of the receiver in spreading the broadcast.
+    /// The receiver's forward task.
     pub errand: ForwardTask,
-    /// The broadcast itself, or a part of it.
+    /// The broadcast, a fragment or an offer.
     pub content: Content<'a>,
 }
 
-/// The part of a receiver in spreading a broadcast.
+/// The receiver's role in spreading a broadcast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ForwardTask {
-    /// None: the receiver has asked for the broadcast, or its origin sends it to all.
+    /// Do not forward the broadcast: the receiver requested it, or the origin sends it to all members.
     Keep {
-        /// How many milliseconds ago the broadcast was sent first.
+        /// The milliseconds since the broadcast was first sent.
         age: u32,
     },
-    /// To bring the broadcast to all members on an arc of the ring, and to answer with an [`PublishAck`].
+    /// Relay the broadcast to all members in an arc of the ring, and respond with a [`PublishAck`].
     Relay {
-        /// The number that the answer repeats.
+        /// The number that the ack echoes.
         tag: u32,
-        /// The arc.
+        /// The arc that the receiver must cover.
         arc: RingArc,
     },
-    /// To answer with an [`PublishAck`] if the broadcast is new, and then to push it to a few random members.
+    /// If the broadcast is new, respond with a [`PublishAck`] and push the broadcast to a few random members.
     Push {
-        /// The number that the answer repeats.
+        /// The number that the ack echoes.
         tag: u32,
     },
-    /// To send the broadcast to all members, together with others.
+    /// Send the broadcast to all members, as part of a batch.
     Collect,
 }
 
-/// An arc of the ring on which the members lie: all positions from `first` to `last`.
+/// A range of the member ring: all positions from `first` to `last`, inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RingArc {
     /// The first position.
@@ -68,7 +68,7 @@ impl RingArc {
     /// The whole ring.
     pub const RING: Self = Self { first: 0, last: u64::MAX };
 
-    /// The arc with one position.
+    /// Returns the arc that contains only `position`.
     pub(crate) const fn at(position: u64) -> Self {
         Self { first: position, last: position }
     }
@@ -81,105 +81,112 @@ impl RingArc {
 /// The content of a [`Publish`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content<'a> {
-    /// Nothing: the sender has the broadcast, and sends it if the receiver wants it.
+    /// No content. The sender has the broadcast, and sends it on request.
     Offer,
     /// The whole broadcast.
     Whole(Item<'a>),
-    /// One fragment of a broadcast that is longer than [`FRAGMENT_BYTES`](crate::base::limits::FRAGMENT_BYTES).
+    /// One fragment of a broadcast that is longer than
+    /// [`FRAGMENT_BYTES`](crate::base::limits::FRAGMENT_BYTES).
     Piece(Fragment<'a>),
 }
 
-/// Answers one or more [`Publish`], each by the number that it carried.
+/// Acknowledges one or more [`Publish`] messages, each identified by its tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublishAck<'a> {
     bytes: &'a [u8],
 }
 
-/// How far the receiver of a [`Publish`] is with its errand.
+/// The progress of a forward task, as reported by the sender of a [`PublishAck`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
-    /// The sender lacks the broadcast, or these fragments of it: one bit for each, the lowest for the first one.
+    /// The sender is missing the broadcast, or some of its fragments.
     Want {
-        /// The fragments that are missing. All bits are set if none has come.
+        /// A bitmap of the missing fragments, where bit 0 is the first. All bits are set if no fragment has
+        /// arrived.
         pieces: u128,
     },
-    /// The sender has the broadcast, and brings it to the others of its arc.
+    /// The sender has the broadcast, and is relaying it to the rest of the arc.
     Held,
-    /// The sender has the broadcast, and hands it to its application once its disk has written that it was received.
+    /// The sender has the broadcast, and will deliver it once its seen set is durable.
     Waits,
     /// The members of the arc have the broadcast.
     Done(AckCount),
-    /// The sender has the broadcast, and brings it to nobody else.
+    /// The sender has the broadcast, but declines to relay it.
     Declined,
-    /// The sender cannot take the broadcast now.
+    /// The sender cannot accept the broadcast now.
     Full,
 }
 
-/// The members that have a broadcast: how many, and a sum of hashes of their ids that tells who they are.
+/// A summary of the members that have a broadcast: their number, and a sum of hashes that identifies the set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AckCount {
-    /// The number of members that have it.
+    /// The number of members that have the broadcast.
     pub count: u32,
     /// The wrapping sum of the hashes of their ids.
     pub sum: u64,
-    /// Members that did not answer; the first eight of them.
+    /// The first eight members that did not respond.
     pub missing: Vec<NodeId>,
 }
 
-/// States what the sender has of the broadcasts of some origins. The receiver asks for what it lacks.
+/// Summarises the broadcasts that the sender has from some origins, so that the receiver can request missing
+/// broadcasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct States<'a> {
-    /// Why the sender states it.
+    /// The reason for the message.
     pub purpose: Purpose,
     bytes: &'a [u8],
 }
 
-/// The reason for which a member states what it has.
+/// The reason why a member sends [`States`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// The receiver may ask for what it lacks.
+    /// An announcement. The receiver may request the broadcasts that it is missing.
     Tell,
-    /// The receiver is to send what the sender lacks.
+    /// A pull. The receiver should send the broadcasts that the sender is missing.
     Ask,
-    /// It answers a [`Request`] with this [`Request::age`]: the sender cannot send what it does not list.
+    /// A response to the [`Request`] with this [`Request::age`]. The sender cannot supply unlisted
+    /// broadcasts.
     Answer(u32),
 }
 
-/// What a member has of the broadcasts of one origin in one epoch.
+/// A member's summary of the broadcasts that it has from one origin and epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
-    /// The member that has sent the broadcasts.
+    /// The member that submitted the broadcasts.
     pub origin: NodeId,
-    /// The epoch in which the origin has sent them.
+    /// The origin's epoch when it submitted the broadcasts.
     pub epoch: u64,
-    /// In an answer: the broadcasts up to this number were known for longer than [`Request::age`] when the request arrived;
-    /// 0 if none were.
+    /// In a response, the highest sequence number that had been known for longer than [`Request::age`] when
+    /// the request arrived, or 0.
     pub before: u64,
-    /// The lowest number that the sender holds, or 0 if it holds none.
+    /// The lowest sequence number that the sender has, or 0 if it has none.
     pub low: u64,
-    /// The highest number that the sender knows to exist, at least 1.
+    /// The highest sequence number that the sender knows to exist, at least 1.
     pub top: u64,
-    /// For how many milliseconds the sender has known that number.
+    /// The milliseconds for which the sender has known `top`.
     pub idle: u32,
-    /// The state says nothing about numbers below this one. It is above 0 only in an answer that could not list all gaps.
+    /// The lowest sequence number that the state covers. It is 0 except in a response that could not list all
+    /// gaps.
     pub from: u64,
-    /// Whether the list of gaps is not complete. It then says nothing about numbers behind the last gap.
+    /// Whether the list of gaps is truncated. The state then does not cover numbers after the last gap.
     pub more: bool,
-    /// The ranges below `top` that the sender does not hold, in ascending order. In a state that asks: those that it lacks.
+    /// The ranges below `top` that the sender cannot supply, in ascending order. With [`Purpose::Ask`], the
+    /// ranges that the sender has not received.
     pub gaps: SmallVec<[(u64, u64); 4]>,
 }
 
-/// Asks for broadcasts. The receiver sends those that it holds, and for the others [`States`] to [`Purpose::Answer`].
+/// Requests broadcasts. The receiver sends the broadcasts that it has, and reports the rest in [`States`]
+/// with [`Purpose::Answer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Request<'a> {
-    /// For how many milliseconds the sender has been a member.
+    /// The milliseconds since the sender joined.
     pub age: u32,
-    /// Whether the sender also wants broadcasts that were sent before.
+    /// Whether the sender also requests broadcasts from before its join.
     pub history: bool,
-    /// The fragments that the sender lacks of the only broadcast in `runs`: one bit for each. All bits are set if it wants
-    /// whole broadcasts.
+    /// A bitmap of the missing fragments of the only broadcast in `runs`. All bits are set to request whole
+    /// broadcasts.
     pub pieces: u128,
-    /// The broadcasts that the sender asks for.
+    /// The requested broadcasts.
     pub runs: Runs<'a>,
 }
 
@@ -187,7 +194,9 @@ impl<'a> Body<'a> for Publish<'a> {
     fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
         let id = read_message_id(&mut body)?;
         let [hops, code] = body.array()?;
-        let errand = match code & 3 {
+
+        // Bits 0 and 1 of the code select the forward task, and bits 2 and 3 select the content.
+        let task = match code & 3 {
             0 => ForwardTask::Keep { age: body.u32()? },
             1 => ForwardTask::Relay { tag: body.u32()?, arc: read_arc(&mut body)? },
             2 => ForwardTask::Push { tag: body.u32()? },
@@ -199,23 +208,26 @@ impl<'a> Body<'a> for Publish<'a> {
             2 => Content::Piece(Fragment::decode(&mut body)?),
             _ => return Err(DecodeError::Invalid("content")),
         };
-        Ok(Self { id, hops, errand, content })
+
+        Ok(Self { id, hops, errand: task, content })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
         put_message_id(out, self.id);
+
         let content = match self.content {
             Content::Offer => 0,
             Content::Whole(_) => 1,
             Content::Piece(_) => 2,
         };
-        let errand = match self.errand {
+        let task = match self.errand {
             ForwardTask::Keep { .. } => 0,
             ForwardTask::Relay { .. } => 1,
             ForwardTask::Push { .. } => 2,
             ForwardTask::Collect => 3,
         };
-        out.put(&[self.hops, errand | content << 2]);
+        out.put(&[self.hops, task | content << 2]);
+
         match self.errand {
             ForwardTask::Keep { age } => out.put_u32(age),
             ForwardTask::Relay { tag, arc } => {
@@ -225,26 +237,28 @@ impl<'a> Body<'a> for Publish<'a> {
             ForwardTask::Push { tag } => out.put_u32(tag),
             ForwardTask::Collect => {}
         }
+
         match self.content {
             Content::Offer => {}
             Content::Whole(item) => out.put(item.bytes()),
-            Content::Piece(piece) => piece.encode(out),
+            Content::Piece(fragment) => fragment.encode(out),
         }
     }
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let errand = match self.errand {
+        let task = match self.errand {
             ForwardTask::Keep { .. } => "",
             ForwardTask::Relay { .. } => " to relay",
             ForwardTask::Push { .. } => " to push",
             ForwardTask::Collect => " to collect",
         };
+
         let id = Payload::from(self.id);
         match self.content {
-            Content::Offer => write!(f, "offer {id}{errand}"),
-            Content::Whole(_) => write!(f, "{name} {id} hop {}{errand}", self.hops),
-            Content::Piece(piece) => {
-                write!(f, "{name} {id} {}/{}{errand}", piece.index + 1, piece.count)
+            Content::Offer => write!(f, "offer {id}{task}"),
+            Content::Whole(_) => write!(f, "{name} {id} hop {}{task}", self.hops),
+            Content::Piece(fragment) => {
+                write!(f, "{name} {id} {}/{}{task}", fragment.index + 1, fragment.count)
             }
         }
     }
@@ -256,17 +270,17 @@ fn read_arc(reader: &mut Reader<'_>) -> Result<RingArc, DecodeError> {
 }
 
 impl AckCount {
-    /// A member alone, by the hash of its id.
+    /// Returns the count for a single member, given the hash of its id.
     pub(crate) fn one(hash: u64) -> Self {
         Self { count: 1, sum: hash, missing: Vec::new() }
     }
 
-    /// A member that did not answer.
+    /// Returns the count for a single member that did not respond.
     pub(crate) fn missing(id: NodeId) -> Self {
         Self { count: 0, sum: 0, missing: Vec::from([id]) }
     }
 
-    /// The others than this member.
+    /// Subtracts one member, given the hash of its id.
     pub(crate) fn without(self, hash: u64) -> Self {
         Self { count: self.count.saturating_sub(1), sum: self.sum.wrapping_sub(hash), ..self }
     }
@@ -279,21 +293,23 @@ impl AckCount {
     }
 }
 
+// The wire codes of `Progress`.
 const WANT: u8 = 0;
-const WANT_PIECES: u8 = 1;
-const HELD: u8 = 2;
-const DONE_ALONE: u8 = 3;
+const WANT_FRAGMENTS: u8 = 1;
+const RELAYING: u8 = 2;
+const DONE_SENDER_ONLY: u8 = 3;
 const DONE: u8 = 4;
 const DECLINED: u8 = 5;
 const FULL: u8 = 6;
-const WAITS: u8 = 7;
+const AWAITING_DISK: u8 = 7;
 
 impl Progress {
-    /// Passes over one that [`read`](Self::read) can read, without making it: each answer is checked before any is used.
+    /// Validates and skips one entry without allocating, so that a whole ack can be validated before it is
+    /// used. Accepts the same input as [`read`](Self::read).
     fn skip(reader: &mut Reader<'_>) -> Result<(), DecodeError> {
         let len = match reader.u8()? {
-            WANT | HELD | DONE_ALONE | DECLINED | FULL | WAITS => 0,
-            WANT_PIECES => 16,
+            WANT | RELAYING | DONE_SENDER_ONLY | DECLINED | FULL | AWAITING_DISK => 0,
+            WANT_FRAGMENTS => 16,
             DONE => {
                 reader.bytes(4 + 8)?;
                 let missing = usize::from(reader.u8()?);
@@ -304,17 +320,20 @@ impl Progress {
             }
             _ => return Err(DecodeError::Invalid("progress")),
         };
+
         reader.bytes(len).map(drop)
     }
 
     fn read(reader: &mut Reader<'_>, sender: u64) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             WANT => Self::Want { pieces: u128::MAX },
-            WANT_PIECES => Self::Want { pieces: reader.u128()? },
-            HELD => Self::Held,
-            DONE_ALONE => Self::Done(AckCount::one(sender)),
+            WANT_FRAGMENTS => Self::Want { pieces: reader.u128()? },
+            RELAYING => Self::Held,
+            DONE_SENDER_ONLY => Self::Done(AckCount::one(sender)),
             DONE => {
-                let (count, sum, missing) = (reader.u32()?, reader.u64()?, reader.u8()?);
+                let count = reader.u32()?;
+                let sum = reader.u64()?;
+                let missing = reader.u8()?;
                 if usize::from(missing) > MISSING_MAX {
                     return Err(DecodeError::Invalid("progress"));
                 }
@@ -323,43 +342,46 @@ impl Progress {
             }
             DECLINED => Self::Declined,
             FULL => Self::Full,
-            WAITS => Self::Waits,
+            AWAITING_DISK => Self::Waits,
             _ => return Err(DecodeError::Invalid("progress")),
         })
     }
 }
 
-/// Appends one progress; `own` is the hash of the sender's id.
-pub(crate) fn put_progress(out: &mut Vec<u8>, tag: u32, progress: &Progress, own: u64) {
+/// Appends one entry of a [`PublishAck`]. `local_hash` is the hash of this node's id.
+pub(crate) fn put_progress(out: &mut Vec<u8>, tag: u32, progress: &Progress, local_hash: u64) {
     out.put_u32(tag);
+
     match progress {
         Progress::Want { pieces: u128::MAX } => out.put_u8(WANT),
         Progress::Want { pieces } => {
-            out.put_u8(WANT_PIECES);
+            out.put_u8(WANT_FRAGMENTS);
             out.put_u128(*pieces);
         }
-        Progress::Held => out.put_u8(HELD),
-        Progress::Done(tally) if *tally == AckCount::one(own) => out.put_u8(DONE_ALONE),
+        Progress::Held => out.put_u8(RELAYING),
+        Progress::Done(ack_count) if *ack_count == AckCount::one(local_hash) => out.put_u8(DONE_SENDER_ONLY),
         Progress::Done(AckCount { count, sum, missing }) => {
             out.put_u8(DONE);
             out.put_u32(*count);
             out.put_u64(*sum);
-            out.put_u8(u8::try_from(missing.len()).expect("eight at most"));
-            missing.iter().for_each(|id| out.put_id(*id));
+            out.put_u8(u8::try_from(missing.len()).expect("the list is limited to `MISSING_MAX`"));
+            for id in missing {
+                out.put_id(*id);
+            }
         }
         Progress::Declined => out.put_u8(DECLINED),
         Progress::Full => out.put_u8(FULL),
-        Progress::Waits => out.put_u8(WAITS),
+        Progress::Waits => out.put_u8(AWAITING_DISK),
     }
 }
 
 impl<'a> PublishAck<'a> {
-    /// The list that [`put_progress`] has written to `bytes`.
+    /// Wraps the entries that [`put_progress`] has written to `bytes`.
     pub(crate) const fn of(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
 
-    /// The progress of each errand, with the number that its [`Publish`] carried; `sender` is the hash of the sender's id.
+    /// Iterates over the tag and progress of each forward task. `sender` is the hash of the sender's id.
     pub fn iter(self, sender: u64) -> impl Iterator<Item = (u32, Progress)> + 'a {
         let mut reader = Reader::new(self.bytes);
         core::iter::from_fn(move || Some((reader.u32().ok()?, Progress::read(&mut reader, sender).ok()?)))
@@ -368,10 +390,10 @@ impl<'a> PublishAck<'a> {
 
 impl<'a> Body<'a> for PublishAck<'a> {
     fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
-        let mut check = body;
-        while check.remaining() > 0 {
-            check.u32()?;
-            Progress::skip(&mut check)?;
+        let mut lookahead = body;
+        while lookahead.remaining() > 0 {
+            lookahead.u32()?;
+            Progress::skip(&mut lookahead)?;
         }
         Ok(Self { bytes: body.rest() })
     }
@@ -385,7 +407,7 @@ impl<'a> Body<'a> for PublishAck<'a> {
         self.iter(0).try_for_each(|(_, progress)| match progress {
             Progress::Want { .. } => f.write_str(" want"),
             Progress::Held => f.write_str(" held"),
-            Progress::Done(tally) => write!(f, " done {}", tally.count),
+            Progress::Done(ack_count) => write!(f, " done {}", ack_count.count),
             Progress::Declined => f.write_str(" declined"),
             Progress::Full => f.write_str(" full"),
             Progress::Waits => f.write_str(" waits"),
@@ -393,12 +415,13 @@ impl<'a> Body<'a> for PublishAck<'a> {
     }
 }
 
-/// The flags in the count of a state's gaps: there are more, and the state begins above 0.
-const MORE: u8 = 0x80;
-const FROM: u8 = 0x40;
+/// A flag in a state's gap count: the list of gaps is truncated.
+const HAS_MORE_GAPS: u8 = 0x80;
+/// A flag in a state's gap count: the `from` field follows.
+const HAS_FROM: u8 = 0x40;
 
 impl State {
-    /// What a member says of an epoch of which it has heard nothing but that it exists.
+    /// Returns the state for an epoch of which this node knows only that it exists.
     pub(crate) fn unknown(origin: NodeId, epoch: u64) -> Self {
         Self {
             origin,
@@ -414,26 +437,36 @@ impl State {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (origin, epoch) = (reader.id()?, reader.u64()?);
-        let (before, low, top) = (reader.u64()?, reader.u64()?, reader.u64()?);
-        let (idle, count) = (reader.u32()?, reader.u8()?);
-        let from = if count & FROM == 0 { 0 } else { reader.u64()? };
-        let is_from = count & FROM == 0 || (1..=top).contains(&from);
-        let (more, count) = (count & MORE != 0, count & !(MORE | FROM));
-        let whole = is_from && low <= top && before <= top && (1..SEQ_END).contains(&top);
-        if !whole || usize::from(count) > STATE_GAPS_MAX {
+        let origin = reader.id()?;
+        let epoch = reader.u64()?;
+        let before = reader.u64()?;
+        let low = reader.u64()?;
+        let top = reader.u64()?;
+        let idle = reader.u32()?;
+        let count = reader.u8()?;
+        let from = if count & HAS_FROM == 0 { 0 } else { reader.u64()? };
+
+        let is_from_valid = count & HAS_FROM == 0 || (1..=top).contains(&from);
+        let more = count & HAS_MORE_GAPS != 0;
+        let count = count & !(HAS_MORE_GAPS | HAS_FROM);
+        let is_valid = is_from_valid && low <= top && before <= top && (1..SEQ_END).contains(&top);
+        if !is_valid || usize::from(count) > STATE_GAPS_MAX {
             return Err(DecodeError::Invalid("state"));
         }
+
+        // Gaps must be ascending and must not overlap.
         let mut gaps = SmallVec::new();
-        let mut after = from.max(1);
+        let mut first_min = from.max(1);
         for _ in 0..count {
-            let (first, last) = (reader.u64()?, reader.u64()?);
-            if first < after || last < first || last > top {
+            let first = reader.u64()?;
+            let last = reader.u64()?;
+            if first < first_min || last < first || last > top {
                 return Err(DecodeError::Invalid("state"));
             }
-            after = last + 1;
+            first_min = last + 1;
             gaps.push((first, last));
         }
+
         Ok(Self { origin, epoch, before, low, top, idle, from, more, gaps })
     }
 
@@ -445,36 +478,43 @@ impl State {
         out.put_u64(self.low);
         out.put_u64(self.top);
         out.put_u32(self.idle);
+
         let count = u8::try_from(self.gaps.len()).expect("gaps are bounded");
-        out.put_u8(count | if self.more { MORE } else { 0 } | if self.from > 0 { FROM } else { 0 });
+        out.put_u8(
+            count | if self.more { HAS_MORE_GAPS } else { 0 } | if self.from > 0 { HAS_FROM } else { 0 },
+        );
         if self.from > 0 {
             out.put_u64(self.from);
         }
+
         for (first, last) in &self.gaps {
             out.put_u64(*first);
             out.put_u64(*last);
         }
     }
 
-    /// Whether the sender holds this number, as far as the state says.
+    /// Returns whether the state shows that its sender has the broadcast `seq`.
     pub(crate) fn holds(&self, seq: u64) -> bool {
-        let listed = |(first, last): &(u64, u64)| (*first..=*last).contains(&seq);
-        self.low > 0 && self.low.max(self.from) <= seq && seq <= self.known() && !self.gaps.iter().any(listed)
+        let contains_seq = |(first, last): &(u64, u64)| (*first..=*last).contains(&seq);
+        self.low > 0
+            && self.low.max(self.from) <= seq
+            && seq <= self.known()
+            && !self.gaps.iter().any(contains_seq)
     }
 
-    /// The highest number about which the state says whether the sender holds it.
+    /// Returns the highest sequence number that the state covers.
     pub(crate) fn known(&self) -> u64 {
         if self.more { self.gaps.last().map_or(0, |(_, last)| *last) } else { self.top }
     }
 }
 
 impl<'a> States<'a> {
-    /// The states that [`State::put`] has written to `bytes`.
+    /// Wraps the states that [`State::put`] has written to `bytes`.
     pub(crate) const fn of(purpose: Purpose, bytes: &'a [u8]) -> Self {
         Self { purpose, bytes }
     }
 
-    /// The states, in the order in which they were written.
+    /// Iterates over the states in wire order.
     pub fn iter(self) -> impl Iterator<Item = State> + 'a {
         let mut reader = Reader::new(self.bytes);
         core::iter::from_fn(move || State::read(&mut reader).ok())
@@ -489,9 +529,10 @@ impl<'a> Body<'a> for States<'a> {
             2 => Purpose::Answer(body.u32()?),
             _ => return Err(DecodeError::Invalid("purpose")),
         };
-        let mut check = body;
-        while check.remaining() > 0 {
-            State::read(&mut check)?;
+
+        let mut lookahead = body;
+        while lookahead.remaining() > 0 {
+            State::read(&mut lookahead)?;
         }
         Ok(Self { purpose, bytes: body.rest() })
     }
@@ -510,7 +551,9 @@ impl<'a> Body<'a> for States<'a> {
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(name)?;
-        self.iter().try_for_each(|state| write!(f, " {}:{}:{}", state.origin, state.epoch, state.top))?;
+        for state in self.iter() {
+            write!(f, " {}:{}:{}", state.origin, state.epoch, state.top)?;
+        }
         match self.purpose {
             Purpose::Tell => Ok(()),
             Purpose::Ask => f.write_str(" (asks)"),
@@ -519,24 +562,30 @@ impl<'a> Body<'a> for States<'a> {
     }
 }
 
-const HISTORY: u8 = 1;
-const PIECES: u8 = 2;
+// The flags of a `Request`.
+const WANTS_HISTORY: u8 = 1;
+const HAS_FRAGMENT_BITMAP: u8 = 2;
 
 impl<'a> Body<'a> for Request<'a> {
     fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
-        let (age, flags) = (body.u32()?, body.u8()?);
-        let pieces = if flags & PIECES == 0 { u128::MAX } else { body.u128()? };
+        let age = body.u32()?;
+        let flags = body.u8()?;
+        let pieces = if flags & HAS_FRAGMENT_BITMAP == 0 { u128::MAX } else { body.u128()? };
         let runs = Runs::read(body)?;
+
+        // A fragment bitmap is valid only in a request for exactly one broadcast.
         if pieces != u128::MAX && !runs.iter().map(|run| run.first == run.last).eq([true]) {
             return Err(DecodeError::Invalid("request"));
         }
-        Ok(Self { age, history: flags & HISTORY != 0, pieces, runs })
+        Ok(Self { age, history: flags & WANTS_HISTORY != 0, pieces, runs })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
         let pieces = self.pieces != u128::MAX;
         out.put_u32(self.age);
-        out.put_u8(if self.history { HISTORY } else { 0 } | if pieces { PIECES } else { 0 });
+        out.put_u8(
+            if self.history { WANTS_HISTORY } else { 0 } | if pieces { HAS_FRAGMENT_BITMAP } else { 0 },
+        );
         if pieces {
             out.put_u128(self.pieces);
         }
@@ -560,17 +609,19 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_answer_is_passed_over_if_it_can_be_read(
+        fn skipping_and_decoding_progress_accept_the_same_bytes(
             code in 0..10_u8, missing in 0..10_u8, mut bytes in prop::collection::vec(any::<u8>(), 0..90)
         ) {
             bytes.insert(0, code);
             if let Some(count) = bytes.get_mut(1 + 4 + 8) {
                 *count = missing;
             }
-            let (mut passed, mut read) = (Reader::new(&bytes), Reader::new(&bytes));
-            let is_read = Progress::read(&mut read, 0).is_ok();
-            prop_assert_eq!(Progress::skip(&mut passed).is_ok(), is_read);
-            prop_assert!(!is_read || passed.remaining() == read.remaining());
+
+            let mut skipped = Reader::new(&bytes);
+            let mut read = Reader::new(&bytes);
+            let is_decodable = Progress::read(&mut read, 0).is_ok();
+            prop_assert_eq!(Progress::skip(&mut skipped).is_ok(), is_decodable);
+            prop_assert!(!is_decodable || skipped.remaining() == read.remaining());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The messages of a join: three steps, so that nobody joins under an address that it cannot be reached at (rule B10).
+//! The messages of the join handshake, which verifies that a joiner is reachable at its address (rule B10).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -8,60 +8,61 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{Body, Put, Reader};
 use super::error::DecodeError;
-use super::member::{code, read_code};
+use super::member::{decode_state, encode_state};
 use super::record::Record;
 use crate::base::id::{Incarnation, MemberState};
 
-/// Asks to become a member. The receiver takes the record and answers with a [`JoinAnswer`] if the cookie is right.
-/// Otherwise it sends a [`JoinEcho`] to the address in the record and remembers nothing (rule B10).
+/// Requests membership. If the cookie is valid, the receiver accepts the record and responds with a
+/// [`JoinAnswer`]. Otherwise it sends a [`JoinEcho`] to the record's address and keeps no state (rule B10).
 ///
-/// A joiner that the receiver holds at a higher incarnation or as gone is answered with an [`Accused`](super::Accused) and
-/// has to go above that first. A Join to another cluster is answered with a JoinEcho
-/// without a cookie, of which the joiner uses only that it exists (rule B13).
+/// If the receiver knows the joiner at a higher incarnation or as departed, it responds with an
+/// [`Accused`](super::Accused), and the joiner must first raise its incarnation. A member of a different
+/// cluster responds with a `JoinEcho` without a cookie, which tells the joiner only that the other cluster
+/// exists (rule B13).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Join<'a> {
     /// The cookie of the last join echo, or 0, or [`TO_GROUP`](Self::TO_GROUP).
     pub cookie: u64,
-    /// The whole name of the cluster (rule B13).
+    /// The full cluster name (rule B13).
     pub cluster: &'a str,
     /// The record of the joiner.
     pub record: Record<'a>,
 }
 
-/// Challenges a joiner, and tells it what the sender holds of its id. The receiver repeats its [`Join`] with this cookie,
-/// which proves that it is reachable at its address, once its id is free (rule A2a).
+/// Sends a joiner a cookie and the state of its id. Once the id is free (rule A2a), the joiner repeats its
+/// [`Join`] with the cookie, which validates its address.
 ///
-/// A member whose address the receiver holds sends it when it does not know the receiver: so members introduce themselves.
-/// Any other echo from an address that the receiver has not asked is ignored.
+/// A member also sends an echo to a node that it does not know, so that the node introduces itself. The
+/// receiver ignores an unsolicited echo unless it comes from a known member's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinEcho {
-    /// The cookie to repeat.
+    /// The cookie for the next [`Join`].
     pub cookie: u64,
-    /// The address that the join came from. A joiner without an address of its own takes it (rule A6).
+    /// The source address of the join. A joiner without a configured address adopts it (rule A6).
     pub seen: SocketAddr,
-    /// What the sender holds of the joiner's id.
+    /// The state of the joiner's id in the sender's member table.
     pub name: NameState,
 }
 
-/// What a node holds of an id that a joiner wants to take (rule A2a).
+/// A node's knowledge of the id that a joiner is claiming (rule A2a).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameState {
-    /// Nothing, and the node itself has not joined yet.
+    /// The id is unknown, but the node itself has not joined yet.
     NotJoined,
-    /// Nothing.
+    /// The id is unknown.
     Unknown,
-    /// A process has the id, or had it.
+    /// A process is using the id, or has used it.
     Held(Holder),
 }
 
-/// The process that has an id, or had it last, as a member knows it.
+/// The current or most recent process with an id, according to one member's table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Holder {
-    /// The state in which the member holds the process.
+    /// The state of the process.
     pub state: MemberState,
-    /// The incarnation at which the member holds the process.
+    /// The incarnation of the process.
     pub incarnation: Incarnation,
-    /// The boot of the process; 0 if its record is not known.
+    /// The boot number of the process, or 0 if its record is unknown.
     pub boot: u64,
     /// The seniority of the process ([`Rank`](crate::base::id::Rank)); `u64::MAX` if its record is not known.
     pub seniority: u64,
@@ -70,27 +71,28 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// The address of a holder whose address is not known.
+    /// The placeholder for an unknown address.
     pub(crate) const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 }
 
-/// Tells a joiner that it has joined. The receiver stops asking seeds, and compares its member table with the sender's. The
-/// records behind this message in the datagram are new to the receiver alone, so it does not gossip them on.
+/// Confirms a join. The receiver stops contacting seeds, and reconciles its member table with the sender's.
+/// The receiver does not gossip the records that follow in the datagram, because other members already have
+/// them.
 ///
-/// An answer from an address that the receiver has not asked is ignored.
+/// The receiver ignores a confirmation from an address to which it has not sent a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinAnswer {
-    /// The address that the join came from.
+    /// The source address of the join.
     pub seen: SocketAddr,
-    /// The digest of the settings that all members must share, as the sender has them (rule G4).
+    /// The digest of the sender's shared settings (rule G4).
     pub shared: u64,
     /// The number of members that the sender knows.
     pub members: u32,
 }
 
 impl Join<'_> {
-    /// In place of a cookie: the Join is sent to a multicast group, and some of those that hear it answer (rule B15). No cookie has
-    /// this value.
+    /// The reserved cookie value for a join that is sent to a multicast group. Only some receivers respond
+    /// (rule B15).
     pub const TO_GROUP: u64 = 1;
 }
 
@@ -115,18 +117,20 @@ impl<'a> Body<'a> for Join<'a> {
     }
 }
 
-/// The codes of the states in which nobody is known to hold the name.
+// The codes for an unknown id. All other codes are member states.
 const NOT_JOINED: u8 = 0x41;
 const UNKNOWN: u8 = 0x40;
 
 impl Body<'_> for JoinEcho {
     fn decode(mut body: Reader<'_>) -> Result<Self, DecodeError> {
-        let (cookie, seen) = (body.u64()?, body.addr()?);
+        let cookie = body.u64()?;
+        let seen = body.addr()?;
+
         let name = match body.u8()? {
             NOT_JOINED => NameState::NotJoined,
             UNKNOWN => NameState::Unknown,
-            code => NameState::Held(Holder {
-                state: read_code(code)?.0,
+            byte => NameState::Held(Holder {
+                state: decode_state(byte)?.0,
                 incarnation: body.incarnation()?,
                 boot: body.u64()?,
                 seniority: body.u64()?,
@@ -139,11 +143,12 @@ impl Body<'_> for JoinEcho {
     fn encode(&self, out: &mut Vec<u8>) {
         out.put_u64(self.cookie);
         out.put_addr(self.seen);
+
         match self.name {
             NameState::NotJoined => out.put_u8(NOT_JOINED),
             NameState::Unknown => out.put_u8(UNKNOWN),
             NameState::Held(holder) => {
-                out.put_u8(code(holder.state, false));
+                out.put_u8(encode_state(holder.state, false));
                 out.put_incarnation(holder.incarnation);
                 out.put_u64(holder.boot);
                 out.put_u64(holder.seniority);

@@ -1,4 +1,4 @@
-//! The extension of a record that lists the keys that its member reads.
+//! The record extension that lists the encryption keys that a member accepts.
 
 use alloc::vec::Vec;
 
@@ -10,7 +10,7 @@ use super::sizes::KEY_IDS_MAX;
 use crate::base::key_id::KeyId;
 
 /// The tag of the extension.
-const KEYS: u8 = 3;
+const KEY_IDS_TAG: u8 = 3;
 
 /// The ids of the encryption keys that a member accepts, in key-file order. [`KeyId::UNSEALED`] represents
 /// unencrypted datagrams.
@@ -26,12 +26,12 @@ impl KeyIds {
 
     /// Creates a list from the first five of these ids.
     pub fn new(ids: impl IntoIterator<Item = KeyId>) -> Self {
-        let mut of = Self { len: 0, ..Self::UNSEALED };
-        for (place, id) in of.ids.iter_mut().zip(ids) {
-            *place = id;
-            of.len += 1;
+        let mut list = Self { len: 0, ..Self::UNSEALED };
+        for (slot, id) in list.ids.iter_mut().zip(ids) {
+            *slot = id;
+            list.len += 1;
         }
-        of
+        list
     }
 
     /// Iterates over the ids in order.
@@ -50,19 +50,24 @@ impl KeyIds {
         if *self == Self::UNSEALED {
             return;
         }
-        record.put_u8(KEYS);
+
+        record.put_u8(KEY_IDS_TAG);
         record.put_u8(4 * self.len);
-        self.iter().for_each(|id| record.put_u32(id.0));
+        for id in self.iter() {
+            record.put_u32(id.0);
+        }
     }
 
-    /// Finds the extension behind the tags of a record.
+    /// Finds and decodes the extension. `reader` must be positioned after the record's tags.
     pub(super) fn find(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let reserved = usize::from(reader.u8()?);
         reader.bytes(4 * reserved)?;
+
         while reader.remaining() > 0 {
-            let (tag, len) = (reader.u8()?, reader.u8()?);
+            let tag = reader.u8()?;
+            let len = reader.u8()?;
             let mut value = Reader::new(reader.bytes(len.into())?);
-            if tag == KEYS {
+            if tag == KEY_IDS_TAG {
                 return Ok(Self::new(core::iter::from_fn(|| value.u32().ok().map(KeyId))));
             }
         }
@@ -75,12 +80,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_lists_keys_behind_other_extensions_and_a_member_without_keys_lists_none() {
+    fn key_id_extension_round_trips_and_is_omitted_without_keys() {
         let keys = KeyIds::new([KeyId(0x0102_0304), KeyId::UNSEALED]);
         let mut tail = alloc::vec![0, 1, 2, 7, 7];
+
         KeyIds::UNSEALED.append_to(&mut tail);
         assert_eq!(tail.len(), 5);
         assert_eq!(KeyIds::find(&mut Reader::new(&tail)), Ok(KeyIds::UNSEALED));
+
         keys.append_to(&mut tail);
         assert_eq!(tail[5..], [3, 8, 4, 3, 2, 1, 0, 0, 0, 0]);
         assert_eq!(KeyIds::find(&mut Reader::new(&tail)), Ok(keys));

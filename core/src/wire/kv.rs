@@ -1,4 +1,4 @@
-//! The entries of the cluster's keys, as parcels and the disk carry them.
+//! The encoding of KV entries, in store payloads and on disk.
 
 use alloc::vec::Vec;
 
@@ -9,27 +9,27 @@ use crate::base::limits::KEY_BYTES_MAX;
 
 /// The prefix of KV entries. No member map segment starts with it, so releases without a KV store reject it
 /// (rule D13).
-const MARK: [u8; 4] = [0; 4];
-/// The bits of the flags.
-const REPAIRS: u8 = 1;
+const KV_PREFIX: [u8; 4] = [0; 4];
+// The bits of the flags byte, which follows the prefix.
+const IS_REPAIR: u8 = 1;
 const HAS_MORE: u8 = 2;
 
-/// Entries of the cluster's keys: a parcel, or the whole table on a disk.
+/// A list of KV entries: a store payload, or a whole table on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvEntries<'a> {
-    /// Why they were sent.
+    /// The reason why the entries were sent.
     pub purpose: KvPurpose,
     entries: &'a [u8],
 }
 
-/// Why entries were sent.
+/// The reason why KV entries were sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KvPurpose {
-    /// They were written a moment ago.
+    /// The entries are new writes.
     Fresh,
-    /// The receiver lacked them in a comparison. If there is more, it compares again.
+    /// Reconciliation showed that the receiver is missing the entries.
     Repair {
-        /// Whether the sender has found more than it has sent.
+        /// Whether more entries are missing, in which case the receiver reconciles again.
         has_more: bool,
     },
 }
@@ -37,139 +37,147 @@ pub enum KvPurpose {
 /// The last write of one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvItem<'a> {
-    /// The time of the write, in nanoseconds since 1970, and above the stamps of all that its writer had seen (rule D9).
+    /// The timestamp of the write, in nanoseconds since 1970. It exceeds every timestamp that the writer had
+    /// seen (rule D9).
     pub stamp: u64,
     /// The key.
     pub key: &'a str,
-    /// What the key has.
+    /// The key's value or tombstone.
     pub state: KvState<'a>,
 }
 
-/// What a key has. All times are in milliseconds from now on, because clocks differ.
+/// The value or tombstone of a key. All times are remaining milliseconds, because members' clocks differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KvState<'a> {
-    /// It was deleted.
+    /// The key was deleted.
     Deleted {
-        /// For how long that is remembered.
+        /// The remaining retention time of the tombstone.
         rest: u64,
     },
-    /// Its value has ended.
+    /// The value has expired.
     Ended {
         /// The hash of the value.
         hash: u64,
-        /// For how long that is remembered.
+        /// The remaining retention time of the tombstone.
         rest: u64,
     },
-    /// A value that stays.
+    /// A value that never expires.
     Value(&'a [u8]),
     /// A value with a time to live.
     Mortal {
         /// The value.
         value: &'a [u8],
-        /// For how long it is valid.
+        /// The remaining TTL.
         life: u64,
     },
-    /// A value with a time to live that was read from a disk, so that nobody knows whether it has ended (rule D11).
+    /// A value with a TTL that was restored from disk, and may therefore have expired (rule D11).
     Unsure {
         /// The hash of the value.
         hash: u64,
-        /// For how long the key is remembered.
+        /// The remaining retention time of the entry.
         rest: u64,
     },
 }
 
 impl<'a> KvEntries<'a> {
-    /// Whether these bytes are entries of the cluster's keys, and not a segment of a map.
+    /// Returns whether the bytes contain KV entries rather than a member map segment.
     #[must_use]
     pub fn are_in(bytes: &[u8]) -> bool {
-        bytes.starts_with(&MARK)
+        bytes.starts_with(&KV_PREFIX)
     }
 
-    /// Checks the entries.
+    /// Validates encoded entries.
     ///
     /// # Errors
-    /// The bytes end too early, or a field has an impossible value.
+    /// Fails if the bytes are truncated, or if a field is invalid.
     pub fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
-        if reader.bytes(MARK.len())? != MARK {
+        if reader.bytes(KV_PREFIX.len())? != KV_PREFIX {
             return Err(DecodeError::Invalid("mark"));
         }
+
         let flags = reader.u8()?;
         let repair = KvPurpose::Repair { has_more: flags & HAS_MORE != 0 };
-        let purpose = if flags & REPAIRS == 0 { KvPurpose::Fresh } else { repair };
+        let purpose = if flags & IS_REPAIR == 0 { KvPurpose::Fresh } else { repair };
         let entries = Self { purpose, entries: reader.rest() };
-        let mut items = Items::new(entries.entries);
+
+        // Validate every entry now, so that `iter` cannot fail.
+        let mut items = EntryReader::new(entries.entries);
         while items.reader.remaining() > 0 {
             items.read()?;
         }
         Ok(entries)
     }
 
-    /// The entries, in the order in which they were written to the bytes.
+    /// Iterates over the entries in wire order.
     pub fn iter(self) -> impl Iterator<Item = KvItem<'a>> {
-        let mut items = Items::new(self.entries);
+        let mut items = EntryReader::new(self.entries);
         core::iter::from_fn(move || if items.reader.remaining() == 0 { None } else { items.read().ok() })
     }
 }
 
-/// Entries of the cluster's keys that have changed since a whole table was written to the disk.
+/// The KV entries that have changed since a full snapshot was written to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvChanges<'a> {
-    /// The hashes of the tables to which they belong, 8 bytes each.
-    tables: &'a [u8],
+    /// The hashes of the snapshots to which the changes apply, 8 bytes each.
+    snapshot_hashes: &'a [u8],
     /// The entries.
     pub entries: KvEntries<'a>,
 }
 
 impl<'a> KvChanges<'a> {
-    /// Checks the content of a slot.
+    /// Validates the content of a slot.
     ///
     /// # Errors
-    /// The bytes end too early, or a field has an impossible value.
+    /// Fails if the bytes are truncated, or if a field is invalid.
     pub fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let count = usize::from(reader.u8()?);
-        Ok(Self { tables: reader.bytes(8 * count)?, entries: KvEntries::read(reader.rest())? })
+        Ok(Self { snapshot_hashes: reader.bytes(8 * count)?, entries: KvEntries::read(reader.rest())? })
     }
 
-    /// The hash of a table: of the content of [`Slot::Kv`](crate::Slot).
+    /// Returns the hash of a snapshot, which is the content of [`Slot::Kv`](crate::Slot).
     #[must_use]
     pub fn hash_of(table: &[u8]) -> u64 {
         hash64(table)
     }
 
-    /// Whether they belong to the table with this hash. Those of another table are older than it, or of another cluster.
+    /// Returns whether the changes apply to the snapshot with this hash. Otherwise they are outdated or
+    /// belong to a different cluster.
     #[must_use]
     pub fn belong_to(&self, table: u64) -> bool {
-        self.tables.chunks_exact(8).any(|named| named == table.to_le_bytes())
+        self.snapshot_hashes.chunks_exact(8).any(|listed| listed == table.to_le_bytes())
     }
 
-    /// The bytes of a slot: the hashes of the tables, and then the entries.
-    pub(crate) fn bytes(tables: impl ExactSizeIterator<Item = u64>, entries: &[u8]) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(1 + 8 * tables.len() + entries.len());
-        bytes.put_u8(u8::try_from(tables.len()).expect("few tables are written at once"));
-        tables.for_each(|table| bytes.put_u64(table));
+    /// Encodes a slot: the hashes of the snapshots, followed by the entries.
+    pub(crate) fn bytes(snapshot_hashes: impl ExactSizeIterator<Item = u64>, entries: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(1 + 8 * snapshot_hashes.len() + entries.len());
+        bytes.put_u8(u8::try_from(snapshot_hashes.len()).expect("only a few snapshot writes are in flight"));
+        for table in snapshot_hashes {
+            bytes.put_u64(table);
+        }
         bytes.put(entries);
         bytes
     }
 }
 
-/// Reads entries. A stamp is written as its difference to the one before.
-struct Items<'a> {
+/// A decoder for KV entries. Each timestamp is encoded as its difference from the previous timestamp.
+struct EntryReader<'a> {
     reader: Reader<'a>,
     stamp: u64,
 }
 
-impl<'a> Items<'a> {
+impl<'a> EntryReader<'a> {
     const fn new(entries: &'a [u8]) -> Self {
         Self { reader: Reader::new(entries), stamp: 0 }
     }
 
     fn read(&mut self) -> Result<KvItem<'a>, DecodeError> {
         let reader = &mut self.reader;
-        self.stamp = reader.number_after(self.stamp)?;
+        self.stamp = reader.delta_encoded(self.stamp)?;
         let len = usize::from(reader.u8()?);
         let key = core::str::from_utf8(reader.bytes(len)?).map_err(|_| DecodeError::Invalid("key"))?;
+
         let code = reader.u8()?;
         let mut value = || {
             let len = usize::try_from(reader.varint()?).map_err(|_| DecodeError::Truncated)?;
@@ -183,11 +191,12 @@ impl<'a> Items<'a> {
             4 => KvState::Unsure { hash: reader.u64()?, rest: reader.varint()? },
             _ => return Err(DecodeError::Invalid("state of a key")),
         };
+
         Ok(KvItem { stamp: self.stamp, key, state })
     }
 }
 
-/// Writes entries, one by one.
+/// An incremental encoder for KV entries.
 #[derive(Debug)]
 pub struct KvWriter {
     bytes: Vec<u8>,
@@ -195,41 +204,43 @@ pub struct KvWriter {
 }
 
 impl KvWriter {
-    /// Begins with the purpose of the entries.
+    /// Creates an encoder for entries with this purpose.
     #[must_use]
     pub fn new(purpose: KvPurpose) -> Self {
-        let mut bytes = MARK.to_vec();
+        let mut bytes = KV_PREFIX.to_vec();
         bytes.put_u8(match purpose {
             KvPurpose::Fresh => 0,
-            KvPurpose::Repair { has_more: false } => REPAIRS,
-            KvPurpose::Repair { has_more: true } => REPAIRS | HAS_MORE,
+            KvPurpose::Repair { has_more: false } => IS_REPAIR,
+            KvPurpose::Repair { has_more: true } => IS_REPAIR | HAS_MORE,
         });
         Self { bytes, stamp: 0 }
     }
 
-    /// The number of bytes so far.
+    /// Returns the number of bytes written so far.
     pub(crate) const fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Whether there is no entry yet.
+    /// Returns whether no entry has been written.
     pub(crate) const fn is_empty(&self) -> bool {
-        self.bytes.len() == MARK.len() + 1
+        self.bytes.len() == KV_PREFIX.len() + 1
     }
 
-    /// Says that there is more than was written.
+    /// Sets the flag that tells the receiver that more entries are missing.
     pub(crate) fn announce_more(&mut self) {
-        self.bytes[MARK.len()] |= HAS_MORE;
+        self.bytes[KV_PREFIX.len()] |= HAS_MORE;
     }
 
     /// Appends an entry.
     pub fn push(&mut self, item: &KvItem<'_>) {
         debug_assert!(item.key.len() <= KEY_BYTES_MAX, "keys are checked when they are written");
+
         let out = &mut self.bytes;
-        out.put_number_after(self.stamp, item.stamp);
+        out.put_delta_encoded(self.stamp, item.stamp);
         self.stamp = item.stamp;
-        out.put_u8(u8::try_from(item.key.len()).expect("a key is short"));
+        out.put_u8(u8::try_from(item.key.len()).expect("a key has at most 255 bytes"));
         out.put(item.key.as_bytes());
+
         let put_value = |out: &mut Vec<u8>, code, value: &[u8]| {
             out.put_u8(code);
             out.put_varint(value.len() as u64);
@@ -253,7 +264,7 @@ impl KvWriter {
         }
     }
 
-    /// The bytes.
+    /// Returns the encoded entries.
     #[must_use]
     pub fn finish(self) -> Vec<u8> {
         self.bytes
@@ -268,7 +279,7 @@ mod tests {
 
     // Rule D13.
     #[test]
-    fn entries_have_golden_bytes_that_no_map_begins_with() {
+    fn kv_entries_match_golden_bytes_and_do_not_parse_as_a_segment() {
         let states = [
             KvState::Value(b"on"),
             KvState::Deleted { rest: 200 },
@@ -278,10 +289,14 @@ mod tests {
         ];
         let items = [9, 10, 8, 8, 8].into_iter().zip(states);
         let items: Vec<_> = items.map(|(stamp, state)| KvItem { stamp, key: "k", state }).collect();
+
         let mut writer = KvWriter::new(KvPurpose::Repair { has_more: false });
-        items.iter().for_each(|item| writer.push(item));
+        for item in &items {
+            writer.push(item);
+        }
         writer.announce_more();
         let bytes = writer.finish();
+
         let golden = [
             &[0, 0, 0, 0, 3][..],
             &[18, 1, b'k', 2, 2, b'o', b'n'],
@@ -291,23 +306,27 @@ mod tests {
             &[0, 1, b'k', 4, 7, 0, 0, 0, 0, 0, 0, 0, 1],
         ];
         assert_eq!(bytes, golden.concat());
-        let read = KvEntries::read(&bytes).expect("just written");
+
+        let read = KvEntries::read(&bytes).expect("the encoding is valid");
         assert_eq!(read.purpose, KvPurpose::Repair { has_more: true });
         assert_eq!(read.iter().collect::<Vec<_>>(), items);
-        assert!(KvEntries::are_in(&bytes) && Segment::read(&bytes).is_err(), "older members refuse it");
+        assert!(KvEntries::are_in(&bytes) && Segment::read(&bytes).is_err(), "older releases reject them");
     }
 
     proptest! {
         #[test]
-        fn no_bytes_make_entries_panic_and_all_that_is_read_is_written_alike(
+        fn arbitrary_kv_entries_are_rejected_or_round_trip(
             bytes in prop::collection::vec(any::<u8>(), 0..200),
         ) {
             let bytes = [&[0; 4][..], &bytes].concat();
             if let Ok(entries) = KvEntries::read(&bytes) {
                 let mut writer = KvWriter::new(entries.purpose);
-                entries.iter().for_each(|item| writer.push(&item));
-                let again = writer.finish();
-                let read = KvEntries::read(&again).expect("just written");
+                for item in entries.iter() {
+                    writer.push(&item);
+                }
+
+                let reencoded = writer.finish();
+                let read = KvEntries::read(&reencoded).expect("the encoding is valid");
                 prop_assert!(read.iter().eq(entries.iter()));
             }
         }

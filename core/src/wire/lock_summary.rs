@@ -36,6 +36,7 @@ impl<'a> LeaseTrailer<'a> {
         encode(out);
         out.put_u64(self.cookie);
         out.put(self.summary);
+
         let len = u16::try_from(out.len() - start - MESSAGE_BYTES).expect("a summary fits in a datagram");
         out[start + 1..start + MESSAGE_BYTES].copy_from_slice(&len.to_le_bytes());
     }
@@ -48,24 +49,24 @@ impl fmt::Display for LeaseTrailer<'_> {
     }
 }
 
-/// The locks whose names have one hash.
+/// The summary of the locks whose names hash to the same index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Counter {
     /// The number of locks that may be held, up to [`MANY`](Self::MANY).
     pub(crate) count: u8,
-    /// Their longest reservation, rounded up to 1 to 4 leases.
+    /// The longest reservation of these locks, rounded up to 1 to 4 lease durations.
     pub(crate) leases: u8,
 }
 
 impl Counter {
-    /// A count that stands for this or any greater number, and is therefore never decremented.
+    /// The saturated count. It represents this or any greater number, and is therefore never decremented.
     pub(crate) const MANY: u8 = 63;
 
-    const fn byte(self) -> u8 {
+    const fn to_byte(self) -> u8 {
         if self.count == 0 { 0 } else { (self.leases - 1) << 6 | self.count }
     }
 
-    const fn of(byte: u8) -> Self {
+    const fn from_byte(byte: u8) -> Self {
         Self { count: byte & Self::MANY, leases: (byte >> 6) + 1 }
     }
 }
@@ -82,17 +83,20 @@ impl LockSummary {
 
     /// Returns the counters that are not zero, with their indexes.
     pub(crate) fn counters(&self) -> impl Iterator<Item = (u16, Counter)> {
-        (0..).zip(&self.0).filter(|(_, byte)| **byte != 0).map(|(index, byte)| (index, Counter::of(*byte)))
+        (0..)
+            .zip(&self.0)
+            .filter(|(_, byte)| **byte != 0)
+            .map(|(index, byte)| (index, Counter::from_byte(*byte)))
     }
 
     fn get(&self, index: u16) -> Counter {
-        Counter::of(self.0.get(usize::from(index)).copied().unwrap_or(0))
+        Counter::from_byte(self.0.get(usize::from(index)).copied().unwrap_or(0))
     }
 
     fn set(&mut self, index: u16, counter: Counter) {
         let index = usize::from(index);
         self.0.resize(self.0.len().max(index + 1), 0);
-        self.0[index] = counter.byte();
+        self.0[index] = counter.to_byte();
 
         let used = self.0.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         self.0.truncate(used);
@@ -105,18 +109,18 @@ impl LockSummary {
         }
     }
 
-    /// Counts further locks, which are reserved for at most `leases`.
+    /// Adds `count` locks that are reserved for at most `leases` lease durations.
     pub(crate) fn add(&mut self, index: u16, count: u32, leases: u8) {
         let counter = self.get(index);
         let sum = u8::try_from(count).map_or(u8::MAX, |count| count.saturating_add(counter.count));
         self.set(index, Counter { count: sum.min(Counter::MANY), leases: counter.leases.max(leases) });
     }
 
-    /// Raises each counter to that of another summary.
+    /// Merges another summary by taking the maximum of each counter.
     pub(crate) fn merge(&mut self, other: &Self) {
         for (index, Counter { count, leases }) in other.counters() {
-            let own = self.get(index);
-            self.set(index, Counter { count: own.count.max(count), leases: own.leases.max(leases) });
+            let local = self.get(index);
+            self.set(index, Counter { count: local.count.max(count), leases: local.leases.max(leases) });
         }
     }
 
@@ -127,7 +131,7 @@ impl LockSummary {
             let mut bytes = Vec::from([SPARSE]);
             for (index, counter) in self.counters() {
                 bytes.put_u16(index);
-                bytes.put_u8(counter.byte());
+                bytes.put_u8(counter.to_byte());
             }
             return bytes;
         }
@@ -138,23 +142,28 @@ impl LockSummary {
         bytes
     }
 
-    /// Returns `None` for no bytes, an unknown format or an invalid encoding. All mean that nothing is known.
+    /// Decodes a summary. Empty input, an unknown format and an invalid encoding all return `None`, which
+    /// means that the held locks are unknown.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut summary = Self::default();
         let mut add = |index: u16, byte: u8| {
-            let Counter { count, leases } = Counter::of(byte);
+            let Counter { count, leases } = Counter::from_byte(byte);
             if count > 0 && index < Self::COUNTERS {
                 summary.add(index, count.into(), leases);
             }
             (index < Self::COUNTERS).then_some(())
         };
+
         match bytes {
             [SPARSE, entries @ ..] if entries.len().is_multiple_of(SPARSE_ENTRY_BYTES) => {
-                let mut entries = entries.chunks_exact(SPARSE_ENTRY_BYTES);
-                entries.try_for_each(|entry| add(u16::from_le_bytes([entry[0], entry[1]]), entry[2]))?;
+                for entry in entries.chunks_exact(SPARSE_ENTRY_BYTES) {
+                    add(u16::from_le_bytes([entry[0], entry[1]]), entry[2])?;
+                }
             }
             [DENSE, values @ ..] if bytes.len() == Self::BYTES_MAX => {
-                (0..).zip(values).try_for_each(|(index, byte)| add(index, *byte))?;
+                for (index, byte) in (0..).zip(values) {
+                    add(index, *byte)?;
+                }
             }
             _ => return None,
         }
@@ -172,9 +181,14 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
-        fn decoding_inverts_encoding(locks in prop::collection::vec((0..1_024_u16, 1..99_u32, 1..=4_u8), 0..800)) {
+        fn lock_summary_round_trips(
+            locks in prop::collection::vec((0..1_024_u16, 1..99_u32, 1..=4_u8), 0..800),
+        ) {
             let mut summary = LockSummary::default();
-            locks.into_iter().for_each(|(index, count, leases)| summary.add(index, count, leases));
+            for (index, count, leases) in locks {
+                summary.add(index, count, leases);
+            }
+
             let bytes = summary.encode();
             prop_assert!(bytes.len() <= LockSummary::BYTES_MAX);
             prop_assert_eq!(LockSummary::decode(&bytes), Some(summary));
@@ -182,14 +196,14 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_summary_is_no_summary() {
+    fn invalid_lock_summary_decodes_to_none() {
         for bytes in [&[][..], &[9], &[SPARSE, 0], &[SPARSE, 0, 4, 1], &[DENSE, 1]] {
             assert_eq!(LockSummary::decode(bytes), None, "{bytes:?}");
         }
     }
 
     #[test]
-    fn the_bytes_of_a_trailer_are_stable() {
+    fn lease_trailer_matches_golden_bytes() {
         let mut summary = LockSummary::default();
         summary.add(0x0102, 3, 4);
         summary.add(5, 99, 1);
@@ -200,7 +214,9 @@ mod tests {
         assert_eq!(bytes[..MESSAGE_BYTES], [113, 36, 0]);
         assert_eq!(bytes[MESSAGE_BYTES + 21..], [7, 8, 0, 0, 0, 0, 0, 0, 1, 5, 0, 0x3f, 2, 1, 0xc3]);
 
-        (6..400).for_each(|index| summary.add(index, 1, 2));
+        for index in 6..400 {
+            summary.add(index, 1, 2);
+        }
         assert_eq!(summary.encode()[..8], [2, 0, 0, 0, 0, 0, 0x3f, 0x41]);
     }
 
@@ -208,12 +224,15 @@ mod tests {
     fn an_empty_summary_adds_nine_bytes_that_earlier_decoders_ignore() {
         let vote = Election::LeaseVote(LeaseVote { ticket: 1, granted: true, promised: 2, wait: 0 });
         let summary = LockSummary::default().encode();
-        let whole = Message::WithSummary(vote, LeaseTrailer { cookie: 7, summary: &summary });
-        let (mut plain, mut bytes) = (Vec::new(), Vec::new());
+        let with_summary = Message::WithSummary(vote, LeaseTrailer { cookie: 7, summary: &summary });
+
+        let mut plain = Vec::new();
+        let mut bytes = Vec::new();
         Message::Election(vote).encode(&mut plain);
-        whole.encode(&mut bytes);
+        with_summary.encode(&mut bytes);
+
         assert_eq!(bytes.len(), plain.len() + 9);
         assert_eq!(Message::decode(bytes[0], &bytes[MESSAGE_BYTES..]), Ok(Message::Election(vote)));
-        assert_eq!(forwardable(&bytes), Some(whole));
+        assert_eq!(forwardable(&bytes), Some(with_summary));
     }
 }

@@ -1,10 +1,11 @@
-//! A probe that is alone in its datagram, read without a look at all other kinds of messages.
+//! The fast path for a datagram that contains only a probe. It avoids the dispatch over all message kinds.
 
 use super::kind::Kind;
 use super::probe::{self, KvSummary};
 use super::sizes::TABLES;
 
-/// A ping, or an ack with roots, that is the only message of its datagram. In a settled group nearly all are.
+/// A ping, or an ack with root hashes, that is the only message in its datagram. In steady state, this
+/// applies to nearly all probes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoneProbe {
     pub(crate) is_ping: bool,
@@ -14,21 +15,22 @@ pub(crate) struct LoneProbe {
 }
 
 impl LoneProbe {
-    /// Reads the messages of a datagram; `None` if they are anything else.
+    /// Decodes the messages of a datagram. Returns `None` unless they are exactly one probe.
     #[inline]
     pub(super) fn read(messages: &[u8]) -> Option<Self> {
         let ([tag, low, high], body) = messages.split_first_chunk()?;
         let is_ping = Some(*tag) == Kind::Ping.tag();
-        let is_whole = usize::from(u16::from_le_bytes([*low, *high])) == body.len();
-        if !is_whole || !is_ping && Some(*tag) != Kind::Ack.tag() {
+        let is_only_message = usize::from(u16::from_le_bytes([*low, *high])) == body.len();
+        if !is_only_message || !is_ping && Some(*tag) != Kind::Ack.tag() {
             return None;
         }
-        let (seq, roots, kv) = probe::read(body).ok()?;
+
+        let (seq, roots, kv) = probe::decode_probe(body).ok()?;
         Some(Self { is_ping, seq, roots, kv })
     }
 
     /// Returns the sender's KV summary.
     pub(crate) const fn kv_root(&self) -> KvSummary {
-        if self.is_ping { KvSummary::of_ping(self.kv) } else { KvSummary::of_ack(self.kv) }
+        if self.is_ping { KvSummary::from_ping(self.kv) } else { KvSummary::from_ack(self.kv) }
     }
 }

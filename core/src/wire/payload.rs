@@ -1,6 +1,7 @@
-//! What the relay brings to members: a broadcast, or a write of the store. Both travel in a
-//! [`Publish`](super::Publish), whose id tells them apart: a write has the highest bit of the epoch set,
-//! which no epoch of a member has (rule A3).
+//! The ids of relayed payloads, which are either broadcasts or store writes.
+//!
+//! Both are sent in a [`Publish`](super::Publish). The id of a store write has the highest epoch bit set,
+//! which is never set in a member's epoch (rule A3).
 
 use core::fmt;
 
@@ -8,30 +9,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::id::{Incarnation, MessageId, NodeId};
 
-/// Names what is relayed. It is stored as it travels, as a [`MessageId`].
+/// The id of a relayed payload. It is serialised as a [`MessageId`], as on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "MessageId", into = "MessageId")]
 pub(crate) enum Payload {
-    /// A message of an application.
+    /// An application's broadcast.
     Broadcast(MessageId),
-    /// A part of a map of the store.
+    /// A member map segment or a batch of KV entries.
     StoreWrite(StoreWrite),
 }
 
-/// Names a part of a map that is relayed.
+/// The id of a relayed store write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "MessageId", into = "MessageId")]
 pub(crate) struct StoreWrite {
-    /// The member whose map it is.
+    /// The owner of the map, or the sender of the KV entries.
     pub(crate) owner: NodeId,
-    /// The epoch of the owner in which the map was written.
+    /// The owner's epoch at the time of the write.
     pub(crate) epoch: u64,
-    /// A random number.
+    /// A random number that distinguishes the owner's writes.
     number: u64,
 }
 
 impl StoreWrite {
-    /// Names a part of a map with a number from a random one.
+    /// Creates an id from a random number, which is mapped to a valid sequence number: non-zero and below
+    /// 2⁶³.
     pub(crate) const fn new(owner: NodeId, epoch: u64, random: u64) -> Self {
         Self { owner, epoch, number: random >> 1 | 1 }
     }
@@ -50,7 +52,7 @@ impl From<StoreWrite> for MessageId {
 }
 
 impl Payload {
-    /// The member that has issued it, and the epoch in which it did.
+    /// Returns the payload's origin and epoch.
     pub(crate) const fn issued_by(self) -> (NodeId, u64) {
         match self {
             Self::Broadcast(id) => (id.origin, id.epoch),
@@ -58,7 +60,7 @@ impl Payload {
         }
     }
 
-    /// The member that has issued it.
+    /// Returns the member that issued the payload.
     pub(crate) const fn origin(self) -> NodeId {
         self.issued_by().0
     }
@@ -99,15 +101,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_payload_is_stored_as_the_id_that_travels() {
+    fn payload_id_serialises_as_its_message_id() {
         let broadcast = MessageId { origin: NodeId(1), epoch: 7, seq: 3 };
         let write = MessageId { epoch: 7 | 1 << 63, ..broadcast };
         let payloads = [broadcast, write].map(Payload::from);
         assert!(payloads[0].is_broadcast() && !payloads[1].is_broadcast());
+
         for (payload, id) in payloads.into_iter().zip([broadcast, write]) {
             assert_eq!((payload.issued_by(), MessageId::from(payload)), ((NodeId(1), 7), id));
-            let bytes = postcard::to_allocvec(&payload).expect("plain data");
-            assert_eq!(bytes, postcard::to_allocvec(&id).expect("plain data"));
+            let bytes = postcard::to_allocvec(&payload).expect("serialisation succeeds");
+            assert_eq!(bytes, postcard::to_allocvec(&id).expect("serialisation succeeds"));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The messages of the failure detector (SWIM §3.1 and §4): direct and indirect probes.
 //!
-//! A ping and an ack with roots are nearly all that a settled group sends, so each is written and read in one piece.
+//! Pings and acks with root hashes are nearly all of the steady-state traffic, so they are encoded and
+//! decoded as fixed arrays.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -10,32 +11,32 @@ use super::error::DecodeError;
 use super::sizes::{MESSAGE_BYTES, PROBE_BYTES, SHORT_ACK_BYTES, TABLES};
 use crate::base::id::{Incarnation, NodeId};
 
-/// Asks whether the receiver answers. The receiver sends an [`Ack`], and compares its tables with the sender's where the
-/// roots differ (rule B9).
+/// Probes the receiver. The receiver responds with an [`Ack`], and reconciles the tables whose root hashes
+/// differ (rule B9).
 ///
-/// Every sender gets its ack, but roots are compared only with a validated member, and an unvalidated sender gets no
-/// answer longer than its ping (rule F6).
+/// Every sender gets an ack, but root hashes are compared only with a validated member. An unvalidated sender
+/// gets no response larger than its ping (rule F6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ping {
-    /// The number that the ack repeats.
+    /// The sequence number, which the ack echoes.
     pub seq: u32,
-    /// The roots of the sender's fingerprint trees: members, store, marks of the broadcast.
+    /// The root hashes of the sender's tables: members, map versions and high-water marks.
     pub roots: [u64; TABLES],
     /// The root hash of the sender's KV store, which is odd during its initial sync. `None` if the store is
     /// empty or the sender has none.
     pub kv: Option<u64>,
 }
 
-/// Answers a [`Ping`]. The receiver ends the probe with this number, because its target has answered. Roots are compared as
-/// those of a [`Ping`].
+/// Responds to a [`Ping`], which completes the receiver's probe. Root hashes are compared as for a [`Ping`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// The number of the ping.
+    /// The sequence number of the ping.
     pub seq: u32,
-    /// The roots of the sender's fingerprint trees. `None` says that the sender does not hold the receiver alive; the
-    /// receiver introduces itself with its record.
+    /// The root hashes of the sender's tables. `None` means that the sender does not consider the receiver
+    /// alive, so the receiver sends its record.
     pub roots: Option<[u64; TABLES]>,
-    /// The fourth root, as in a [`Ping`]. It answers that of a ping, so that an ack is no longer than its ping (rule F6).
+    /// The KV root hash, as in a [`Ping`]. It is sent only if the ping contained one, so that an ack is no
+    /// larger than its ping (rule F6).
     pub kv: Option<u64>,
 }
 
@@ -43,14 +44,12 @@ pub struct Ack {
 /// even, and an odd number means that the store may be incomplete (rules D12 and D13).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KvSummary {
-    /// Nothing: the sender keeps no such keys, or answers a ping without a number.
+    /// No information: the sender has no KV store, or is responding to a ping without a KV root hash.
     Silent,
-    /// The table has no entries and lacks none. A ping has no number for it, so that who uses no keys pays nothing.
+    /// The store is empty and complete. Pings omit the field, so an unused KV store costs no traffic.
     Unused,
-    Root {
-        root: u64,
-        is_complete: bool,
-    },
+    /// The store's root hash, and whether its initial sync has completed.
+    Root { root: u64, is_complete: bool },
 }
 
 impl KvSummary {
@@ -58,7 +57,7 @@ impl KvSummary {
         if root == 0 && is_complete { Self::Unused } else { Self::Root { root, is_complete } }
     }
 
-    /// The number in a ping.
+    /// Returns the `kv` field for a ping.
     pub(crate) const fn to_ask(self) -> Option<u64> {
         match self {
             Self::Silent | Self::Unused => None,
@@ -66,22 +65,22 @@ impl KvSummary {
         }
     }
 
-    /// The number in an ack: none unless its ping had one (rule F6).
-    pub(crate) const fn to_answer(self, was_asked: bool) -> Option<u64> {
+    /// Returns the `kv` field for an ack, which is omitted unless the ping had the field (rule F6).
+    pub(crate) const fn to_answer(self, ping_had_kv: bool) -> Option<u64> {
         match self {
-            Self::Unused if was_asked => Some(0),
-            Self::Root { .. } if was_asked => self.to_ask(),
+            Self::Unused if ping_had_kv => Some(0),
+            Self::Root { .. } if ping_had_kv => self.to_ask(),
             Self::Silent | Self::Unused | Self::Root { .. } => None,
         }
     }
 
-    /// Reads the number in a ping. A member that keeps no such keys sends none either.
-    pub(super) const fn of_ping(kv: Option<u64>) -> Self {
-        if kv.is_none() { Self::Unused } else { Self::of_ack(kv) }
+    /// Decodes the `kv` field of a ping. A member without a KV store also omits the field.
+    pub(super) const fn from_ping(kv: Option<u64>) -> Self {
+        if kv.is_none() { Self::Unused } else { Self::from_ack(kv) }
     }
 
-    /// Reads the number in an ack.
-    pub(super) const fn of_ack(kv: Option<u64>) -> Self {
+    /// Decodes the `kv` field of an ack.
+    pub(super) const fn from_ack(kv: Option<u64>) -> Self {
         match kv {
             None => Self::Silent,
             Some(kv) => Self::Root { root: kv & !1, is_complete: kv & 1 == 0 },
@@ -89,58 +88,61 @@ impl KvSummary {
     }
 }
 
-/// Asks for an indirect probe. The receiver pings the target for the sender, and answers with a [`RelayedAck`] or a
+/// Requests an indirect probe. The receiver pings the target, and responds with a [`RelayedAck`] or a
 /// [`Nack`] (SWIM §3.1).
 ///
-/// The target is pinged at the address in the receiver's own table, so that no request can name a victim (rule F6). A
-/// receiver that does not know the target sends the [`Nack`]. At most [`RELAYS_MAX`](crate::base::limits::RELAYS_MAX) relayed pings are open at a time; a further one is ignored.
+/// The receiver takes the target's address from its own table, so that a request cannot direct traffic at a
+/// victim (rule F6). If the target is unknown, the receiver sends a [`Nack`]. The receiver ignores requests
+/// while [`RELAYS_MAX`](crate::base::limits::RELAYS_MAX) indirect probes are in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PingReq {
-    /// The number that the answer repeats.
+    /// The sequence number, which the response echoes.
     pub seq: u32,
     /// The id of the member to ping.
     pub target: NodeId,
-    /// Whether the target is to ping the sender as well, because it does not answer the sender itself (rule
-    /// B17). The receiver tells the target so by a `PingReq` with the number 0.
+    /// Whether the target should also ping the sender, whose direct pings get no ack (rule B17). The receiver
+    /// requests this from the target with a `PingReq` whose sequence number is 0.
     pub calls: bool,
-    /// Whether the sender itself was asked by another member. The receiver then asks no further one.
+    /// Whether the sender is relaying another member's request. The receiver then does not relay it further.
     pub relayed: bool,
 }
 
-const CALLS: u8 = 1;
+// The bits of the optional flags byte of a `PingReq`.
+const PING_BACK: u8 = 1;
 const RELAYED: u8 = 1 << 1;
 
-/// Tells that the target of an indirect probe has not answered yet. The receiver sees that its helper is reachable. A
-/// missing nack lowers the receiver's trust in its own network (Lifeguard).
+/// Reports that the target of an indirect probe has not responded yet, which proves that the helper is
+/// reachable. A missing nack lowers the prober's local health (Lifeguard).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Nack {
-    /// The number of the [`PingReq`].
+    /// The sequence number of the [`PingReq`].
     pub seq: u32,
 }
 
-/// Tells that the target of an indirect probe has answered. A helper sends it, and the receiver ends its probe.
+/// A helper's report that the target of an indirect probe has responded, which completes the receiver's
+/// probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RelayedAck {
-    /// The number of the [`PingReq`].
+    /// The sequence number of the [`PingReq`].
     pub seq: u32,
-    /// The member that has answered (rule A5).
+    /// The member that responded (rule A5).
     pub author: NodeId,
     /// The incarnation of that member, from the header of its ack.
     pub incarnation: Incarnation,
-    /// The member that the answer came through, if it did not come to the sender itself; else 0.
+    /// The member through which the sender received the ack, or 0 if the ack arrived directly.
     pub via: NodeId,
 }
 
 impl Body<'_> for Ping {
     #[inline]
     fn decode(mut body: Reader<'_>) -> Result<Self, DecodeError> {
-        let (seq, roots, kv) = read(body.rest())?;
+        let (seq, roots, kv) = decode_probe(body.rest())?;
         Ok(Self { seq, roots, kv })
     }
 
     #[inline]
     fn encode(&self, out: &mut Vec<u8>) {
-        out.put(&written(self.seq, self.roots));
+        out.put(&encode_probe(self.seq, self.roots));
         if let Some(kv) = self.kv {
             out.put_u64(kv);
         }
@@ -157,14 +159,14 @@ impl Body<'_> for Ack {
         if body.remaining() == SHORT_ACK_BYTES {
             return Ok(Self { seq: body.u32()?, roots: None, kv: None });
         }
-        let (seq, roots, kv) = read(body.rest())?;
+        let (seq, roots, kv) = decode_probe(body.rest())?;
         Ok(Self { seq, roots: Some(roots), kv })
     }
 
     #[inline]
     fn encode(&self, out: &mut Vec<u8>) {
         let Some(roots) = self.roots else { return out.put_u32(self.seq) };
-        out.put(&written(self.seq, roots));
+        out.put(&encode_probe(self.seq, roots));
         if let Some(kv) = self.kv {
             out.put_u64(kv);
         }
@@ -177,9 +179,10 @@ impl Body<'_> for Ack {
 
 const PROBE_BODY_BYTES: usize = PROBE_BYTES - MESSAGE_BYTES;
 
-/// Reads the body of a ping, or of an ack with roots, in one piece: the number, the three roots that are always there, and the fourth.
+/// Decodes the body of a ping or a full ack: the sequence number, three root hashes and the optional KV root
+/// hash.
 #[inline]
-pub(super) fn read(body: &[u8]) -> Result<(u32, [u64; TABLES], Option<u64>), DecodeError> {
+pub(super) fn decode_probe(body: &[u8]) -> Result<(u32, [u64; TABLES], Option<u64>), DecodeError> {
     let (body, rest) = body.split_first_chunk::<PROBE_BODY_BYTES>().ok_or(DecodeError::Truncated)?;
     let kv = rest.first_chunk().map(|root| u64::from_le_bytes(*root));
     let (seq, roots) = body.split_first_chunk().ok_or(DecodeError::Truncated)?;
@@ -187,9 +190,9 @@ pub(super) fn read(body: &[u8]) -> Result<(u32, [u64; TABLES], Option<u64>), Dec
     Ok((u32::from_le_bytes(*seq), core::array::from_fn(|table| u64::from_le_bytes(roots[table])), kv))
 }
 
-/// The body of a ping, or of an ack with roots.
+/// Encodes the fixed part of the body of a ping or a full ack.
 #[inline]
-fn written(seq: u32, roots: [u64; TABLES]) -> [u8; PROBE_BODY_BYTES] {
+fn encode_probe(seq: u32, roots: [u64; TABLES]) -> [u8; PROBE_BODY_BYTES] {
     let mut body = [0; PROBE_BODY_BYTES];
     body[..4].copy_from_slice(&seq.to_le_bytes());
     body[4..12].copy_from_slice(&roots[0].to_le_bytes());
@@ -200,15 +203,16 @@ fn written(seq: u32, roots: [u64; TABLES]) -> [u8; PROBE_BODY_BYTES] {
 
 impl Body<'_> for PingReq {
     fn decode(mut body: Reader<'_>) -> Result<Self, DecodeError> {
-        let (seq, target) = (body.u32()?, body.id()?);
+        let seq = body.u32()?;
+        let target = body.id()?;
         let flags = body.u8().unwrap_or(0);
-        Ok(Self { seq, target, calls: flags & CALLS != 0, relayed: flags & RELAYED != 0 })
+        Ok(Self { seq, target, calls: flags & PING_BACK != 0, relayed: flags & RELAYED != 0 })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.put_u32(self.seq);
         out.put_id(self.target);
-        let flags = if self.calls { CALLS } else { 0 } | if self.relayed { RELAYED } else { 0 };
+        let flags = if self.calls { PING_BACK } else { 0 } | if self.relayed { RELAYED } else { 0 };
         if flags != 0 {
             out.put_u8(flags);
         }
@@ -235,7 +239,9 @@ impl Body<'_> for Nack {
 
 impl Body<'_> for RelayedAck {
     fn decode(mut body: Reader<'_>) -> Result<Self, DecodeError> {
-        let (seq, author, incarnation) = (body.u32()?, body.id()?, body.incarnation()?);
+        let seq = body.u32()?;
+        let author = body.id()?;
+        let incarnation = body.incarnation()?;
         Ok(Self { seq, author, incarnation, via: body.id().unwrap_or(NodeId::NOBODY) })
     }
 

@@ -1,65 +1,67 @@
-//! The part of a record that most members of a cluster have alike.
+//! The profile: the part of a record that is identical for most members of a cluster.
 
 use alloc::vec::Vec;
 
-use super::codec::{Put, Reader, short, utf8};
+use super::codec::{Put, Reader, read_prefixed, utf8};
 use super::election::Candidacy;
 use super::error::DecodeError;
 use super::key_ids::KeyIds;
 use super::sizes::PROFILE_FIXED_BYTES;
 use crate::base::limits::{TAGS_BYTES_MAX, ZONE_BYTES_MAX};
 
-/// The part of a record that most members have alike.
+/// The part of a record that is identical for most members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Profile<'a> {
     /// The digest of the shared settings, the roster, the priority, the protocol versions and the flags.
     pub(super) fixed: &'a [u8; PROFILE_FIXED_BYTES],
-    /// Everything behind the name: zone, metadata, tags, keys and extensions.
+    /// The fields after the name: zone, metadata, tags, key ids and extensions.
     pub(super) rest: &'a [u8],
 }
 
 impl<'a> Profile<'a> {
-    /// The profile of a record without any text.
+    /// A profile in which every field is zero or empty.
     pub(crate) const EMPTY: Profile<'static> = Profile { fixed: &[0; PROFILE_FIXED_BYTES], rest: &[0; 5] };
 
-    /// The profile in these bytes, which [`Profile::write`] has written.
+    /// Wraps bytes that [`Profile::write`] has written.
     pub(crate) fn trusted(bytes: &'a [u8]) -> Self {
-        let (fixed, rest) = bytes.split_first_chunk().expect(CHECKED);
+        let (fixed, rest) = bytes.split_first_chunk().expect(VALIDATED);
         Self { fixed, rest }
     }
 
     pub(crate) fn write(self, out: &mut Vec<u8>) {
-        self.parts().into_iter().for_each(|part| out.put(part));
+        for part in self.parts() {
+            out.put(part);
+        }
     }
 
-    /// The bytes that [`Profile::write`] appends.
+    /// Returns the bytes that [`Profile::write`] appends.
     pub(crate) const fn parts(self) -> [&'a [u8]; 2] {
         [self.fixed, self.rest]
     }
 
-    /// The digest of the shared settings, the roster, the priority, the protocol versions and the flags.
+    /// Returns the fixed-width fields.
     #[inline(always)]
     pub(crate) const fn fixed(self) -> &'a [u8; PROFILE_FIXED_BYTES] {
         self.fixed
     }
 
-    /// Everything behind the name.
+    /// Returns the fields after the name.
     #[inline(always)]
     pub(crate) const fn rest(self) -> &'a [u8] {
         self.rest
     }
 
-    /// The number of bytes that [`Profile::write`] appends.
+    /// Returns the number of bytes that [`Profile::write`] appends.
     pub(crate) const fn len(self) -> usize {
         self.fixed.len() + self.rest.len()
     }
 
     pub(crate) fn shared(self) -> u64 {
-        u64::from_le_bytes(*self.fixed.first_chunk().expect(CHECKED))
+        u64::from_le_bytes(*self.fixed.first_chunk().expect(VALIDATED))
     }
 
     pub(crate) fn roster(self) -> u32 {
-        u32::from_le_bytes(*self.fixed[8..].first_chunk().expect(CHECKED))
+        u32::from_le_bytes(*self.fixed[8..].first_chunk().expect(VALIDATED))
     }
 
     pub(crate) fn protocol(self) -> (u8, u8) {
@@ -67,11 +69,15 @@ impl<'a> Profile<'a> {
     }
 
     pub(crate) fn candidacy(self) -> Candidacy {
-        let priority = u32::from_le_bytes(*self.fixed[12..].first_chunk().expect(CHECKED));
-        Candidacy { priority, stands: self.fixed[18] & STANDS != 0, leads: self.extensions().leads }
+        let priority = u32::from_le_bytes(*self.fixed[12..].first_chunk().expect(VALIDATED));
+        Candidacy {
+            priority,
+            stands: self.fixed[18] & IS_CANDIDATE != 0,
+            leads: self.extensions().leader_token,
+        }
     }
 
-    /// Whether the member gives up its vote.
+    /// Returns whether the member is giving up its vote.
     pub(crate) const fn gives_up_vote(self) -> bool {
         self.fixed[18] & GIVES_UP_VOTE != 0
     }
@@ -81,7 +87,7 @@ impl<'a> Profile<'a> {
         self.fixed[18] & KEEPS_KV != 0
     }
 
-    /// Whether the member compares also the keys that have changed a moment ago.
+    /// Returns whether the member can also reconcile recently changed KV keys.
     pub(crate) const fn compares_recent(self) -> bool {
         self.fixed[18] & COMPARES_RECENT != 0
     }
@@ -97,105 +103,111 @@ impl<'a> Profile<'a> {
         self.fixed[18] & ANSWERS_DIRECT != 0
     }
 
+    /// Returns the roster extension, if the record has one.
     pub(crate) fn held(self) -> Option<HeldRoster> {
-        self.extensions().held
+        self.extensions().roster
     }
 
     pub(crate) fn zone(self) -> &'a str {
         let mut rest = Reader::new(self.rest);
-        short(&mut rest, ZONE_BYTES_MAX, "zone").and_then(utf8).expect(CHECKED)
+        read_prefixed(&mut rest, ZONE_BYTES_MAX, "zone").and_then(utf8).expect(VALIDATED)
     }
 
-    /// The bytes that an application may see: zone, metadata and tags.
-    pub(crate) fn described(self) -> &'a [u8] {
-        let tail = self.tail().expect(CHECKED);
+    /// Returns the bytes that the application can see: zone, metadata and tags.
+    pub(crate) fn visible_bytes(self) -> &'a [u8] {
+        let tail = self.tail().expect(VALIDATED);
         &self.rest[..self.rest.len() - tail.remaining()]
     }
 
-    /// Passes over zone, metadata and tags.
+    /// Returns a reader that is positioned after the zone, metadata and tags.
     fn tail(self) -> Result<Reader<'a>, DecodeError> {
         let mut rest = Reader::new(self.rest);
-        short(&mut rest, ZONE_BYTES_MAX, "zone")?;
-        let meta = usize::from(rest.u16()?);
-        rest.bytes(meta)?;
-        short(&mut rest, TAGS_BYTES_MAX, "tags")?;
+        read_prefixed(&mut rest, ZONE_BYTES_MAX, "zone")?;
+        let meta_len = usize::from(rest.u16()?);
+        rest.bytes(meta_len)?;
+        read_prefixed(&mut rest, TAGS_BYTES_MAX, "tags")?;
         Ok(rest)
     }
 
-    /// The ids of the keys that the member reads.
+    /// Returns the ids of the encryption keys that the member accepts.
     pub(crate) fn key_ids(self) -> KeyIds {
-        let mut tail = self.tail().expect(CHECKED);
-        KeyIds::find(&mut tail).expect(CHECKED)
+        let mut tail = self.tail().expect(VALIDATED);
+        KeyIds::find(&mut tail).expect(VALIDATED)
     }
 
     fn extensions(self) -> Extensions {
-        self.tail().and_then(|mut tail| Extensions::read(&mut tail)).expect(CHECKED)
+        self.tail().and_then(|mut tail| Extensions::read(&mut tail)).expect(VALIDATED)
     }
 }
 
-/// The reason why the parts of a record are there.
-pub(super) const CHECKED: &str = "a record was checked when it was read";
+/// The panic message for record accessors, which cannot fail after validation.
+pub(super) const VALIDATED: &str = "the record was validated when it was decoded";
 
-/// The extension that names the roster that a member holds, also while that sleeps (rule E17).
+/// The record extension that identifies a member's roster, even while the roster is unverified (rule E17).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldRoster {
-    /// The [life](crate::Life) of the roster; 0 if it is not known.
+    /// The [generation](crate::Life) of the roster, or 0 if unknown.
     pub life: u64,
     /// The version of the roster.
     pub version: u32,
-    /// Reserved for the time since which the life has run; 0.
+    /// Reserved for the start time of the generation. Always 0.
     pub since: u32,
 }
 
 impl HeldRoster {
     /// Appends the extension to the bytes of a record.
     pub fn append_to(self, record: &mut Vec<u8>) {
-        record.put_u8(HELD);
+        record.put_u8(ROSTER_TAG);
         record.put_u8(16);
         record.put_u64(self.life);
         record.put_u32(self.version);
         record.put_u32(self.since);
     }
 
-    /// Reads the value of the extension. More bytes may follow in later versions.
+    /// Decodes the value of the extension. Newer releases may append fields.
     pub(super) fn read(value: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(value);
         Some(Self { life: reader.u64().ok()?, version: reader.u32().ok()?, since: reader.u32().ok()? })
     }
 }
 
-/// The bits of the flags.
-pub(super) const STANDS: u8 = 1;
+// The bits of a record's flags byte.
+pub(super) const IS_CANDIDATE: u8 = 1;
 pub(super) const GIVES_UP_VOTE: u8 = 2;
 pub(super) const KEEPS_KV: u8 = 4;
 pub(super) const COMPARES_RECENT: u8 = 8;
 pub(super) const ANSWERS_DIRECT: u8 = 16;
 
-/// The tag of the extension with the token of a leader.
-pub(super) const LEADS: u8 = 1;
-/// The tag of the extension with the roster that the member holds.
-pub(super) const HELD: u8 = 2;
+/// The tag of the extension that contains a leader's fencing token.
+pub(super) const LEADER_TAG: u8 = 1;
+/// The tag of the extension that identifies the member's roster.
+pub(super) const ROSTER_TAG: u8 = 2;
 
 /// The known extensions of a record.
 #[derive(Clone, Copy, Debug, Default)]
 struct Extensions {
-    /// The token of a leader; 0 if there is none.
-    leads: u64,
-    held: Option<HeldRoster>,
+    /// The member's fencing token if it is the leader, or 0.
+    leader_token: u64,
+    roster: Option<HeldRoster>,
 }
 
 impl Extensions {
-    /// Reads the keys and the extensions.
+    /// Skips the reserved key ids, and decodes the extensions that follow.
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let keys = usize::from(reader.u8()?);
-        reader.bytes(4 * keys)?;
+        let key_count = usize::from(reader.u8()?);
+        reader.bytes(4 * key_count)?;
+
         let mut extensions = Self::default();
         while reader.remaining() > 0 {
-            let (tag, len) = (reader.u8()?, reader.u8()?);
+            let tag = reader.u8()?;
+            let len = reader.u8()?;
             let value = reader.bytes(len.into())?;
             match tag {
-                LEADS => extensions.leads = value.first_chunk().map_or(0, |token| u64::from_le_bytes(*token)),
-                HELD => extensions.held = HeldRoster::read(value),
+                LEADER_TAG => {
+                    extensions.leader_token =
+                        value.first_chunk().map_or(0, |token| u64::from_le_bytes(*token))
+                }
+                ROSTER_TAG => extensions.roster = HeldRoster::read(value),
                 _ => {}
             }
         }

@@ -1,41 +1,44 @@
-//! Queries: the question, which travels as a broadcast, and the message that brings a response to the asker.
+//! The encodings of broadcast queries, direct queries and responses.
 
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::codec::{Body, Put, Reader, short, utf8};
+use super::codec::{Body, Put, Reader, read_prefixed, utf8};
 use super::error::DecodeError;
 use crate::base::id::MessageId;
 use crate::base::limits::{QUERY_BYTES_MAX, QUERY_NAME_BYTES_MAX, TAGS_BYTES_MAX, ZONE_BYTES_MAX};
-use crate::base::tags::{Tags, are_tags};
+use crate::base::tags::{Tags, are_valid_tags};
 
-/// The topic of the broadcasts that are questions.
+/// The topic of broadcasts that carry a query.
 pub(crate) const QUERY_TOPIC: &str = "bruit.query";
 
 /// The payload of a broadcast that carries a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QueryPayload<'a> {
-    /// Until when the asker waits, in milliseconds since the broadcast was sent first.
+    /// The query timeout, in milliseconds after the broadcast was first sent.
     pub(crate) within: u32,
     pub(crate) name: &'a str,
-    /// Only members of this zone are asked; all if it is empty.
+    /// Restricts the query to members in this zone. An empty string matches all zones.
     pub(crate) zone: &'a str,
-    /// Only members that have all of these tags are asked.
+    /// Restricts the query to members that have all of these tags.
     pub(crate) tags: Tags<'a>,
     pub(crate) payload: &'a [u8],
 }
 
 impl<'a> QueryPayload<'a> {
-    /// Reads a question. Bytes behind the known fields are ignored: a newer version put them there (rule G5).
+    /// Decodes a query. Bytes after the known fields are ignored, so that newer releases can add fields (rule
+    /// G5).
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let within = reader.u32()?;
-        let name = utf8(short(&mut reader, QUERY_NAME_BYTES_MAX, "query name")?)?;
-        let zone = utf8(short(&mut reader, ZONE_BYTES_MAX, "zone")?)?;
-        let tags = short(&mut reader, TAGS_BYTES_MAX, "tags")?;
-        if !are_tags(tags) {
+        let name = utf8(read_prefixed(&mut reader, QUERY_NAME_BYTES_MAX, "query name")?)?;
+        let zone = utf8(read_prefixed(&mut reader, ZONE_BYTES_MAX, "zone")?)?;
+
+        let tags = read_prefixed(&mut reader, TAGS_BYTES_MAX, "tags")?;
+        if !are_valid_tags(tags) {
             return Err(DecodeError::Invalid("tags"));
         }
+
         let len = usize::from(reader.u16()?);
         if len > QUERY_BYTES_MAX {
             return Err(DecodeError::Invalid("query"));
@@ -43,50 +46,54 @@ impl<'a> QueryPayload<'a> {
         Ok(Self { within, name, zone, tags: Tags::trusted(tags), payload: reader.bytes(len)? })
     }
 
-    /// The bytes of a question, whose lengths were checked. `tags` are as they stand in a record.
+    /// Encodes a query whose lengths the caller has checked. `tags` must be encoded as in a record.
     pub(crate) fn encode(within: u32, name: &str, zone: &str, tags: &[u8], payload: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         out.put_u32(within);
         for part in [name.as_bytes(), zone.as_bytes(), tags] {
-            out.put_u8(u8::try_from(part.len()).expect("checked"));
+            out.put_u8(u8::try_from(part.len()).expect("the caller checked the length"));
             out.put(part);
         }
-        out.put_u16(u16::try_from(payload.len()).expect("checked"));
+        out.put_u16(u16::try_from(payload.len()).expect("the caller checked the length"));
         out.put(payload);
         out
     }
 }
 
-/// Brings a response to the member that has asked, or confirms to the responder that it has arrived.
+/// Carries a response to the requester, or the requester's acknowledgement of that response.
 ///
-/// The asker confirms each response, also one that it ignores because it has it already. Until then the responder sends it again.
+/// The responder retransmits its response until it is acknowledged. The requester also acknowledges
+/// duplicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Response<'a> {
-    /// The epoch and the number of the question: the message id of its broadcast without the origin.
+    /// The epoch in the query's message id. The origin is omitted.
     pub epoch: u64,
-    /// See [`epoch`](Self::epoch).
+    /// The sequence number in the query's message id.
     pub seq: u64,
-    /// What the sender says.
+    /// The response or acknowledgement.
     pub says: ResponseBody<'a>,
 }
 
-/// What the sender of a [`Response`] says.
+/// The content of a [`Response`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResponseBody<'a> {
     /// The response, at most `limits::QUERY_BYTES_MAX` bytes.
     This(&'a [u8]),
-    /// Nobody responds to this query here.
+    /// The sender has no response to this query.
     Nothing,
-    /// The sender has asked, and the response of the receiver has arrived.
+    /// The requester acknowledges the receiver's response.
     Arrived,
-    /// The response has failed for this reason, at most `limits::QUERY_BYTES_MAX` bytes.
+    /// The handler failed for this reason, at most `limits::QUERY_BYTES_MAX` bytes.
     Failed(&'a str),
 }
 
 impl<'a> Body<'a> for Response<'a> {
     fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
-        let (epoch, seq, code) = (body.u64()?, body.u64()?, body.u8()?);
-        let says = match code {
+        let epoch = body.u64()?;
+        let seq = body.u64()?;
+        let code = body.u8()?;
+
+        let content = match code {
             0 | 3 if body.remaining() > QUERY_BYTES_MAX => return Err(DecodeError::Invalid("response")),
             0 => ResponseBody::This(body.rest()),
             1 => ResponseBody::Nothing,
@@ -94,12 +101,13 @@ impl<'a> Body<'a> for Response<'a> {
             3 => ResponseBody::Failed(utf8(body.rest())?),
             _ => return Err(DecodeError::Invalid("response")),
         };
-        Ok(Self { epoch, seq, says })
+        Ok(Self { epoch, seq, says: content })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.put_u64(self.epoch);
         out.put_u64(self.seq);
+
         match self.says {
             ResponseBody::This(bytes) => {
                 out.put_u8(0);
@@ -115,8 +123,8 @@ impl<'a> Body<'a> for Response<'a> {
     }
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { epoch, seq, says } = self;
-        match says {
+        let Self { epoch, seq, says: content } = self;
+        match content {
             ResponseBody::This(bytes) => write!(f, "{name} {epoch}:{seq} ({} bytes)", bytes.len()),
             ResponseBody::Nothing => write!(f, "{name} {epoch}:{seq} (nothing)"),
             ResponseBody::Arrived => write!(f, "{name} {epoch}:{seq} (arrived)"),
@@ -146,9 +154,13 @@ pub struct DirectQuery<'a> {
 
 impl<'a> Body<'a> for DirectQuery<'a> {
     fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
-        let (epoch, seq, boot) = (body.u64()?, body.u64()?, body.u64()?);
-        let (within, others) = (body.u32()?, body.u8()?);
-        let name = utf8(short(&mut body, QUERY_NAME_BYTES_MAX, "query name")?)?;
+        let epoch = body.u64()?;
+        let seq = body.u64()?;
+        let boot = body.u64()?;
+        let within = body.u32()?;
+        let others = body.u8()?;
+
+        let name = utf8(read_prefixed(&mut body, QUERY_NAME_BYTES_MAX, "query name")?)?;
         let len = usize::from(body.u16()?);
         if seq < MessageId::DIRECT || name.len() + len > QUERY_BYTES_MAX {
             return Err(DecodeError::Invalid("query"));

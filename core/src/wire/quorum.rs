@@ -1,4 +1,4 @@
-//! The messages by which a roster reaches all members.
+//! The messages that replicate the roster.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -6,12 +6,12 @@ use core::fmt;
 use super::codec::{Body, Put, Reader};
 use super::error::DecodeError;
 
-/// Asks for a part of a roster.
+/// Requests a part of a roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RosterAsk {
-    /// The version of the roster, as the record of the receiver names it.
+    /// The roster version that the receiver advertises in its record.
     pub version: u32,
-    /// The number of bytes that the sender has already.
+    /// The number of bytes that the sender has already received.
     pub offset: u32,
 }
 
@@ -22,7 +22,7 @@ pub struct RosterPart<'a> {
     pub version: u32,
     /// The length of the whole roster in bytes.
     pub len: u32,
-    /// The place of the part in it.
+    /// The byte offset of this part in the roster.
     pub offset: u32,
     /// The bytes of the part.
     pub bytes: &'a [u8],

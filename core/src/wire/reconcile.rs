@@ -1,4 +1,4 @@
-//! The messages of a reconciliation of two tables, and the key range that they speak of (rule B9).
+//! The reconciliation messages, and the key ranges that they refer to (rule B9).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -10,7 +10,7 @@ use super::error::DecodeError;
 use super::sizes::{COMPARE_RANGE_BYTES, ITEM_BYTES, RANGE_BYTES, WAYS};
 use crate::base::id::NodeId;
 
-/// A part of the line of keys: all positions that begin with the first `4 · depth` bits of `prefix`.
+/// A range of the key space: all positions that start with the first `4 · depth` bits of `prefix`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyRange {
     prefix: u32,
@@ -18,13 +18,14 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
-    /// The whole line.
+    /// The whole key space.
     pub const ROOT: Self = Self { prefix: 0, depth: 0 };
 
-    /// The greatest depth: a range of it is not divided any more.
+    /// The maximum depth. A range at this depth is not subdivided.
     pub(crate) const DEPTH_MAX: u8 = 8;
 
-    /// A range from its parts; `None` if it is too deep or has bits beyond its depth.
+    /// Creates a range. Returns `None` if `depth` is too large, or if `prefix` has bits set beyond that
+    /// depth.
     #[must_use]
     pub const fn new(prefix: u32, depth: u8) -> Option<Self> {
         if depth > Self::DEPTH_MAX || (depth < Self::DEPTH_MAX && prefix << (4 * depth) != 0) {
@@ -37,17 +38,17 @@ impl KeyRange {
         self.depth
     }
 
-    /// One of the sixteen parts of a range that is not of the greatest depth.
-    pub(crate) fn child(self, way: u32) -> Self {
-        Self { prefix: self.prefix | way << (28 - 4 * self.depth), depth: self.depth + 1 }
+    /// Returns one of the sixteen sub-ranges. The depth must be below `DEPTH_MAX`.
+    pub(crate) fn child(self, index: u32) -> Self {
+        Self { prefix: self.prefix | index << (28 - 4 * self.depth), depth: self.depth + 1 }
     }
 
-    /// The first position of the range.
+    /// Returns the first position in the range.
     pub(crate) const fn first(self) -> u64 {
         (self.prefix as u64) << 32
     }
 
-    /// The last position of the range.
+    /// Returns the last position in the range.
     pub(crate) const fn last(self) -> u64 {
         self.first() | if self.depth == 0 { u64::MAX } else { u64::MAX >> (4 * self.depth) }
     }
@@ -63,66 +64,70 @@ impl KeyRange {
     }
 }
 
-/// Carries the fingerprints of ranges. The receiver compares the parts of each range with its own. It answers a part that
-/// differs with its items behind a [`Delta`] if the sender has none, with [`Items`] if the receiver has few, otherwise with
-/// a finer [`Compare`].
+/// Carries the fingerprints of the sub-ranges of some ranges. For each sub-range that differs, the receiver
+/// responds with:
 ///
-/// The answer never exceeds the credit, and [`CREDIT_MAX`](crate::base::limits::CREDIT_MAX) in an interval.
+/// - its items after a [`Delta`], if the sender has no items there;
+/// - an [`Items`] list, if the receiver has few items there;
+/// - otherwise, a deeper [`Compare`].
+///
+/// The response is limited by `credit`, and by [`CREDIT_MAX`](crate::base::limits::CREDIT_MAX) per interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compare<'a> {
-    /// The table that the ranges are of: 0 members, 2 marks of the broadcast.
+    /// The table: 0 members, 1 map versions, 2 high-water marks, 3 the KV store, 4 the KV store including
+    /// recent changes.
     pub table: u8,
-    /// The bytes of items that the sender is ready to receive for this message.
+    /// The maximum bytes of items that the sender accepts in response.
     pub credit: u32,
     bytes: &'a [u8],
 }
 
-/// Lists the sender's items in some ranges. The receiver compares each list with its own items. It sends those that the
-/// sender lacks or has in another version behind a [`Delta`], and asks for those that it lacks itself with a [`Want`].
+/// Lists the sender's items in some ranges. After a [`Delta`], the receiver sends its items that are unlisted
+/// or differ. The receiver requests its own missing items with a [`Want`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Items<'a> {
-    /// The table that the items are of: 0 members, 2 marks of the broadcast.
+    /// The table, numbered as in [`Compare::table`].
     pub table: u8,
-    /// The bytes of items that the sender is ready to receive for this message.
+    /// The maximum bytes of items that the sender accepts in response.
     pub credit: u32,
     bytes: &'a [u8],
 }
 
-/// Asks for items by their ids. The receiver sends them behind a [`Delta`], as far as the credit goes.
+/// Requests items by id. The receiver sends them after a [`Delta`], up to the credit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Want<'a> {
-    /// The table that the items are of: 0 members, 2 marks of the broadcast.
+    /// The table, numbered as in [`Compare::table`].
     pub table: u8,
-    /// The bytes of items that the sender is ready to receive for this message.
+    /// The maximum bytes of items that the sender accepts in response.
     pub credit: u32,
     bytes: &'a [u8],
 }
 
-/// Marks the items behind it in the datagram as the answer to a reconciliation. The receiver takes them and does not gossip
-/// them on.
+/// Marks the following items in the datagram as a reconciliation response. The receiver applies them without
+/// gossiping them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delta {
-    /// The table that the items are of: 0 members, 2 marks of the broadcast.
+    /// The table, numbered as in [`Compare::table`].
     pub table: u8,
 }
 
 impl<'a> Compare<'a> {
-    /// A comparison of the ranges that [`put_compare_range`] has written to `bytes`.
+    /// Wraps the ranges that [`put_compare_range`] has written to `bytes`.
     pub(crate) const fn of(table: u8, credit: u32, bytes: &'a [u8]) -> Self {
         Self { table, credit, bytes }
     }
 
-    /// The fingerprints of the parts of the whole table, if the comparison is of that.
+    /// Returns the fingerprints of the root's sub-ranges, if the first range is the root.
     pub(crate) fn parts(self) -> Option<[u64; WAYS]> {
         self.ranges().next().filter(|(range, _)| *range == KeyRange::ROOT).map(|(_, parts)| parts)
     }
 
-    /// Each range with the fingerprints of its parts.
+    /// Iterates over the ranges, each with the fingerprints of its sub-ranges.
     pub fn ranges(self) -> impl Iterator<Item = (KeyRange, [u64; WAYS])> + 'a {
         self.bytes.chunks_exact(COMPARE_RANGE_BYTES).map(|chunk| {
             let mut reader = Reader::new(chunk);
-            let range = KeyRange::read(&mut reader).expect(CHECKED);
-            (range, core::array::from_fn(|_| reader.u64().expect(CHECKED)))
+            let range = KeyRange::read(&mut reader).expect(VALIDATED);
+            (range, core::array::from_fn(|_| reader.u64().expect(VALIDATED)))
         })
     }
 }
@@ -130,17 +135,17 @@ impl<'a> Compare<'a> {
 /// One range of an [`Items`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RangeItems<'a> {
-    /// The range that holds the items.
+    /// The range that contains the items.
     pub range: KeyRange,
     bytes: &'a [u8],
 }
 
 impl<'a> RangeItems<'a> {
-    /// The sender's items in the range: id and fingerprint.
+    /// Iterates over the id and fingerprint of each of the sender's items in the range.
     pub fn iter(self) -> impl Iterator<Item = (NodeId, u64)> + 'a {
         self.bytes.chunks_exact(ITEM_BYTES).map(|chunk| {
             let mut reader = Reader::new(chunk);
-            (reader.id().expect(CHECKED), reader.u64().expect(CHECKED))
+            (reader.id().expect(VALIDATED), reader.u64().expect(VALIDATED))
         })
     }
 
@@ -152,12 +157,12 @@ impl<'a> RangeItems<'a> {
 }
 
 impl<'a> Items<'a> {
-    /// The ranges that [`put_items_range`] has written to `bytes`.
+    /// Wraps the ranges that [`put_items_range`] has written to `bytes`.
     pub(crate) const fn of(table: u8, credit: u32, bytes: &'a [u8]) -> Self {
         Self { table, credit, bytes }
     }
 
-    /// Each range with its items.
+    /// Iterates over the ranges with their items.
     pub fn ranges(self) -> impl Iterator<Item = RangeItems<'a>> {
         let mut reader = Reader::new(self.bytes);
         core::iter::from_fn(
@@ -169,29 +174,31 @@ impl<'a> Items<'a> {
 }
 
 impl<'a> Want<'a> {
-    /// The ids that stand in `bytes`, eight bytes each.
+    /// Wraps a list of encoded ids, eight bytes each.
     pub(crate) const fn of(table: u8, credit: u32, bytes: &'a [u8]) -> Self {
         Self { table, credit, bytes }
     }
 
-    /// The ids of the items that the sender asks for.
+    /// Iterates over the ids of the requested items.
     pub fn ids(self) -> impl Iterator<Item = NodeId> + 'a {
-        self.bytes.chunks_exact(8).map(|chunk| Reader::new(chunk).id().expect(CHECKED))
+        self.bytes.chunks_exact(8).map(|chunk| Reader::new(chunk).id().expect(VALIDATED))
     }
 }
 
-const CHECKED: &str = "the length was checked when the message was decoded";
+const VALIDATED: &str = "the length was checked when the message was decoded";
 
-/// Appends one range of a comparison: the fingerprints of its parts.
+/// Appends one range of a [`Compare`], with the fingerprints of its sub-ranges.
 pub(crate) fn put_compare_range(out: &mut Vec<u8>, range: KeyRange, parts: &[u64; WAYS]) {
     range.put(out);
-    parts.iter().for_each(|part| out.put_u64(*part));
+    for fingerprint in parts {
+        out.put_u64(*fingerprint);
+    }
 }
 
-/// Appends one range of a listing; at most 255 items.
+/// Appends one range of an [`Items`] message, with at most 255 items.
 pub(crate) fn put_items_range(out: &mut Vec<u8>, range: KeyRange, items: &[(NodeId, u64)]) {
     range.put(out);
-    out.put_u8(u8::try_from(items.len()).expect("a listed range is small"));
+    out.put_u8(u8::try_from(items.len()).expect("a listed range has at most 255 items"));
     for (id, fingerprint) in items {
         out.put_id(*id);
         out.put_u64(*fingerprint);
@@ -206,11 +213,13 @@ fn put_list(out: &mut Vec<u8>, table: u8, credit: u32, bytes: &[u8]) {
 
 impl<'a> Body<'a> for Compare<'a> {
     fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
-        let (table, credit) = (body.u8()?, body.u32()?);
-        let mut check = body;
-        while check.remaining() > 0 {
-            KeyRange::read(&mut check)?;
-            check.bytes(COMPARE_RANGE_BYTES - RANGE_BYTES)?;
+        let table = body.u8()?;
+        let credit = body.u32()?;
+
+        let mut lookahead = body;
+        while lookahead.remaining() > 0 {
+            KeyRange::read(&mut lookahead)?;
+            lookahead.bytes(COMPARE_RANGE_BYTES - RANGE_BYTES)?;
         }
         Ok(Self { table, credit, bytes: body.rest() })
     }
@@ -226,10 +235,12 @@ impl<'a> Body<'a> for Compare<'a> {
 
 impl<'a> Body<'a> for Items<'a> {
     fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
-        let (table, credit) = (body.u8()?, body.u32()?);
-        let mut check = body;
-        while check.remaining() > 0 {
-            RangeItems::read(&mut check)?;
+        let table = body.u8()?;
+        let credit = body.u32()?;
+
+        let mut lookahead = body;
+        while lookahead.remaining() > 0 {
+            RangeItems::read(&mut lookahead)?;
         }
         Ok(Self { table, credit, bytes: body.rest() })
     }
@@ -245,7 +256,10 @@ impl<'a> Body<'a> for Items<'a> {
 
 impl<'a> Body<'a> for Want<'a> {
     fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
-        let (table, credit, bytes) = (body.u8()?, body.u32()?, body.rest());
+        let table = body.u8()?;
+        let credit = body.u32()?;
+        let bytes = body.rest();
+
         if bytes.len().is_multiple_of(8) {
             Ok(Self { table, credit, bytes })
         } else {

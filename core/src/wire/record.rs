@@ -1,24 +1,28 @@
-//! A member's record: what the member says of itself. It is stored, hashed and relayed as the bytes received (rule G5),
-//! and read in place.
+//! A member's record: the data that the member publishes about itself. A record is stored, hashed and relayed
+//! exactly as received (rule G5), and decoded without copying.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::codec::{Put, Reader, addr_bytes, short, utf8};
+use super::codec::{Put, Reader, addr_bytes, read_prefixed, utf8};
 use super::election::Candidacy;
 use super::error::DecodeError;
 use super::key_ids::KeyIds;
 use super::profile::{
-    ANSWERS_DIRECT, CHECKED, COMPARES_RECENT, GIVES_UP_VOTE, HeldRoster, KEEPS_KV, LEADS, Profile, STANDS,
+    ANSWERS_DIRECT, COMPARES_RECENT, GIVES_UP_VOTE, HeldRoster, IS_CANDIDATE, KEEPS_KV, LEADER_TAG, Profile,
+    VALIDATED,
 };
-use super::sizes::{HELD_BYTES, KEYS_MAX, LEADS_BYTES, PROFILE_FIXED_BYTES, RECORD_FIXED_BYTES};
+use super::sizes::{
+    LEADER_EXTENSION_BYTES, PROFILE_FIXED_BYTES, RECORD_FIXED_BYTES, RESERVED_KEY_IDS_MAX,
+    ROSTER_EXTENSION_BYTES,
+};
 use crate::base::id::{Incarnation, NodeId, Rank};
 use crate::base::limits::{
     EXTENSION_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, TAGS_BYTES_MAX, ZONE_BYTES_MAX,
 };
-use crate::base::tags::are_tags;
+use crate::base::tags::are_valid_tags;
 
-/// A member's record, checked when it was read and kept as its bytes.
+/// The validated bytes of a member's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Record<'a> {
     bytes: &'a [u8],
@@ -29,40 +33,41 @@ pub struct Record<'a> {
 pub struct RecordFields<'a> {
     /// The id of the member.
     pub id: NodeId,
-    /// The incarnation in which the member has made the record.
+    /// The incarnation at which the member published the record.
     pub incarnation: Incarnation,
-    /// The rank of the member's process among all that use its id; it contains the boot.
+    /// The rank of the member's process among all processes with its id. It includes the boot number.
     pub rank: Rank,
     /// The digest of the settings that all members must share (rule G4).
     pub shared: u64,
-    /// The version of the roster that the member follows; 0 for none, and while its roster sleeps.
+    /// The version of the member's roster, or 0 if the member has no verified roster.
     pub roster: u32,
-    /// The part of the member in elections.
+    /// The member's election role.
     pub candidacy: Candidacy,
-    /// Whether the member gives up its vote, so that the leader takes it away (rule E18).
+    /// Whether the member is giving up its vote, which the leader then removes (rule E18).
     pub gives_up_vote: bool,
     /// Whether the member has a KV store (rule D13).
     pub keeps_kv: bool,
-    /// Whether the member compares also what has changed a moment ago with one that has just started (rule D12).
+    /// Whether the member can also reconcile recently changed KV keys with a member that has just started
+    /// (rule D12).
     pub compares_recent: bool,
     /// Whether the member responds to direct queries (rule C15).
     pub answers_direct: bool,
-    /// The least and the greatest protocol version that the member speaks (rule B5).
+    /// The minimum and maximum protocol versions that the member supports (rule B5).
     pub protocol: (u8, u8),
-    /// The address that datagrams for the member go to.
+    /// The member's advertised address.
     pub addr: SocketAddr,
     /// The name of the member.
     pub name: &'a str,
     /// The failure zone of the member; empty if it has none.
     pub zone: &'a str,
-    /// The metadata: bytes of the application.
+    /// Opaque application metadata.
     pub meta: &'a [u8],
-    /// The tags of the member, as their bytes.
+    /// The member's encoded tags.
     pub tags: &'a [u8],
 }
 
 impl RecordFields<'_> {
-    /// Encodes the record, without keys.
+    /// Encodes the record, without key ids.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(
@@ -73,9 +78,10 @@ impl RecordFields<'_> {
                 + self.zone.len()
                 + self.meta.len()
                 + self.tags.len()
-                + LEADS_BYTES
-                + HELD_BYTES,
+                + LEADER_EXTENSION_BYTES
+                + ROSTER_EXTENSION_BYTES,
         );
+
         out.put_id(self.id);
         out.put_incarnation(self.incarnation);
         out.put_rank(self.rank);
@@ -84,23 +90,27 @@ impl RecordFields<'_> {
         out.put_u32(self.candidacy.priority);
         out.put_u8(self.protocol.0);
         out.put_u8(self.protocol.1);
-        let flag = |is: bool, flag| if is { flag } else { 0 };
+
+        let flag = |is_set: bool, flag| if is_set { flag } else { 0 };
         out.put_u8(
-            flag(self.candidacy.stands, STANDS)
+            flag(self.candidacy.stands, IS_CANDIDATE)
                 | flag(self.gives_up_vote, GIVES_UP_VOTE)
                 | flag(self.keeps_kv, KEEPS_KV)
                 | flag(self.compares_recent, COMPARES_RECENT)
                 | flag(self.answers_direct, ANSWERS_DIRECT),
         );
+
         out.put_addr(self.addr);
-        put_short(&mut out, self.name.as_bytes());
-        put_short(&mut out, self.zone.as_bytes());
+        put_prefixed(&mut out, self.name.as_bytes());
+        put_prefixed(&mut out, self.zone.as_bytes());
         out.put_u16(u16::try_from(self.meta.len()).expect("metadata is bounded when it is set"));
         out.put(self.meta);
-        put_short(&mut out, self.tags);
+        put_prefixed(&mut out, self.tags);
+
+        // The reserved list of key ids is always empty. `KeyIds` uses an extension instead.
         out.put_u8(0);
         if self.candidacy.leads != 0 {
-            out.put_u8(LEADS);
+            out.put_u8(LEADER_TAG);
             out.put_u8(8);
             out.put_u64(self.candidacy.leads);
         }
@@ -108,7 +118,7 @@ impl RecordFields<'_> {
     }
 }
 
-fn put_short(out: &mut Vec<u8>, bytes: &[u8]) {
+fn put_prefixed(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_u8(u8::try_from(bytes.len()).expect("names, zones and tags are bounded when they are set"));
     out.put(bytes);
 }
@@ -117,7 +127,7 @@ impl<'a> Record<'a> {
     /// Checks every field and length of a record.
     ///
     /// # Errors
-    /// A field is out of its range, or the record ends too early or too late.
+    /// Fails if a field is invalid, or if the record is truncated or too long.
     pub fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         if reader.id()? == NodeId::NOBODY {
@@ -125,21 +135,25 @@ impl<'a> Record<'a> {
         }
         reader.bytes(RECORD_FIXED_BYTES - 8)?;
         reader.addr()?;
-        utf8(short(&mut reader, NAME_BYTES_MAX, "name")?)?;
-        utf8(short(&mut reader, ZONE_BYTES_MAX, "zone")?)?;
-        let meta = usize::from(reader.u16()?);
-        if meta > META_BYTES_MAX {
+
+        utf8(read_prefixed(&mut reader, NAME_BYTES_MAX, "name")?)?;
+        utf8(read_prefixed(&mut reader, ZONE_BYTES_MAX, "zone")?)?;
+        let meta_len = usize::from(reader.u16()?);
+        if meta_len > META_BYTES_MAX {
             return Err(DecodeError::Invalid("metadata length"));
         }
-        reader.bytes(meta)?;
-        if !are_tags(short(&mut reader, TAGS_BYTES_MAX, "tags")?) {
+        reader.bytes(meta_len)?;
+        if !are_valid_tags(read_prefixed(&mut reader, TAGS_BYTES_MAX, "tags")?) {
             return Err(DecodeError::Invalid("tags"));
         }
-        let keys = usize::from(reader.u8()?);
-        if keys > KEYS_MAX {
+
+        let key_count = usize::from(reader.u8()?);
+        if key_count > RESERVED_KEY_IDS_MAX {
             return Err(DecodeError::Invalid("key count"));
         }
-        reader.bytes(4 * keys)?;
+        reader.bytes(4 * key_count)?;
+
+        // Only the framing of extensions is checked, so that newer releases can add extensions (rule G5).
         if reader.remaining() > EXTENSION_BYTES_MAX {
             return Err(DecodeError::Invalid("extensions"));
         }
@@ -151,126 +165,126 @@ impl<'a> Record<'a> {
         Ok(Self { bytes })
     }
 
-    /// A record from bytes that [`Record::read`] has accepted before.
+    /// Wraps bytes that [`Record::read`] has already accepted.
     pub(crate) const fn trusted(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
 
-    /// The id and the incarnation in bytes that were not checked yet.
+    /// Returns the id and the incarnation from an unvalidated record.
     pub(crate) fn peek(bytes: &[u8]) -> Option<(NodeId, Incarnation)> {
         let mut reader = Reader::new(bytes);
         Some((reader.id().ok()?, reader.incarnation().ok()?))
     }
 
-    /// The bytes of the record.
+    /// Returns the encoded record.
     #[must_use]
     pub const fn bytes(self) -> &'a [u8] {
         self.bytes
     }
 
-    /// The fields that have a fixed width.
-    fn head(self) -> &'a [u8; RECORD_FIXED_BYTES] {
-        self.bytes.first_chunk().expect(CHECKED)
+    /// Returns the fixed-width fields.
+    fn fixed_part(self) -> &'a [u8; RECORD_FIXED_BYTES] {
+        self.bytes.first_chunk().expect(VALIDATED)
     }
 
     /// Reads the eight-byte number at `offset` in the fixed part.
-    fn word(self, offset: usize) -> u64 {
-        u64::from_le_bytes(*self.head()[offset..].first_chunk().expect(CHECKED))
+    fn u64_at(self, offset: usize) -> u64 {
+        u64::from_le_bytes(*self.fixed_part()[offset..].first_chunk().expect(VALIDATED))
     }
 
-    /// The id of the member.
+    /// Returns the member's id.
     #[must_use]
     pub fn id(self) -> NodeId {
-        NodeId(self.word(0))
+        NodeId(self.u64_at(0))
     }
 
-    /// The incarnation in which the member has made the record.
+    /// Returns the incarnation at which the member published the record.
     #[must_use]
     pub fn incarnation(self) -> Incarnation {
-        let [a, b, c, d] = *self.head()[16..].first_chunk().expect(CHECKED);
-        Incarnation { epoch: self.word(8), counter: u32::from_le_bytes([a, b, c, d]) }
+        let [a, b, c, d] = *self.fixed_part()[16..].first_chunk().expect(VALIDATED);
+        Incarnation { epoch: self.u64_at(8), counter: u32::from_le_bytes([a, b, c, d]) }
     }
 
-    /// The boot of the member: the random number of its process.
+    /// Returns the random boot number of the member's process.
     #[must_use]
     pub fn boot(self) -> u64 {
-        self.word(30)
+        self.u64_at(30)
     }
 
-    /// The rank of the member's process among all that use its id.
+    /// Returns the rank of the member's process among all processes with its id.
     #[must_use]
     pub fn rank(self) -> Rank {
-        let [low, high] = *self.head()[28..].first_chunk().expect(CHECKED);
-        Rank { seniority: self.word(20), draws: u16::from_le_bytes([low, high]), boot: self.boot() }
+        let [low, high] = *self.fixed_part()[28..].first_chunk().expect(VALIDATED);
+        Rank { seniority: self.u64_at(20), draws: u16::from_le_bytes([low, high]), boot: self.boot() }
     }
 
-    /// The digest of the settings that all members must share.
+    /// Returns the digest of the member's shared settings.
     #[must_use]
     pub fn shared(self) -> u64 {
-        self.word(PROFILE_START)
+        self.u64_at(PROFILE_START)
     }
 
-    /// The version of the roster that the member follows; 0 for none, and while its roster sleeps.
+    /// Returns the version of the member's roster, or 0 if the member has no verified roster.
     #[must_use]
     pub fn roster(self) -> u32 {
         self.profile().roster()
     }
 
-    /// The part of the member in elections.
+    /// Returns the member's election role.
     #[must_use]
     pub fn candidacy(self) -> Candidacy {
         self.profile().candidacy()
     }
 
-    /// Whether the member gives up its vote.
+    /// Returns whether the member is giving up its vote.
     #[must_use]
     pub fn gives_up_vote(self) -> bool {
         self.profile().gives_up_vote()
     }
 
-    /// The roster that the member holds, if the record has this extension.
+    /// Returns the roster extension, if the record has one.
     #[must_use]
     pub fn held(self) -> Option<HeldRoster> {
         self.profile().held()
     }
 
-    /// The ids of the keys that the member reads.
+    /// Returns the ids of the encryption keys that the member accepts.
     #[must_use]
     pub fn key_ids(self) -> KeyIds {
         self.profile().key_ids()
     }
 
-    /// The least and the greatest protocol version that the member speaks.
+    /// Returns the minimum and maximum protocol versions that the member supports.
     #[must_use]
     pub fn protocol(self) -> (u8, u8) {
         self.profile().protocol()
     }
 
-    /// The address that datagrams for the member go to.
+    /// Returns the member's advertised address.
     #[must_use]
     pub fn addr(self) -> SocketAddr {
-        Reader::new(&self.bytes[RECORD_FIXED_BYTES..]).addr().expect(CHECKED)
+        Reader::new(&self.bytes[RECORD_FIXED_BYTES..]).addr().expect(VALIDATED)
     }
 
-    /// The part of the [`Profile`] that stands before the address.
+    /// Returns the fixed-width part of the [`Profile`], which precedes the address.
     #[inline(always)]
     pub(crate) fn fixed_profile(self) -> &'a [u8; PROFILE_FIXED_BYTES] {
-        self.head()[PROFILE_START..].first_chunk().expect(CHECKED)
+        self.fixed_part()[PROFILE_START..].first_chunk().expect(VALIDATED)
     }
 
-    /// The part that most members have alike.
+    /// Returns the part of the record that is identical for most members.
     pub(crate) fn profile(self) -> Profile<'a> {
         self.split().2
     }
 
-    /// The address, the name and the profile.
+    /// Returns the address, the name and the profile.
     pub(super) fn split(self) -> (SocketAddr, &'a [u8], Profile<'a>) {
         let mut reader = Reader::new(&self.bytes[RECORD_FIXED_BYTES..]);
-        let addr = reader.addr().expect(CHECKED);
-        let name = short(&mut reader, NAME_BYTES_MAX, "name").expect(CHECKED);
+        let addr = reader.addr().expect(VALIDATED);
+        let name = read_prefixed(&mut reader, NAME_BYTES_MAX, "name").expect(VALIDATED);
         (addr, name, Profile { fixed: self.fixed_profile(), rest: reader.rest() })
     }
 }
 
-/// The place in a record from which on most members have it alike, up to the address.
+/// The offset of the profile's fixed-width fields in a record.
 const PROFILE_START: usize = RECORD_FIXED_BYTES - PROFILE_FIXED_BYTES;

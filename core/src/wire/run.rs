@@ -1,5 +1,5 @@
-//! Runs: ranges of ids of broadcasts. Ids travel as (origin, epoch, first, last), because a node mostly names consecutive
-//! broadcasts of one origin.
+//! Runs, which are ranges of broadcast ids. Ids are encoded as (origin, epoch, first, last), because a node
+//! usually refers to consecutive broadcasts from one origin.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -13,9 +13,9 @@ use crate::base::id::{MessageId, NodeId};
 /// Consecutive broadcasts of one origin and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Run {
-    /// The member that has sent the broadcasts.
+    /// The member that submitted the broadcasts.
     pub origin: NodeId,
-    /// The epoch in which the origin has sent them.
+    /// The origin's epoch when it submitted the broadcasts.
     pub epoch: u64,
     /// The number of the first broadcast, at least 1.
     pub first: u64,
@@ -24,7 +24,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// The run of a single broadcast.
+    /// Returns the run that contains a single broadcast.
     #[must_use]
     pub const fn one(id: MessageId) -> Self {
         Self { origin: id.origin, epoch: id.epoch, first: id.seq, last: id.seq }
@@ -33,8 +33,8 @@ impl Run {
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let run =
             Self { origin: reader.id()?, epoch: reader.u64()?, first: reader.u64()?, last: reader.u64()? };
-        let whole = run.first >= 1 && run.first <= run.last && run.last < SEQ_END;
-        if whole { Ok(run) } else { Err(DecodeError::Invalid("run")) }
+        let is_valid = run.first >= 1 && run.first <= run.last && run.last < SEQ_END;
+        if is_valid { Ok(run) } else { Err(DecodeError::Invalid("run")) }
     }
 }
 
@@ -45,31 +45,31 @@ impl fmt::Display for Run {
     }
 }
 
-/// Numbers of broadcasts lie below this one.
+/// The exclusive upper bound for the sequence numbers of broadcasts.
 pub(crate) const SEQ_END: u64 = 1 << 63;
 
-/// A list of runs, checked when it was read.
+/// A validated list of encoded runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Runs<'a> {
     pub(super) bytes: &'a [u8],
 }
 
 impl<'a> Runs<'a> {
-    /// The runs that [`put_run`] has written to `bytes`.
+    /// Wraps the runs that [`put_run`] has written to `bytes`.
     pub(crate) const fn of(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
 
-    /// The runs, in the order in which they were written.
+    /// Iterates over the runs in wire order.
     pub fn iter(self) -> impl Iterator<Item = Run> + 'a {
         let mut reader = Reader::new(self.bytes);
         core::iter::from_fn(move || Run::read(&mut reader).ok())
     }
 
     pub(super) fn read(mut reader: Reader<'a>) -> Result<Self, DecodeError> {
-        let mut check = reader;
-        while check.remaining() > 0 {
-            Run::read(&mut check)?;
+        let mut lookahead = reader;
+        while lookahead.remaining() > 0 {
+            Run::read(&mut lookahead)?;
         }
         Ok(Self { bytes: reader.rest() })
     }

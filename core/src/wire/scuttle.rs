@@ -1,4 +1,4 @@
-//! The messages of the store, and the segments of maps that its parcels carry (Scuttlebutt, van Renesse et al., LADIS 2008).
+//! The messages and segments that replicate member maps (Scuttlebutt, van Renesse et al., LADIS 2008).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -10,19 +10,20 @@ use super::sizes::{FRONTIER_BYTES, PULL_BYTES};
 use crate::base::id::NodeId;
 use crate::base::limits::KEY_BYTES_MAX;
 
-/// States how far the sender's copies of some maps are. The receiver pulls what it lacks.
+/// Lists the versions of some of the sender's map replicas. The receiver pulls the entries that it is
+/// missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frontiers<'a> {
     bytes: &'a [u8],
 }
 
-/// How far a copy of one member's map is.
+/// The version that a replica of a member map has reached.
 #[doc(alias = "map version")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frontier {
     /// The member that writes the map.
     pub owner: NodeId,
-    /// The epoch of the owner in which it has written the map.
+    /// The owner's epoch when it wrote the map.
     pub epoch: u64,
     /// The version of the map.
     pub version: u64,
@@ -30,77 +31,81 @@ pub struct Frontier {
     pub sum: u64,
 }
 
-/// Asks for what is missing of some maps. The receiver answers with a segment of each.
+/// Requests the missing entries of some maps. The receiver responds with a segment of each map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pull<'a> {
     bytes: &'a [u8],
 }
 
-/// The version up to which the sender of a [`Pull`] has one map.
+/// The version up to which the sender of a [`Pull`] has received one map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The member that writes the map.
     pub owner: NodeId,
-    /// The epoch of the owner in which it has written the map.
+    /// The owner's epoch when it wrote the map.
     pub epoch: u64,
-    /// The floor that the sender knows: deleted keys up to this version are forgotten.
+    /// The sender's floor: the version up to which tombstones have been purged.
     pub floor: u64,
     /// The version up to which the sender has received the map.
     pub from: u64,
 }
 
 impl<'a> Frontiers<'a> {
-    /// The frontiers that [`Frontier::put`] has written to `bytes`.
+    /// Wraps the map versions that [`Frontier::put`] has written to `bytes`.
     #[must_use]
     pub const fn of(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
 
-    /// The frontiers.
+    /// Iterates over the map versions.
     pub fn iter(self) -> impl Iterator<Item = Frontier> + 'a {
         self.bytes.chunks_exact(FRONTIER_BYTES).map(|chunk| {
-            let [owner, epoch, version, sum] = words(chunk);
+            let [owner, epoch, version, sum] = read_u64s(chunk);
             Frontier { owner: NodeId(owner), epoch, version, sum }
         })
     }
 }
 
 impl Frontier {
-    /// Appends it to a list.
+    /// Appends the encoded map version to `out`.
     pub fn put(&self, out: &mut Vec<u8>) {
-        [self.owner.0, self.epoch, self.version, self.sum].into_iter().for_each(|word| out.put_u64(word));
+        for field in [self.owner.0, self.epoch, self.version, self.sum] {
+            out.put_u64(field);
+        }
     }
 }
 
 impl<'a> Pull<'a> {
-    /// The positions that [`Position::put`] has written to `bytes`.
+    /// Wraps the positions that [`Position::put`] has written to `bytes`.
     #[must_use]
     pub const fn of(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
 
-    /// The positions.
+    /// Iterates over the positions.
     pub fn iter(self) -> impl Iterator<Item = Position> + 'a {
         self.bytes.chunks_exact(PULL_BYTES).map(|chunk| {
-            let [owner, epoch, floor, from] = words(chunk);
+            let [owner, epoch, floor, from] = read_u64s(chunk);
             Position { owner: NodeId(owner), epoch, floor, from }
         })
     }
 }
 
 impl Position {
-    /// Appends it to a list.
+    /// Appends the encoded position to `out`.
     pub fn put(&self, out: &mut Vec<u8>) {
-        [self.owner.0, self.epoch, self.floor, self.from].into_iter().for_each(|word| out.put_u64(word));
+        for field in [self.owner.0, self.epoch, self.floor, self.from] {
+            out.put_u64(field);
+        }
     }
 }
 
-fn words<const N: usize>(chunk: &[u8]) -> [u64; N] {
+fn read_u64s<const N: usize>(chunk: &[u8]) -> [u64; N] {
     let mut reader = Reader::new(chunk);
     core::array::from_fn(|_| reader.u64().expect("the length was checked when the message was decoded"))
 }
 
-/// Reads a list of entries of one length.
+/// Returns the rest of the body, which must be a list of entries of `len` bytes each.
 fn read_list<'a>(mut body: Reader<'a>, len: usize) -> Result<&'a [u8], DecodeError> {
     let bytes = body.rest();
     if bytes.len().is_multiple_of(len) { Ok(bytes) } else { Err(DecodeError::Truncated) }
@@ -133,20 +138,22 @@ impl<'a> Body<'a> for Pull<'a> {
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{name}")?;
-        self.iter().try_for_each(|at| write!(f, " {}:{} above {}", at.owner, at.epoch, at.from))
+        self.iter().try_for_each(|position| {
+            write!(f, " {}:{} above {}", position.owner, position.epoch, position.from)
+        })
     }
 }
 
-/// A part of one member's map: all entries that the map has between two versions.
+/// All entries of a member map between two versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment<'a> {
-    /// Deleted keys up to this version are forgotten, and not in the segment.
+    /// The version up to which tombstones have been purged. The segment does not contain those tombstones.
     pub floor: u64,
-    /// The segment has the entries above this version. With 0 it begins the whole map.
+    /// The exclusive lower bound of the entries' versions. 0 marks the start of the map.
     pub from: u64,
-    /// It has those up to this version.
+    /// The inclusive upper bound of the entries' versions.
     pub to: u64,
-    /// The version of the map from which it was cut. What it shows is complete only with the segments up to this version.
+    /// The version of the source map. A replica is complete only once it has all segments up to this version.
     pub until: u64,
     entries: &'a [u8],
 }
@@ -154,80 +161,89 @@ pub struct Segment<'a> {
 /// One entry of a [`Segment`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part<'a> {
-    /// The version at which the owner has written it.
+    /// The map version at which the owner wrote the entry.
     pub version: u64,
-    /// The Lamport stamp of the write (rule D6).
+    /// The Lamport timestamp of the write (rule D6).
     pub stamp: u64,
     /// The key.
     pub key: &'a str,
     /// The value; `None` if the key is deleted.
     pub value: Option<&'a [u8]>,
-    /// For how long the value is still valid, in milliseconds, if it is not for ever (rule D5).
+    /// The remaining TTL in milliseconds, or `None` if the value never expires (rule D5).
     pub life: Option<u64>,
 }
 
 impl<'a> Segment<'a> {
-    /// Checks a segment.
+    /// Validates an encoded segment.
     ///
     /// # Errors
-    /// The bytes end too early, the versions do not ascend within the bounds of the segment, or a key is too long or no UTF-8.
+    /// Fails if the bytes are truncated, if the versions do not ascend within the segment's bounds, or if a
+    /// key is too long or not UTF-8.
     pub fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let [floor, from, length, rest] = [(); 4].map(|()| reader.varint());
-        let (floor, from) = (floor?, from?);
+        let floor = floor?;
+        let from = from?;
         let to = from.checked_add(length?).ok_or(DecodeError::Invalid("version"))?;
         let until = to.checked_add(rest?).ok_or(DecodeError::Invalid("version"))?;
         if to == from || floor > until || until > u64::MAX / 2 {
             return Err(DecodeError::Invalid("version"));
         }
         let segment = Self { floor, from, to, until, entries: reader.rest() };
-        let mut check = Parts { reader: Reader::new(segment.entries), version: from, stamp: 0 };
-        while check.reader.remaining() > 0 {
-            if check.read()?.version > to {
+
+        // Validate every entry now, so that `parts` cannot fail.
+        let mut lookahead = EntryReader { reader: Reader::new(segment.entries), version: from, stamp: 0 };
+        while lookahead.reader.remaining() > 0 {
+            if lookahead.read()?.version > to {
                 return Err(DecodeError::Invalid("version"));
             }
         }
         Ok(segment)
     }
 
-    /// The entries, in the order of their versions.
+    /// Iterates over the entries in version order.
     pub fn parts(self) -> impl Iterator<Item = Part<'a>> {
-        let mut parts = Parts { reader: Reader::new(self.entries), version: self.from, stamp: 0 };
+        let mut parts = EntryReader { reader: Reader::new(self.entries), version: self.from, stamp: 0 };
         core::iter::from_fn(move || if parts.reader.remaining() == 0 { None } else { parts.read().ok() })
     }
 }
 
-/// Reads entries. Versions and stamps are written as differences to the entry before.
-struct Parts<'a> {
+/// A decoder for the entries of a segment. Versions and timestamps are encoded as differences from the
+/// previous entry.
+struct EntryReader<'a> {
     reader: Reader<'a>,
     version: u64,
     stamp: u64,
 }
 
-/// The code of a deleted key; the codes of values are above it.
+/// The value code of a deleted key. Any other code is twice the value's length, plus 1 with a TTL or plus 2
+/// without.
 const DELETED: u64 = 0;
 
-impl<'a> Parts<'a> {
+impl<'a> EntryReader<'a> {
     fn read(&mut self) -> Result<Part<'a>, DecodeError> {
         let reader = &mut self.reader;
-        let step = reader.varint()?;
-        self.version = self.version.checked_add(step).ok_or(DecodeError::Invalid("version"))?;
-        // A key that was written later may have an earlier stamp only in a forged segment.
-        self.stamp = reader.number_after(self.stamp)?;
+        let version_delta = reader.varint()?;
+        self.version = self.version.checked_add(version_delta).ok_or(DecodeError::Invalid("version"))?;
+        // The difference is signed, although timestamps decrease only in a forged segment.
+        self.stamp = reader.delta_encoded(self.stamp)?;
         let len = usize::from(reader.u8()?);
         let key = core::str::from_utf8(reader.bytes(len)?).map_err(|_| DecodeError::Invalid("key"))?;
+
         let code = reader.varint()?;
-        let (mut value, mut life) = (None, None);
+        let mut value = None;
+        let mut ttl_ms = None;
         if code != DELETED {
             let len = usize::try_from((code >> 1) - (1 - (code & 1))).map_err(|_| DecodeError::Truncated)?;
             value = Some(reader.bytes(len)?);
-            life = if code & 1 == 1 { Some(reader.varint()?) } else { None };
+            ttl_ms = if code & 1 == 1 { Some(reader.varint()?) } else { None };
         }
-        Ok(Part { version: self.version, stamp: self.stamp, key, value, life })
+
+        Ok(Part { version: self.version, stamp: self.stamp, key, value, life: ttl_ms })
     }
 }
 
-/// Writes a segment, entry by entry.
+/// An incremental encoder for a segment.
 #[derive(Debug)]
 pub struct SegmentWriter {
     entries: Vec<u8>,
@@ -243,25 +259,29 @@ impl SegmentWriter {
         Self { entries: Vec::new(), from, version: from, stamp: 0 }
     }
 
-    /// The number of bytes so far.
+    /// Returns the number of entry bytes written so far.
     pub(crate) const fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Removes all entries after the first `len` bytes; no further one can follow.
+    /// Removes all entries after the first `len` bytes. The caller must not push further entries, because
+    /// their differences would refer to a removed entry.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.entries.truncate(len);
     }
 
-    /// Appends an entry; its version is not below that of the one before.
+    /// Appends an entry, whose version must not be below the previous entry's version.
     pub fn push(&mut self, part: &Part<'_>) {
         debug_assert!(part.key.len() <= KEY_BYTES_MAX, "keys are checked when they are written");
+
         let out = &mut self.entries;
         out.put_varint(part.version - self.version);
-        out.put_number_after(self.stamp, part.stamp);
-        (self.version, self.stamp) = (part.version, part.stamp);
-        out.put_u8(u8::try_from(part.key.len()).expect("a key is short"));
+        out.put_delta_encoded(self.stamp, part.stamp);
+        self.version = part.version;
+        self.stamp = part.stamp;
+        out.put_u8(u8::try_from(part.key.len()).expect("a key has at most 255 bytes"));
         out.put(part.key.as_bytes());
+
         let Some(value) = part.value else { return out.put_varint(DELETED) };
         let len = value.len() as u64;
         match part.life {
@@ -269,24 +289,26 @@ impl SegmentWriter {
             Some(_) => out.put_varint(len << 1 | 1),
         }
         out.put(value);
-        part.life.into_iter().for_each(|life| out.put_varint(life));
+        if let Some(ttl_ms) = part.life {
+            out.put_varint(ttl_ms);
+        }
     }
 
-    /// The whole segment, up to the version `to` of a map that is at `until`.
+    /// Returns the encoded segment, which ends at version `to`. `until` is the version of the source map.
     #[must_use]
     pub fn finish(self, floor: u64, to: u64, until: u64) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.entries.len() + 24);
-        [floor, self.from, to - self.from, until - to]
-            .into_iter()
-            .for_each(|number| bytes.put_varint(number));
+        for field in [floor, self.from, to - self.from, until - to] {
+            bytes.put_varint(field);
+        }
         bytes.put(&self.entries);
         bytes
     }
 }
 
-/// A remaining life in whole milliseconds, rounded up.
-pub(crate) fn life_of(left: Duration) -> u64 {
-    u64::try_from(left.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+/// Converts a remaining TTL to whole milliseconds, rounding up.
+pub(crate) fn life_of(remaining: Duration) -> u64 {
+    u64::try_from(remaining.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -295,16 +317,18 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn an_entry_costs_four_bytes_beside_its_key_and_value() {
+    fn segment_entry_has_four_bytes_of_overhead() {
         let mut writer = SegmentWriter::new(6);
         let part = |version, value| Part { version, stamp: version + 90, key: "k", value, life: None };
         writer.push(&part(7, Some(&b"v"[..])));
+
         let before = writer.len();
         writer.push(&part(8, Some(&b"w"[..])));
         assert_eq!(writer.len() - before, 4 + 2);
+
         writer.push(&part(9, None));
         let bytes = writer.finish(3, 9, 9);
-        let segment = Segment::read(&bytes).expect("it was just written");
+        let segment = Segment::read(&bytes).expect("the encoding is valid");
         assert_eq!((segment.floor, segment.from, segment.to, segment.until), (3, 6, 9, 9));
         let parts: Vec<_> = segment.parts().collect();
         assert_eq!(parts, [part(7, Some(b"v")), part(8, Some(b"w")), part(9, None)]);
@@ -312,28 +336,39 @@ mod tests {
 
     proptest! {
         #[test]
-        fn segments_survive_the_wire(
+        fn segments_round_trip(
             from in 0_u64..1 << 40,
             entries in prop::collection::vec(
-                (0_u64..1 << 30, 0_u64..1 << 62, "[a-z]{0,9}", prop::option::of(prop::collection::vec(any::<u8>(), 0..200)),
-                 prop::option::of(any::<u64>())), 0..20),
+                (
+                    0_u64..1 << 30,
+                    0_u64..1 << 62,
+                    "[a-z]{0,9}",
+                    prop::option::of(prop::collection::vec(any::<u8>(), 0..200)),
+                    prop::option::of(any::<u64>()),
+                ),
+                0..20,
+            ),
         ) {
             let mut writer = SegmentWriter::new(from);
             let mut version = from;
-            let parts: Vec<_> = entries.iter().map(|(step, stamp, key, value, life)| {
-                version += step;
-                let life = life.filter(|_| value.is_some());
-                Part { version, stamp: *stamp, key, value: value.as_deref(), life }
+            let parts: Vec<_> = entries.iter().map(|(version_delta, stamp, key, value, ttl_ms)| {
+                version += version_delta;
+                let ttl_ms = if value.is_some() { *ttl_ms } else { None };
+                Part { version, stamp: *stamp, key, value: value.as_deref(), life: ttl_ms }
             }).collect();
-            parts.iter().for_each(|part| writer.push(part));
+
+            for part in &parts {
+                writer.push(part);
+            }
             let bytes = writer.finish(from, version + 1, version + 5);
-            let segment = Segment::read(&bytes).expect("it was just written");
+
+            let segment = Segment::read(&bytes).expect("the encoding is valid");
             prop_assert_eq!((segment.to, segment.until), (version + 1, version + 5));
             prop_assert_eq!(segment.parts().collect::<Vec<_>>(), parts);
         }
 
         #[test]
-        fn no_bytes_make_a_segment_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn segment_decoder_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             if let Ok(segment) = Segment::read(&bytes) {
                 prop_assert!(segment.parts().all(|part| part.version <= segment.to));
             }

@@ -1,4 +1,5 @@
-//! The parts of the header that encryption uses. The header itself stays readable, so that an operator sees who uses which key.
+//! The header fields that encryption uses. The header stays in plaintext, so that an operator can see which
+//! key each member uses.
 
 use core::ops::Range;
 
@@ -10,9 +11,10 @@ use super::sizes::{HEADER_BYTES, MESSAGE_BYTES};
 use crate::base::id::NodeId;
 use crate::base::key_id::KeyId;
 
-/// AES-256-GCM-SIV.
-const CIPHER_SEAL: u8 = 1;
+/// The cipher code for AES-256-GCM-SIV.
+const CIPHER_AES_GCM_SIV: u8 = 1;
 
+// The byte offsets of the header fields.
 const CIPHER: usize = 1;
 const KEY_ID: Range<usize> = 4..8;
 const CLUSTER: Range<usize> = 8..16;
@@ -25,13 +27,13 @@ const SEQUENCE: Range<usize> = 52..60;
 /// How a datagram is protected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protection {
-    /// It has a checksum against damage, and none against forgery.
+    /// The datagram has a checksum, which detects corruption but not forgery.
     Checksum,
-    /// It is encrypted under this key.
+    /// The datagram is encrypted with this key.
     Seal(KeyId),
 }
 
-/// Reads from the header how a datagram is protected.
+/// Reads a datagram's protection from its header.
 pub(crate) fn protection(datagram: &[u8]) -> Result<Protection, DecodeError> {
     let header = datagram.first_chunk::<HEADER_BYTES>().ok_or(DecodeError::Truncated)?;
     if header[0] != VERSION {
@@ -39,65 +41,70 @@ pub(crate) fn protection(datagram: &[u8]) -> Result<Protection, DecodeError> {
     }
     match header[CIPHER] {
         CIPHER_NONE => Ok(Protection::Checksum),
-        CIPHER_SEAL => Ok(Protection::Seal(KeyId(u32::from_le_bytes(field(header, KEY_ID))))),
+        CIPHER_AES_GCM_SIV => Ok(Protection::Seal(KeyId(u32::from_le_bytes(field(header, KEY_ID))))),
         _ => Err(DecodeError::Sealed),
     }
 }
 
-/// Writes into a header how its datagram is protected.
-pub(crate) fn mark(header: &mut [u8], protection: Protection) {
+/// Writes the cipher code and the key id into a header.
+pub(crate) fn set_protection(header: &mut [u8], protection: Protection) {
     let (cipher, id) = match protection {
         Protection::Checksum => (CIPHER_NONE, KeyId::UNSEALED),
-        Protection::Seal(id) => (CIPHER_SEAL, id),
+        Protection::Seal(id) => (CIPHER_AES_GCM_SIV, id),
     };
     header[CIPHER] = cipher;
     header[KEY_ID].copy_from_slice(&id.0.to_le_bytes());
 }
 
-/// The nonce of a datagram: `boot · 2³² + sequence`, modulo 2⁹⁶. Two datagrams of a process never have the same one (rule F1).
+/// Returns a datagram's nonce: `boot · 2³² + sequence`, modulo 2⁹⁶. A process never repeats a nonce (rule
+/// F1).
 pub(crate) fn nonce(header: &[u8]) -> [u8; 12] {
-    let [boot, sequence] = [BOOT, SEQUENCE].map(|place| u128::from(u64::from_le_bytes(field(header, place))));
+    let [boot, sequence] = [BOOT, SEQUENCE].map(|range| u128::from(u64::from_le_bytes(field(header, range))));
     let number = ((boot << 32) + sequence).to_le_bytes();
     *number.first_chunk().expect("16 bytes are more than 12")
 }
 
-/// Takes from a readable datagram that has come before what held for its time only: in which incarnation its sender was, so that
-/// nothing but its questions is used, and the number with which a Join proves an address. Returns whether it still asks for anything:
-/// the answer to a Join does not (rule F5).
-pub(crate) fn outdate(datagram: &mut [u8]) -> bool {
+/// Erases the fields of a decrypted datagram that must not be replayed (rule F5).
+///
+/// Without its incarnation, the sender counts as stale, so only its requests are handled. Without its cookie,
+/// a Join validates no address. Returns false for a JoinEcho, which is a response and must be dropped.
+pub(crate) fn mark_stale(datagram: &mut [u8]) -> bool {
     datagram[INCARNATION].fill(0);
-    let (tag, body) = (datagram[HEADER_BYTES], HEADER_BYTES + MESSAGE_BYTES);
+
+    let tag = datagram[HEADER_BYTES];
+    let body_start = HEADER_BYTES + MESSAGE_BYTES;
     if Kind::Join.tag() == Some(tag)
-        && let Some(cookie) = datagram.get_mut(body..body + 8)
+        && let Some(cookie) = datagram.get_mut(body_start..body_start + 8)
         && *cookie != Join::TO_GROUP.to_le_bytes()
     {
         cookie.fill(0);
     }
+
     Kind::JoinEcho.tag() != Some(tag)
 }
 
-/// Whether a readable datagram passes a key on. Such a message stands first.
-pub(crate) fn has_key(datagram: &[u8]) -> bool {
+/// Returns whether a plaintext datagram carries a `NewKey` message, which is always the first message.
+pub(crate) fn carries_key(datagram: &[u8]) -> bool {
     datagram.get(HEADER_BYTES).copied() == Kind::NewKey.tag()
 }
 
-/// The receiver that the header of a datagram names, and the number of the datagram.
-pub(crate) fn way(datagram: &[u8]) -> (NodeId, u64) {
-    let [receiver, sequence] = [RECEIVER, SEQUENCE].map(|place| u64::from_le_bytes(field(datagram, place)));
+/// Returns the receiver and the sequence number from a datagram's header.
+pub(crate) fn receiver_and_sequence(datagram: &[u8]) -> (NodeId, u64) {
+    let [receiver, sequence] = [RECEIVER, SEQUENCE].map(|range| u64::from_le_bytes(field(datagram, range)));
     (NodeId(receiver), sequence)
 }
 
-/// The sender that the header of a datagram names, and the boot of its process. The datagram is as long as a header.
+/// Returns the sender's id and boot number. The datagram must contain a complete header.
 pub(crate) fn sender(datagram: &[u8]) -> (NodeId, u64) {
-    let [sender, boot] = [SENDER, BOOT].map(|place| u64::from_le_bytes(field(datagram, place)));
+    let [sender, boot] = [SENDER, BOOT].map(|range| u64::from_le_bytes(field(datagram, range)));
     (NodeId(sender), boot)
 }
 
-/// Whether the header of a datagram names another cluster.
+/// Returns whether a datagram's header names a different cluster.
 pub(crate) fn is_of_other_cluster(datagram: &[u8], cluster: u64) -> bool {
     datagram.len() >= HEADER_BYTES && u64::from_le_bytes(field(datagram, CLUSTER)) != cluster
 }
 
-fn field<const N: usize>(header: &[u8], place: Range<usize>) -> [u8; N] {
-    *header[place].first_chunk().expect("the place is as long as the field")
+fn field<const N: usize>(header: &[u8], range: Range<usize>) -> [u8; N] {
+    *header[range].first_chunk().expect("the range is as long as the field")
 }

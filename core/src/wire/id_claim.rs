@@ -1,4 +1,4 @@
-//! The messages between processes that use one id (rules A2b and A2c).
+//! The messages that resolve conflicts between processes with the same id (rules A2b and A2c).
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -7,36 +7,37 @@ use super::codec::{Body, Put, Reader};
 use super::error::DecodeError;
 use crate::base::id::{NodeId, Rank};
 
-/// Asks whether another process runs under an id. A running process of this id answers with a [`Claim`] of the same size.
+/// Tests whether another process is running with an id. Such a process responds with a [`Claim`] of the same
+/// size.
 ///
-/// Any other member passes the question on to the address that it holds for the id, and the answer back: two processes of
-/// one id may hear of each other through members alone.
+/// Any other member forwards the challenge to its address for that id, and returns the response. Two
+/// duplicates may be able to reach each other only through other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ask {
-    /// The id that is asked for.
+    /// The challenged id.
     pub id: NodeId,
-    /// A number that the asker has just drawn.
+    /// A fresh random number, which the response echoes.
     pub nonce: u64,
-    /// The rank of the asker.
+    /// The rank of the challenger.
     pub rank: Rank,
 }
 
-/// Answers an [`Ask`]: the sender runs under the id. Of two running processes the one with the greater rank stops.
+/// Responds to an [`Ask`]: the sender is running with the id. The process with the greater rank stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// The id that was asked for.
+    /// The challenged id.
     pub id: NodeId,
-    /// The number of the question.
+    /// The nonce of the challenge.
     pub nonce: u64,
-    /// The rank of the process that answers.
+    /// The rank of the responding process.
     pub rank: Rank,
 }
 
-fn read(mut body: Reader<'_>) -> Result<(NodeId, u64, Rank), DecodeError> {
+fn decode_fields(mut body: Reader<'_>) -> Result<(NodeId, u64, Rank), DecodeError> {
     Ok((body.id()?, body.u64()?, body.rank()?))
 }
 
-fn write(id: NodeId, nonce: u64, rank: Rank, out: &mut Vec<u8>) {
+fn encode_fields(id: NodeId, nonce: u64, rank: Rank, out: &mut Vec<u8>) {
     out.put_id(id);
     out.put_u64(nonce);
     out.put_rank(rank);
@@ -44,12 +45,12 @@ fn write(id: NodeId, nonce: u64, rank: Rank, out: &mut Vec<u8>) {
 
 impl Body<'_> for Ask {
     fn decode(body: Reader<'_>) -> Result<Self, DecodeError> {
-        let (id, nonce, rank) = read(body)?;
+        let (id, nonce, rank) = decode_fields(body)?;
         Ok(Self { id, nonce, rank })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
-        write(self.id, self.nonce, self.rank, out);
+        encode_fields(self.id, self.nonce, self.rank, out);
     }
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -59,12 +60,12 @@ impl Body<'_> for Ask {
 
 impl Body<'_> for Claim {
     fn decode(body: Reader<'_>) -> Result<Self, DecodeError> {
-        let (id, nonce, rank) = read(body)?;
+        let (id, nonce, rank) = decode_fields(body)?;
         Ok(Self { id, nonce, rank })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
-        write(self.id, self.nonce, self.rank, out);
+        encode_fields(self.id, self.nonce, self.rank, out);
     }
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
