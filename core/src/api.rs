@@ -1,4 +1,4 @@
-//! What goes into a node and what comes out of it, as plain data that several machines speak of.
+//! The inputs and outputs of a node, as plain data that several subsystems share.
 
 pub(crate) mod action;
 pub(crate) mod boot;

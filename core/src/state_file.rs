@@ -2,8 +2,8 @@
 //!
 //! A node trusts the bytes that it restores, and replicates them to other members. Without a checksum, one
 //! flipped bit on one disk can change a value on all members. A custom event loop should therefore write
-//! [`encode`]d files, and load them with [`Boot::restore_file`]. bruit's drivers use the same format, so either
-//! can open a state directory of the other.
+//! [`encode`]d files, and load them with [`Boot::restore_file`]. bruit's drivers use the same format, so
+//! either can open a state directory of the other.
 //!
 //! ```text
 //! "bruitslt"  format u16  slot u16  owner u64  length u32  content …  crc-32c u32      (little-endian)
@@ -39,7 +39,7 @@ pub fn encode(owner: NodeId, slot: Slot, content: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_BYTES + content.len() + CRC_BYTES);
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&FORMAT.to_le_bytes());
-    bytes.extend_from_slice(&number(slot).to_le_bytes());
+    bytes.extend_from_slice(&slot_number(slot).to_le_bytes());
     bytes.extend_from_slice(&owner.0.to_le_bytes());
     bytes.extend_from_slice(&length_field(content));
     bytes.extend_from_slice(content);
@@ -55,41 +55,45 @@ pub fn decode(slot: Slot, file: &[u8]) -> Result<(NodeId, &[u8]), Damage> {
     let (body, crc) = file.split_last_chunk::<CRC_BYTES>().ok_or(Damage::TooShort)?;
     let (header, content) = body.split_first_chunk::<HEADER_BYTES>().ok_or(Damage::TooShort)?;
     let [m0, m1, m2, m3, m4, m5, m6, m7, f0, f1, n0, n1, owner @ .., l0, l1, l2, l3] = *header;
+
     if [m0, m1, m2, m3, m4, m5, m6, m7] != *MAGIC {
         return Err(Damage::NotAStateFile);
     }
     if crc32c(body) != u32::from_le_bytes(*crc) {
         return Err(Damage::Checksum);
     }
+
     if u16::from_le_bytes([f0, f1]) != FORMAT {
         return Err(Damage::OtherFormat);
     }
-    if u16::from_le_bytes([n0, n1]) != number(slot) {
+    if u16::from_le_bytes([n0, n1]) != slot_number(slot) {
         return Err(Damage::OtherSlot);
     }
     if [l0, l1, l2, l3] != length_field(content) {
         return Err(Damage::Length);
     }
+
     Ok((NodeId(u64::from_le_bytes(owner)), content))
 }
 
-/// The number of a slot in its file, starting at 1.
-fn number(slot: Slot) -> u16 {
+/// Returns the number that identifies a slot in its file, starting at 1.
+fn slot_number(slot: Slot) -> u16 {
     let number = (1..).zip(Slot::ALL).find_map(|(number, known)| (*known == slot).then_some(number));
     number.expect("`Slot::ALL` lists every slot")
 }
 
-/// The length of the content modulo 2³². A KV store with the largest quota can exceed 4 GiB.
+/// Encodes the content length modulo 2³², because a KV store with the largest quota can exceed 4 GiB.
 fn length_field(content: &[u8]) -> [u8; 4] {
     let [low @ .., _, _, _, _] = (content.len() as u64).to_le_bytes();
     low
 }
 
 impl Boot {
-    /// Verifies and loads the [state file](crate::state_file) of a slot. Pass `None` if the file does not exist.
+    /// Verifies and loads the [state file](crate::state_file) of a slot. Pass `None` if the file does not
+    /// exist.
     ///
-    /// Call this once for each slot in [`Slot::ALL`]. Treat a file that exists but cannot be read as an error,
-    /// and not as a missing file: a voter that forgets its ballot can repeat fencing tokens.
+    /// Call this once for each slot in [`Slot::ALL`]. Treat a file that exists but cannot be read as an
+    /// error, and not as a missing file: a voter that forgets its ballot can repeat fencing tokens.
     ///
     /// ```
     /// use bruit_core::{Boot, NodeId, Slot};
@@ -112,7 +116,8 @@ impl Boot {
         if let Some((owner, _)) = decoded.filter(|(owner, _)| *owner != self.id) {
             return Err(ConfigError::OtherOwner { slot, owner });
         }
-        let content = decoded.map(|(_, content)| content.to_vec()).or_else(|| Self::unwritten(slot));
+
+        let content = decoded.map(|(_, content)| content.to_vec()).or_else(|| Self::default_content(slot));
         self.restored.retain(|(restored, _)| *restored != slot);
         self.restored.extend(content.map(|content| (slot, content)));
         Ok(())
@@ -125,7 +130,7 @@ mod tests {
     use crate::lan::boot;
 
     #[test]
-    fn every_flipped_bit_and_every_truncation_is_refused() {
+    fn state_file_with_a_flipped_bit_or_truncation_is_rejected() {
         let file = encode(NodeId(1), Slot::Kv, b"limit=1000");
         for bit in 0..file.len() * 8 {
             let mut flipped = file.clone();
@@ -133,11 +138,12 @@ mod tests {
             let error = boot(1, 1).restore_file(Slot::Kv, Some(&flipped));
             assert!(matches!(error, Err(ConfigError::DamagedFile { slot: Slot::Kv, .. })), "bit {bit}");
         }
+
         assert!((0..file.len()).all(|len| decode(Slot::Kv, &file[..len]).is_err()));
     }
 
     #[test]
-    fn a_file_of_another_slot_or_member_is_refused() {
+    fn state_file_of_another_slot_or_member_is_rejected() {
         let file = encode(NodeId(1), Slot::Ballot, &[0; 8]);
         assert_eq!(decode(Slot::Epoch, &file), Err(Damage::OtherSlot));
         let error = boot(2, 1).restore_file(Slot::Ballot, Some(&file));
@@ -145,14 +151,17 @@ mod tests {
     }
 
     #[test]
-    fn restoring_files_equals_restoring_their_contents() {
+    fn restore_file_and_restore_produce_the_same_boot() {
         let content = |slot| (slot == Slot::Epoch).then(|| vec![9; 8]);
-        let (mut from_files, mut from_contents) = (boot(1, 1), boot(1, 1));
+        let mut from_files = boot(1, 1);
+        let mut from_contents = boot(1, 1);
+
         from_contents.restore(content);
         for &slot in Slot::ALL {
             let file = content(slot).map(|content| encode(NodeId(1), slot, &content));
             from_files.restore_file(slot, file.as_deref()).expect("the file is intact");
         }
+
         assert_eq!(from_files, from_contents);
     }
 }

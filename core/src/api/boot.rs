@@ -10,15 +10,16 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::{Incarnation, NodeId, Slot, is_group};
 use crate::base::limits::{META_BYTES_MAX, NAME_BYTES_MAX, TAGS_BYTES_MAX, ZONE_BYTES_MAX};
 use crate::base::tags::{self, TagError};
-use crate::config::length;
+use crate::config::check_length;
 use crate::error::ConfigError;
 
-/// The random low bits of each epoch (rule A1).
+/// The number of random bits in the offset that is added to each initial epoch (rule A1).
 pub(crate) const EPOCH_BITS: u32 = 20;
 
-/// The first epoch that a boot cannot begin with: random bits and moves to later epochs must have room.
+/// The exclusive upper bound for `Boot::epoch`. It leaves room for the random offset and for later epochs.
 const BOOT_EPOCH_END: u64 = Incarnation::EPOCH_END - (1 << 32);
-/// Every epoch below this one is credible whatever the clock of a member says: the year 2043 in nanoseconds since 1970.
+/// Members accept every epoch below this bound, regardless of their wall clocks. The bound is the year 2043,
+/// in nanoseconds since 1970.
 pub(crate) const EPOCH_CREDIBLE: u64 = 1 << 61;
 
 /// The inputs for one process start (a *boot*): member identity, epoch, random seed and restored state.
@@ -63,8 +64,17 @@ impl Boot {
     /// Creates a boot with no zone, metadata, tags or restored state.
     #[must_use]
     pub fn new(id: NodeId, name: impl Into<String>, addr: SocketAddr, epoch: u64, seed: [u8; 32]) -> Self {
-        let (zone, meta, tags, restored) = (String::new(), Vec::new(), BTreeMap::new(), Vec::new());
-        Self { id, name: name.into(), addr, zone, meta, tags, epoch, seed, restored }
+        Self {
+            id,
+            name: name.into(),
+            addr,
+            zone: String::new(),
+            meta: Vec::new(),
+            tags: BTreeMap::new(),
+            epoch,
+            seed,
+            restored: Vec::new(),
+        }
     }
 
     /// Loads persisted state. `read` must return the last bytes stored in a slot, or `None` if the slot was
@@ -73,16 +83,17 @@ impl Boot {
     /// Calling this also tells the node that the driver restores every slot. The node then persists small KV
     /// changes incrementally, instead of rewriting the whole KV store each time (rule D14).
     ///
-    /// Pass exactly the bytes of [`Action::Store`](crate::Action::Store). The node cannot detect that they are
-    /// damaged, so use this method only with storage that has its own checksums, such as a database. For files
-    /// or flash memory, use [`restore_file`](Self::restore_file).
+    /// Pass exactly the bytes of [`Action::Store`](crate::Action::Store). The node cannot detect that they
+    /// are damaged, so use this method only with storage that has its own checksums, such as a database. For
+    /// files or flash memory, use [`restore_file`](Self::restore_file).
     pub fn restore(&mut self, mut read: impl FnMut(Slot) -> Option<Vec<u8>>) {
-        let content = |slot: &Slot| Some((*slot, read(*slot).or_else(|| Self::unwritten(*slot))?));
+        let content = |slot: &Slot| Some((*slot, read(*slot).or_else(|| Self::default_content(*slot))?));
         self.restored = Slot::ALL.iter().filter_map(content).collect();
     }
 
-    /// The content of a slot that was never written. Empty content shows that the driver restores the slot.
-    pub(crate) fn unwritten(slot: Slot) -> Option<Vec<u8>> {
+    /// Returns the content to restore for a slot that was never written. The incremental KV slots get empty
+    /// content, which tells the node that the driver supports them.
+    pub(crate) fn default_content(slot: Slot) -> Option<Vec<u8>> {
         matches!(slot, Slot::KvRecent | Slot::KvLatest).then(Vec::new)
     }
 
@@ -90,38 +101,47 @@ impl Boot {
         if self.id == NodeId::NOBODY {
             return Err(ConfigError::NobodyId);
         }
-        length("boot.name", self.name.len(), 0, NAME_BYTES_MAX)?;
-        length("boot.zone", self.zone.len(), 0, ZONE_BYTES_MAX)?;
-        length("boot.meta", self.meta.len(), 0, META_BYTES_MAX)?;
+
+        check_length("boot.name", self.name.len(), 0, NAME_BYTES_MAX)?;
+        check_length("boot.zone", self.zone.len(), 0, ZONE_BYTES_MAX)?;
+        check_length("boot.meta", self.meta.len(), 0, META_BYTES_MAX)?;
         match tags::encode(&self.tags) {
             Ok(_) => {}
             Err(TagError::Invalid { key }) => return Err(ConfigError::InvalidTag { key }),
-            Err(TagError::TooLong { len }) => length("boot.tags", len, 0, TAGS_BYTES_MAX)?,
+            Err(TagError::TooLong { len }) => check_length("boot.tags", len, 0, TAGS_BYTES_MAX)?,
         }
-        // Members would answer to another port than the record claims, and a Join would never end.
+
+        // Members would respond to a port other than the advertised port, so a join would never complete.
         if self.addr.port() == 0 && !self.addr.ip().is_unspecified() {
-            let (field, max) = ("the port of boot.addr", u16::MAX.into());
+            let field = "the port of boot.addr";
+            let max = u16::MAX.into();
             return Err(ConfigError::OutOfRange { field, value: 0, min: 1, max });
         }
         if is_group(self.addr.ip()) {
             return Err(ConfigError::GroupAddress(self.addr));
         }
+
         if self.epoch >= BOOT_EPOCH_END {
-            let (value, max) = (self.epoch, BOOT_EPOCH_END - 1);
+            let value = self.epoch;
+            let max = BOOT_EPOCH_END - 1;
             return Err(ConfigError::OutOfRange { field: "boot.epoch", value, min: 0, max });
         }
         Ok(())
     }
 
-    /// The epoch to begin with: a random distance above `self.epoch` and the stored epoch, so that no two boots begin with the
-    /// same one, even if the clock is set back and nothing is stored (rule A1). It is at least 1: epoch 0 is that of a process
-    /// that waits for its id.
+    /// Returns the initial epoch: a random offset above both `self.epoch` and the stored epoch.
+    ///
+    /// The offset gives two boots different epochs, even if the wall clock was set back and no epoch is
+    /// stored (rule A1). The result is at least 1, because epoch 0 marks a process that has not claimed its
+    /// id yet.
     pub(crate) fn epoch(&self, random: u64) -> Result<u64, ConfigError> {
         let random = random & ((1 << EPOCH_BITS) - 1);
         let stored = self.restored.iter().find(|(slot, _)| *slot == Slot::Epoch);
-        // A clock that is far ahead would give an epoch that no member believes (rule A3).
+
+        // Members would reject the epoch from a wall clock that is far ahead (rule A3).
         let clock = self.epoch.clamp(1, EPOCH_CREDIBLE - 1);
         let Some((slot, bytes)) = stored else { return Ok(clock + random) };
+
         let invalid = ConfigError::Restored { slot: *slot };
         let stored = u64::from_le_bytes(bytes.as_slice().try_into().map_err(|_| invalid.clone())?);
         if stored >= BOOT_EPOCH_END - 1 { Err(invalid) } else { Ok(clock.max(stored + 1) + random) }
@@ -160,24 +180,27 @@ mod tests {
 
     // Rule A1.
     #[test]
-    fn an_epoch_begins_above_the_stored_one_whatever_the_random_bits() {
+    fn initial_epoch_exceeds_stored_epoch_for_any_random_offset() {
         let mut boot = Boot::new(NodeId(1), "n1", SocketAddr::from(([10, 0, 0, 1], 7)), 5, [1; 32]);
         let stored = (1_u64 << EPOCH_BITS) + 77;
         boot.restored = vec![(Slot::Epoch, stored.to_le_bytes().to_vec())];
+
         assert_eq!(boot.epoch(0), Ok(stored + 1));
         assert_eq!(boot.epoch(u64::MAX), Ok(stored + (1 << EPOCH_BITS)));
+
         boot.epoch = stored * 9;
         assert_eq!(boot.epoch(0), Ok(stored * 9), "the clock is ahead");
     }
 
     // Rule A1.
     #[test]
-    fn two_boots_whose_clock_shows_one_time_begin_with_two_epochs() {
+    fn boots_at_the_same_wall_clock_time_get_different_epochs() {
         let mut boot = Boot::new(NodeId(1), "n1", SocketAddr::from(([10, 0, 0, 1], 7)), 0, [1; 32]);
-        assert_eq!(boot.epoch(0), Ok(1), "nobody waits any more");
+        assert_eq!(boot.epoch(0), Ok(1), "epoch 0 is reserved");
         assert_ne!(boot.epoch(1), boot.epoch(2), "nothing is stored");
+
         boot.restored = vec![(Slot::Epoch, 77_u64.to_le_bytes().to_vec())];
         boot.epoch = 5_000;
-        assert_ne!(boot.epoch(1), boot.epoch(2), "the clock is above what is stored");
+        assert_ne!(boot.epoch(1), boot.epoch(2), "the clock is ahead of the stored epoch");
     }
 }

@@ -1,5 +1,5 @@
-//! The figures that a configuration leads to in a group of a given size, computed before anything is
-//! started (rule G7).
+//! Estimates of the timings and traffic for a configuration and cluster size, computed without running a node
+//! (rule G7).
 //!
 //! Sources: SWIM §3–4 for the first detection and the spread, Lifeguard §IV for the suspicion time.
 
@@ -73,12 +73,15 @@ impl Estimate {
         let interval = settings.probe_interval;
         let suspicion_min = suspicion_min(config, members);
         let first_suspicion = interval * 1_582 / 1_000;
-        // Push with fan-out f multiplies the informed by f + 1 a round until half know; ln n more reach the rest.
+
+        // With fan-out f, each round multiplies the number of informed members by f + 1, until half are
+        // informed. Reaching the rest takes (ln n) / f further rounds.
         let growth = log2_milli(u32::from(settings.gossip_fanout) + 1);
         let rounds_milli = log2_milli(members) * 1_000 / growth
             + log2_milli(members) * 693 / 1_000 / u32::from(settings.gossip_fanout);
         let spread = settings.gossip_interval * rounds_milli.div_ceil(1_000);
         let known_by_all = first_suspicion + suspicion_min + spread;
+
         let per_second = |bytes: usize, interval: Duration| {
             (HEADER_BYTES + bytes + CRC_BYTES) as u64 * 1_000_000_000 / nanos(interval).max(1)
         };
@@ -100,13 +103,13 @@ impl Estimate {
     }
 }
 
-/// Lifeguard's least suspicion time: α · max(1, log₁₀ n) · `probe_interval`.
+/// Returns Lifeguard's minimum suspicion timeout: α · max(1, log₁₀ n) · `probe_interval`.
 pub(crate) fn suspicion_min(config: &Config, members: u32) -> Duration {
     let settings = &config.membership;
     settings.probe_interval * u32::from(settings.suspicion_mult) * log10_milli(members).max(1_000) / 1_000
 }
 
-/// How many times a node sends one update: λ · ⌈log₁₀(n + 1)⌉, from 1 to `RETRANSMIT_MAX`.
+/// Returns how many times a node sends one update: λ · ⌈log₁₀(n + 1)⌉, from 1 to `RETRANSMIT_MAX`.
 pub(crate) fn retransmissions(config: &Config, members: u32) -> u32 {
     let times = u32::from(config.membership.retransmit_mult) * log10_ceil(members.saturating_add(1));
     times.clamp(1, crate::base::limits::RETRANSMIT_MAX.into())

@@ -37,7 +37,7 @@ pub enum Event<'a> {
     /// let mut node = Node::new(boot, config, Time::ZERO)?;
     /// node.handle(Event::Command(Command::Join { seeds: vec![] }), Time::ZERO);
     ///
-    /// // The message is not delivered here before the set that contains it is on the disk.
+    /// // The node delivers the message locally only after its seen set is durable.
     /// let message = Broadcast::new("news", "hello");
     /// let actions = node.handle(Event::Command(Command::Broadcast(message)), Time::ZERO);
     /// let stored = actions.into_iter().find_map(|action| match action {
@@ -47,7 +47,7 @@ pub enum Event<'a> {
     ///     }
     ///     _ => None,
     /// });
-    /// let actions = node.handle(stored.expect("the set is to be written"), Time::from_millis(5));
+    /// let actions = node.handle(stored.expect("the node writes its seen set"), Time::from_millis(5));
     /// let is_delivery = |action: &Action<'_>| matches!(action, Action::Notify(Notice::Delivered { .. }));
     /// assert!(actions.iter().any(is_delivery));
     /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -1,17 +1,20 @@
-//! The keys of a group: what a member can read, and whether it reads unencrypted datagrams, too. Nothing here prints or serialises a
-//! key: an id takes its place (rule F7). How datagrams are sealed is in [`link`](crate::link).
+//! A member's encryption keys, and whether the member also accepts unencrypted datagrams.
 //!
-//! Files: [`cipher`] (the one cipher), [`key`] (one key), [`ring`] (those of a member), [`rotation`] (which key replaces which), [`text`]
-//! (the key file), [`serial`] (ids in place of keys), [`base64`], [`utc`], [`error`].
+//! Debug output and serialisation contain only key ids, never keys (rule F7). The [`link`](crate::link)
+//! module encrypts the datagrams.
+//!
+//! Files: [`cipher`] (AES-256-GCM-SIV), [`key`] (one key), [`ring`] (a member's keys), [`rotation`] (key
+//! rotations), [`key_file`] (the key file format), [`serialize`] (serialisation as key ids), [`base64`],
+//! [`utc`], [`error`].
 
 mod base64;
 mod cipher;
 mod error;
 mod key;
+mod key_file;
 mod ring;
 mod rotation;
-mod serial;
-mod text;
+mod serialize;
 mod utc;
 
 pub use error::KeyringError;
@@ -20,4 +23,4 @@ pub use ring::Keyring;
 pub use rotation::{KeyChange, Rotation};
 
 pub(crate) use cipher::TAG_BYTES;
-pub(crate) use ring::Line;
+pub(crate) use ring::KeyEntry;

@@ -1,7 +1,7 @@
-//! The life of a cluster, and what a member keeps of it on its disk (rule E17).
+//! Cluster generations, and the slot in which a member persists them (rule E17).
 //!
-//! A cluster begins a *life* when an operator sets a roster where there is none. What is durable belongs to one life, so that an old disk
-//! changes no other one.
+//! A generation ([`Life`]) starts when a cluster's first roster is created. Persisted state records the
+//! generation that wrote it, so that a stale disk cannot change a different generation.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,11 +15,11 @@ use crate::base::limits::{CLUSTER_BYTES_MAX, NAME_BYTES_MAX};
 use crate::error::DecodeError;
 use crate::wire::{Put as _, Reader};
 
-/// The bits of a life that count how often an operator has forced a roster.
-const TURN_BITS: u32 = 16;
+/// The number of low bits that hold the force count: how often an operator has forced a roster.
+const FORCE_COUNT_BITS: u32 = 16;
 
-/// The bit that tells a life that was drawn from one that was made from a roster.
-const DRAWN: u64 = 1 << 63;
+/// The bit that is set if the origin is random, and clear if the origin was derived from a roster.
+const RANDOM_ORIGIN_BIT: u64 = 1 << 63;
 
 /// A cluster generation, which distinguishes current persisted state from state that is stale or belongs to
 /// another cluster.
@@ -39,13 +39,13 @@ impl Life {
     /// Returns the origin: the random number that all rosters of one cluster share.
     #[must_use]
     pub const fn origin(self) -> u64 {
-        self.0 >> TURN_BITS
+        self.0 >> FORCE_COUNT_BITS
     }
 
     /// Returns how many times an operator has forced a roster.
     #[must_use]
     pub const fn turn(self) -> u64 {
-        self.0 & ((1 << TURN_BITS) - 1)
+        self.0 & ((1 << FORCE_COUNT_BITS) - 1)
     }
 
     /// Returns whether the generation is unknown.
@@ -54,23 +54,24 @@ impl Life {
         self.0 == 0
     }
 
-    /// The life that begins with a first roster. Its highest bit is 1.
+    /// Creates the generation of a cluster's first roster, with a random origin. Its highest bit is 1.
     pub(crate) const fn drawn(random: u64) -> Self {
-        Self((random | DRAWN) >> TURN_BITS << TURN_BITS)
+        Self((random | RANDOM_ORIGIN_BIT) >> FORCE_COUNT_BITS << FORCE_COUNT_BITS)
     }
 
-    /// The life of a roster whose own one nobody knows. All who hold the roster make the same, and its highest bit is 0.
+    /// Derives a generation for a roster whose generation is unknown. All members with that roster derive the
+    /// same value. Its highest bit is 0.
     pub(crate) fn made_from(version: RosterVersion, roster: &[u8]) -> Self {
         let hash = hash64(&[&version.bits().to_le_bytes(), roster].concat()) >> 1;
-        Self((hash >> TURN_BITS).max(1) << TURN_BITS)
+        Self((hash >> FORCE_COUNT_BITS).max(1) << FORCE_COUNT_BITS)
     }
 
-    /// Whether no first roster has drawn it, or nothing is known of it.
+    /// Returns whether the generation was derived from a roster or is unknown.
     pub(crate) const fn is_derived(self) -> bool {
-        self.0 & DRAWN == 0
+        self.0 & RANDOM_ORIGIN_BIT == 0
     }
 
-    /// The life after an operator has forced a roster; `None` after the last turn.
+    /// Returns the generation that follows a forced roster, or `None` if the force count is exhausted.
     pub(crate) fn forced(self) -> Option<Self> {
         self.0.checked_add(1).map(Self).filter(|next| next.turn() > 0)
     }
@@ -102,7 +103,10 @@ impl Lives {
     /// Returns the generation that a roster version belongs to, or [`Life::UNKNOWN`] if none is recorded.
     #[must_use]
     pub fn of(&self, version: RosterVersion) -> Life {
-        self.rosters.iter().find(|(known, _)| *known == version).map_or(Life::UNKNOWN, |(_, life)| *life)
+        self.rosters
+            .iter()
+            .find(|(known, _)| *known == version)
+            .map_or(Life::UNKNOWN, |(_, generation)| *generation)
     }
 
     /// Encodes the slot.
@@ -110,11 +114,13 @@ impl Lives {
     pub fn bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
         out.put_u64(self.map.0);
+
         out.put_u8(u8::try_from(self.rosters.len()).expect("there are two versions at most"));
-        for (version, life) in &self.rosters {
+        for (version, generation) in &self.rosters {
             out.put_u32(version.bits());
-            out.put_u64(life.0);
+            out.put_u64(generation.0);
         }
+
         for text in [&self.cluster, &self.name] {
             out.put_u8(u8::try_from(text.len()).expect("names are bounded when they are set"));
             out.put(text.as_bytes());
@@ -129,18 +135,22 @@ impl Lives {
     pub fn read(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let map = Life(reader.u64()?);
+
         let count = reader.u8()?;
         if count > 2 {
             return Err(DecodeError::Invalid("count of versions"));
         }
         let pair = |reader: &mut Reader<'_>| Ok((RosterVersion(reader.u32()?), Life(reader.u64()?)));
         let rosters = (0..count).map(|_| pair(&mut reader)).collect::<Result<_, DecodeError>>()?;
+
         let mut text = |max| {
             let len = usize::from(reader.u8()?);
             let text = core::str::from_utf8(reader.bytes(len)?);
             text.ok().filter(|text| text.len() <= max).map(String::from).ok_or(DecodeError::Invalid("text"))
         };
-        let (cluster, name) = (text(CLUSTER_BYTES_MAX)?, text(NAME_BYTES_MAX)?);
+        let cluster = text(CLUSTER_BYTES_MAX)?;
+        let name = text(NAME_BYTES_MAX)?;
+
         if reader.remaining() > 0 {
             return Err(DecodeError::Invalid("length"));
         }
@@ -153,33 +163,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reading_inverts_writing_and_nothing_else_is_read() {
-        let lives = Lives {
-            map: Life(7 << TURN_BITS | 2),
-            rosters: vec![(RosterVersion(9), Life(7 << TURN_BITS)), (RosterVersion(10), Life(3))],
+    fn generation_slot_round_trips_and_rejects_wrong_lengths() {
+        let generations = Lives {
+            map: Life(7 << FORCE_COUNT_BITS | 2),
+            rosters: vec![(RosterVersion(9), Life(7 << FORCE_COUNT_BITS)), (RosterVersion(10), Life(3))],
             cluster: "shop".into(),
             name: "web-1".into(),
         };
-        let bytes = lives.bytes();
-        assert_eq!(Lives::read(&bytes), Ok(lives.clone()));
-        assert_eq!((lives.of(RosterVersion(10)), lives.of(RosterVersion(8))), (Life(3), Life::UNKNOWN));
-        assert_eq!((lives.map.origin(), lives.map.turn()), (7, 2));
-        assert!((0..bytes.len()).all(|len| Lives::read(&bytes[..len]).is_err()), "a part is refused");
+        let bytes = generations.bytes();
+
+        assert_eq!(Lives::read(&bytes), Ok(generations.clone()));
+        assert_eq!(
+            (generations.of(RosterVersion(10)), generations.of(RosterVersion(8))),
+            (Life(3), Life::UNKNOWN)
+        );
+        assert_eq!((generations.map.origin(), generations.map.turn()), (7, 2));
+
+        assert!((0..bytes.len()).all(|len| Lives::read(&bytes[..len]).is_err()), "truncation is rejected");
         assert!(Lives::read(&[bytes.as_slice(), &[0]].concat()).is_err());
     }
 
     #[test]
-    fn a_life_is_drawn_or_made_and_each_force_is_a_turn_of_it() {
-        let (drawn, made) = (Life::drawn(0xABCD_EF01), Life::made_from(RosterVersion(7), b"roster"));
-        assert!(!drawn.is_derived() && made.is_derived() && Life::UNKNOWN.is_derived());
-        assert_eq!((drawn.turn(), made.turn(), made.is_unknown()), (0, 0, false));
-        let forced = drawn.forced().expect("the first turn");
-        assert_eq!((forced.origin(), forced.turn()), (drawn.origin(), 1));
-        assert_eq!(Life(drawn.0 | 0xFFFF).forced(), None, "no turn leads to another origin");
+    fn forcing_a_generation_increments_its_count_and_keeps_its_origin() {
+        let random = Life::drawn(0xABCD_EF01);
+        let derived = Life::made_from(RosterVersion(7), b"roster");
+        assert!(!random.is_derived() && derived.is_derived() && Life::UNKNOWN.is_derived());
+        assert_eq!((random.turn(), derived.turn(), derived.is_unknown()), (0, 0, false));
+
+        let forced = random.forced().expect("the force count is 0");
+        assert_eq!((forced.origin(), forced.turn()), (random.origin(), 1));
+        assert_eq!(Life(random.0 | 0xFFFF).forced(), None, "the count must not overflow into the origin");
     }
 
     #[test]
-    fn the_greatest_life_cannot_be_forced() {
+    fn maximum_generation_cannot_be_forced() {
         assert_eq!(Life(u64::MAX).forced(), None);
     }
 }

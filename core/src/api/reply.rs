@@ -1,4 +1,4 @@
-//! What a member replies to a query. Plain data.
+//! A member's reply to a query. Plain data.
 
 use alloc::string::String;
 use alloc::vec::Vec;

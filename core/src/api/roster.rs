@@ -1,4 +1,4 @@
-//! The roster: the nodes that belong to a group, which of them vote, and the domain of each. Plain data, and its bytes.
+//! The roster, which lists a cluster's nodes with their votes and domains, and its encoding. Plain data.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -148,21 +148,21 @@ pub enum RosterChange {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RosterVersion(pub(crate) u32);
 
-/// The bits of a version that are the hash.
+/// The number of low bits of a version that hold the roster's hash.
 const HASH_BITS: u32 = 12;
 
 impl RosterVersion {
     /// The version that means that there is no roster.
     pub const NONE: Self = Self(0);
 
-    /// The greatest number of a version.
+    /// The maximum change number of a version.
     pub(crate) const NUMBER_MAX: u32 = u32::MAX >> HASH_BITS;
 
     /// Computes the version of a roster from its change number (at most 2²⁰ − 1) and its
     /// [bytes](Roster::bytes).
     #[must_use]
     pub fn of(number: u32, bytes: &[u8]) -> Self {
-        let hash = u32::try_from(hash64(bytes) >> (u64::BITS - HASH_BITS)).expect("a few bits");
+        let hash = u32::try_from(hash64(bytes) >> (u64::BITS - HASH_BITS)).expect("only `HASH_BITS` remain");
         Self(number << HASH_BITS | hash)
     }
 
@@ -185,6 +185,7 @@ impl fmt::Display for RosterVersion {
     }
 }
 
+// The flags of an encoded roster entry.
 const VOTER: u8 = 1;
 const REMOVED: u8 = 2;
 const INACTIVE: u8 = 4;
@@ -195,7 +196,9 @@ impl Roster {
     #[must_use]
     pub fn of_voters<N: Into<String>>(names: impl IntoIterator<Item = N>) -> Self {
         let mut roster = Self::default();
-        names.into_iter().for_each(|name| roster.add(Seat::voter(name)));
+        for name in names {
+            roster.add(Seat::voter(name));
+        }
         roster
     }
 
@@ -204,7 +207,7 @@ impl Roster {
         self.nodes.insert(NodeId::from_name(&seat.name), seat);
     }
 
-    /// Whether a node votes, also one that was removed.
+    /// Returns whether a node is a voter. A removed voter still counts.
     pub(crate) fn votes(&self, id: NodeId) -> bool {
         self.nodes.get(&id).is_some_and(|seat| seat.voter)
     }
@@ -214,7 +217,10 @@ impl Roster {
     pub(crate) fn without_vote(&self, id: NodeId) -> Self {
         let mut roster = self.clone();
         if roster.closed || roster.rule == Rule::ActiveDomains {
-            roster.nodes.entry(id).and_modify(|seat| (seat.voter, seat.removed) = (false, false));
+            if let Some(seat) = roster.nodes.get_mut(&id) {
+                seat.voter = false;
+                seat.removed = false;
+            }
         } else {
             roster.nodes.remove(&id);
         }
@@ -225,17 +231,17 @@ impl Roster {
         !domain.is_empty() && self.nodes.values().any(|seat| seat.domain == domain)
     }
 
-    /// All nodes that vote, by id, those of inactive domains and those that were removed included.
+    /// Iterates over all voters in id order, including removed voters and voters in inactive domains.
     pub(crate) fn voters(&self) -> impl Iterator<Item = (NodeId, &Seat)> {
         self.nodes.iter().filter(|(_, seat)| seat.voter).map(|(id, seat)| (*id, seat))
     }
 
-    /// The voters that do not vote in another roster.
+    /// Iterates over the voters of this roster that are not voters in `other`.
     pub(crate) fn voters_beside(&self, other: &Self) -> impl Iterator<Item = NodeId> {
         self.voters().map(|(id, _)| id).filter(|id| !other.nodes.get(id).is_some_and(|seat| seat.voter))
     }
 
-    /// The voters that count: all, or those of active domains.
+    /// Iterates over the voters that count towards the quorum, which excludes voters in inactive domains.
     pub(crate) fn active_voters(&self) -> impl Iterator<Item = (NodeId, &Seat)> {
         self.voters().filter(|(_, seat)| self.is_active(&seat.domain))
     }
@@ -258,7 +264,7 @@ impl Roster {
         self.domain(id).is_some_and(|domain| !self.is_active(domain))
     }
 
-    /// The roster after a change that the node `me` was told to make.
+    /// Returns the roster that results from applying `change` on the node `me`.
     pub(crate) fn changed(&self, change: RosterChange, me: NodeId) -> Result<Self, Rejected> {
         let mut roster = self.clone();
         match change {
@@ -277,6 +283,7 @@ impl Roster {
             }
             RosterChange::Remove(id) => {
                 let seat = roster.nodes.get_mut(&id).ok_or(Rejected::UnknownMember(id))?;
+                // A removed voter keeps its entry, so that the quorum size does not change.
                 if seat.voter {
                     seat.removed = true;
                 } else {
@@ -290,6 +297,7 @@ impl Roster {
                 if !roster.has_domain(&domain) {
                     return Err(Rejected::UnknownDomain(domain));
                 }
+
                 if active {
                     roster.inactive.remove(&domain);
                 } else {
@@ -300,28 +308,32 @@ impl Roster {
                 roster.nodes.get_mut(&me).ok_or(Rejected::UnknownMember(me))?.domain = domain;
             }
         }
-        // A domain that has no node any more is forgotten.
+
+        // Drop inactive domains that no longer contain a node.
         let nodes = &roster.nodes;
         roster.inactive.retain(|domain| nodes.values().any(|seat| seat.domain == *domain));
+
         roster.validate()?;
         Ok(roster)
     }
 
     fn validate(&self) -> Result<(), Rejected> {
-        let at_most = |what, len: usize, max| {
+        let check_size = |what, len: usize, max| {
             if len > max { Err(Rejected::Oversized { what, len, max }) } else { Ok(()) }
         };
+
         for (id, seat) in &self.nodes {
             if *id == NodeId::NOBODY {
                 return Err(Rejected::UnknownMember(*id));
             }
-            at_most(Field::Name, seat.name.len(), NAME_BYTES_MAX)?;
-            at_most(Field::Domain, seat.domain.len(), ZONE_BYTES_MAX)?;
+            check_size(Field::Name, seat.name.len(), NAME_BYTES_MAX)?;
+            check_size(Field::Domain, seat.domain.len(), ZONE_BYTES_MAX)?;
             if let Some(addr) = seat.addr.filter(|addr| !is_reachable(*addr)) {
                 return Err(Rejected::Unreachable(addr));
             }
         }
-        at_most(Field::Roster, self.bytes().len(), ROSTER_BYTES_MAX)
+
+        check_size(Field::Roster, self.bytes().len(), ROSTER_BYTES_MAX)
     }
 
     /// Encodes the roster in its wire format (`bruit::guides::wire_format`, §8). Equal rosters have equal
@@ -335,8 +347,9 @@ impl Roster {
             Rule::Always => 2,
         });
         out.put_u8(u8::from(self.closed) | u8::from(self.leased) << 1);
+
         for (id, seat) in &self.nodes {
-            let flag = |is: bool, flag| if is { flag } else { 0 };
+            let flag = |is_set: bool, flag| if is_set { flag } else { 0 };
             out.put_id(*id);
             out.put_u8(
                 flag(seat.voter, VOTER)
@@ -344,7 +357,10 @@ impl Roster {
                     | flag(self.inactive.contains(&seat.domain), INACTIVE)
                     | flag(seat.addr.is_some(), HAS_ADDR),
             );
-            seat.addr.into_iter().for_each(|addr| out.put_addr(addr));
+
+            if let Some(addr) = seat.addr {
+                out.put_addr(addr);
+            }
             for text in [&seat.name, &seat.domain] {
                 out.put_u8(u8::try_from(text.len()).unwrap_or(u8::MAX));
                 out.put(text.as_bytes());
@@ -353,10 +369,10 @@ impl Roster {
         out
     }
 
-    /// Reads [`bytes`](Self::bytes).
+    /// Decodes the output of [`bytes`](Self::bytes).
     ///
     /// # Errors
-    /// The bytes end too early, or are not those of a roster that could be set.
+    /// Fails if the bytes are truncated, or are not the canonical encoding of a valid roster.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let rule = match reader.u8()? {
@@ -367,21 +383,28 @@ impl Roster {
         };
         let flags = reader.u8()?;
         let mut roster = Self { rule, closed: flags & 1 == 1, leased: flags & 2 == 2, ..Self::default() };
+
         while reader.remaining() > 0 {
-            let (id, flags) = (reader.id()?, reader.u8()?);
+            let id = reader.id()?;
+            let flags = reader.u8()?;
             let addr = if flags & HAS_ADDR == 0 { None } else { Some(reader.addr()?) };
             let [name, domain] = [(); 2].map(|()| {
                 let len = usize::from(reader.u8()?);
                 let text = core::str::from_utf8(reader.bytes(len)?);
                 text.map(String::from).map_err(|_| DecodeError::Invalid("text"))
             });
-            let (name, domain) = (name?, domain?);
+            let name = name?;
+            let domain = domain?;
+
             if flags & INACTIVE != 0 {
                 roster.inactive.insert(domain.clone());
             }
-            let (voter, removed) = (flags & VOTER != 0, flags & REMOVED != 0);
+            let voter = flags & VOTER != 0;
+            let removed = flags & REMOVED != 0;
             roster.nodes.insert(id, Seat { name, voter, domain, addr, removed });
         }
+
+        // A roster's version contains a hash of its bytes, so only the canonical encoding is valid.
         if roster.validate().is_err() || roster.bytes() != bytes {
             return Err(DecodeError::Invalid("roster"));
         }

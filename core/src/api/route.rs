@@ -1,4 +1,4 @@
-//! The way to a member.
+//! The route by which this node reaches a member.
 
 use core::net::SocketAddr;
 

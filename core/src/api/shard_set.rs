@@ -15,8 +15,8 @@ use crate::base::id::NodeId;
 pub struct ShardSet {
     /// The name of the set, 1 to 64 bytes.
     pub name: String,
-    /// The number of shards, 1 to 4,096. It must be the same on all members. To change it, first close the set on
-    /// all of them.
+    /// The number of shards, 1 to 4,096. It must be the same on all members. To change it, first close the
+    /// set on all of them.
     pub count: u16,
     /// See [`weight`](Self::weight()).
     pub weight: u16,
@@ -36,16 +36,15 @@ impl ShardSet {
     /// Creates a set of `count` shards, numbered from 0.
     #[must_use]
     pub fn new(name: impl Into<String>, count: u16) -> Self {
-        let (rebalance_after, release_within, ttl) = (None, None, None);
         Self {
             name: name.into(),
             count,
             weight: 1,
             min_members: 1,
             moves_max: 8,
-            rebalance_after,
-            release_within,
-            ttl,
+            rebalance_after: None,
+            release_within: None,
+            ttl: None,
         }
     }
 
@@ -58,8 +57,8 @@ impl ShardSet {
         self
     }
 
-    /// Sets how many members must have opened the set with a weight before the first shard is assigned. The default
-    /// is 1. It has no effect while any shard has an owner.
+    /// Sets how many members must have opened the set with a weight before the first shard is assigned. The
+    /// default is 1. It has no effect while any shard has an owner.
     ///
     /// **The wait has no time limit, and applies again whenever no shard has an owner.** If the last worker
     /// of a service that was scaled down restarts, it gets no shards.
@@ -69,32 +68,33 @@ impl ShardSet {
         self
     }
 
-    /// Sets how many shards this member takes from healthy owners at a time. The default is 8. Shards that are
-    /// drained or have no owner are not limited.
+    /// Sets how many shards this member takes from healthy owners at a time. The default is 8. Shards that
+    /// are drained or have no owner are not limited.
     #[must_use]
     pub const fn moves_max(mut self, shards: u32) -> Self {
         self.moves_max = shards;
         self
     }
 
-    /// Sets how long this member waits before it takes shards from healthy owners, after it has opened the set or
-    /// lost a shard. The default is two leases (`election.lease`).
+    /// Sets how long this member waits before it takes shards from healthy owners, after it has opened the
+    /// set or lost a shard. The default is two leases (`election.lease`).
     #[must_use]
     pub const fn rebalance_after(mut self, delay: Duration) -> Self {
         self.rebalance_after = Some(delay);
         self
     }
 
-    /// Sets how long the application has to release a shard that must move, before the shard is lost. The default
-    /// is two leases (`election.lease`).
+    /// Sets how long the application has to release a shard that must move, before the shard is lost. The
+    /// default is two leases (`election.lease`).
     #[must_use]
     pub const fn release_within(mut self, deadline: Duration) -> Self {
         self.release_within = Some(deadline);
         self
     }
 
-    /// Sets the time to live of the shards' locks. The shards of a crashed member move after at most 4/3 of it. See
-    /// [`Command::LockFor`](crate::Command::LockFor) for the range, the default and the cost of a short TTL.
+    /// Sets the time to live of the shards' locks. The shards of a crashed member move after at most 4/3 of
+    /// it. See [`Command::LockFor`](crate::Command::LockFor) for the range, the default and the cost of a
+    /// short TTL.
     #[must_use]
     pub const fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
@@ -118,8 +118,8 @@ pub enum ShardChange {
         /// The fencing token, which stays valid for the last writes.
         token: u64,
     },
-    /// The shard is lost: its lock has expired, it was not released in time, or this member is leaving. Stop the
-    /// work within a third of the lock's TTL, and then release the shard.
+    /// The shard is lost: its lock has expired, it was not released in time, or this member is leaving. Stop
+    /// the work within a third of the lock's TTL, and then release the shard.
     Lost {
         /// The fencing token, which is no longer valid.
         token: u64,

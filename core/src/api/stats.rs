@@ -1,4 +1,4 @@
-//! The counters of a node: what it has sent, received, dropped and decided.
+//! A node's counters of traffic, dropped input and protocol decisions.
 
 use serde::{Deserialize, Serialize};
 

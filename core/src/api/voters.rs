@@ -29,7 +29,7 @@ impl Voters {
         Self(voters.into_iter().collect())
     }
 
-    /// The ids in the order of the list, without repetitions.
+    /// Returns the ids in list order, without duplicates.
     pub(crate) fn ids(&self) -> Vec<NodeId> {
         let mut ids = Vec::new();
         for (id, _) in &self.0 {

@@ -1,4 +1,4 @@
-//! The settings of the broadcast, and its presets.
+//! The broadcast settings and their presets.
 
 use alloc::vec;
 use core::net::SocketAddr;
@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{at_most, ms, range};
+use super::{check_at_most, check_range, ms};
 use crate::base::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX, TOPIC_BYTES_MAX};
 use crate::error::ConfigError;
 
@@ -369,7 +369,7 @@ impl BroadcastConfig {
         }
     }
 
-    /// The settings that all presets share. Each field documents the source of its number.
+    /// Returns the settings that all presets share. Each field's documentation gives the source of its value.
     const fn common() -> Self {
         Self {
             first: FirstPhase::None,
@@ -392,12 +392,13 @@ impl BroadcastConfig {
         }
     }
 
-    /// Whether the cache is so small that the bookkeeping around it must be small too (rule C5).
+    /// Returns whether the cache is so small that the node must also reduce its other broadcast state (rule
+    /// C5).
     pub(crate) const fn is_compact(&self) -> bool {
         self.cache_bytes_max < 256 << 10
     }
 
-    /// Whether only congestion control limits the unicast rate.
+    /// Returns whether only congestion control limits the unicast rate.
     pub(crate) const fn follows_receivers(&self) -> bool {
         self.rate_bytes_max == u32::MAX
     }
@@ -415,38 +416,42 @@ impl BroadcastConfig {
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         let day = Duration::from_secs(24 * 3_600);
-        let mut times = vec![
+        let mut durations = vec![
             ("broadcast.ack_timeout", self.ack_timeout),
             ("broadcast.request_delay", self.request_delay),
             ("broadcast.request_timeout", self.request_timeout),
             ("broadcast.quiet_after", self.quiet_after),
             ("broadcast.lost_after", self.lost_after),
         ];
+
         if let Repair::Tell(rounds) | Repair::Ask(rounds) = self.repair {
-            times.push(("broadcast.repair.period", rounds.period));
-            range("broadcast.repair.fanout", rounds.fanout.into(), 1, 32)?;
-            range("broadcast.repair.fanout_max", rounds.fanout_max.into(), rounds.fanout.into(), 255)?;
-            range("broadcast.repair.beta.out_of", rounds.beta.out_of.into(), 1, u32::MAX.into())?;
-            range("broadcast.repair.rounds", rounds.rounds.into(), 1, 255)?;
+            durations.push(("broadcast.repair.period", rounds.period));
+            check_range("broadcast.repair.fanout", rounds.fanout.into(), 1, 32)?;
+            check_range("broadcast.repair.fanout_max", rounds.fanout_max.into(), rounds.fanout.into(), 255)?;
+            check_range("broadcast.repair.beta.out_of", rounds.beta.out_of.into(), 1, u32::MAX.into())?;
+            check_range("broadcast.repair.rounds", rounds.rounds.into(), 1, 255)?;
         }
+
         match self.first {
             FirstPhase::None | FirstPhase::Multicast { .. } => {}
-            FirstPhase::Relay { fanout } => range("broadcast.first.fanout", fanout.into(), 2, 32)?,
-            FirstPhase::Push { fanout } => range("broadcast.first.fanout", fanout.into(), 1, 32)?,
-            FirstPhase::Collect { every } => times.push(("broadcast.first.every", every)),
+            FirstPhase::Relay { fanout } => check_range("broadcast.first.fanout", fanout.into(), 2, 32)?,
+            FirstPhase::Push { fanout } => check_range("broadcast.first.fanout", fanout.into(), 1, 32)?,
+            FirstPhase::Collect { every } => durations.push(("broadcast.first.every", every)),
         }
         if let PersistSeen::Every(interval) = self.persist_seen {
-            times.push(("broadcast.persist_seen", interval));
+            durations.push(("broadcast.persist_seen", interval));
         }
-        for (field, value) in times {
-            at_most(field, value, "one day", day)?;
-            at_most("one millisecond", ms(1), field, value)?;
+
+        for (field, value) in durations {
+            check_at_most(field, value, "one day", day)?;
+            check_at_most("one millisecond", ms(1), field, value)?;
         }
-        at_most("broadcast.batch", self.batch, "one second", ms(1_000))?;
+        check_at_most("broadcast.batch", self.batch, "one second", ms(1_000))?;
+
         let payload_limit = (FRAGMENTS_MAX * FRAGMENT_BYTES - TOPIC_BYTES_MAX - 64) as u64;
         // A pending message, with its topic and its cache entry, must fit in half of the cache.
         let cache_min = (3 * u64::from(self.payload_bytes_max)).max(4 << 10);
-        let numbers = [
+        let ranges = [
             ("broadcast.lost_peers", u64::from(self.lost_peers), 1, 255),
             ("broadcast.payload_bytes_max", self.payload_bytes_max.into(), 1, payload_limit),
             ("broadcast.cache_bytes_max", self.cache_bytes_max.into(), cache_min, 1 << 30),
@@ -458,12 +463,15 @@ impl BroadcastConfig {
             ),
             ("broadcast.rate_bytes_max", self.rate_bytes_max.into(), 1 << 16, u32::MAX.into()),
         ];
-        numbers.iter().try_for_each(|&(field, value, min, max)| range(field, value, min, max))
+        for (field, value, min, max) in ranges {
+            check_range(field, value, min, max)?;
+        }
+        Ok(())
     }
 }
 
 impl Rounds {
-    /// One random member each 100 ms, for ten rounds (pbcast §4).
+    /// Returns pbcast's parameters: one random member every 100 ms, for ten rounds (pbcast §4).
     const fn pbcast() -> Self {
         Self { fanout: 1, beta: Ratio { of: 1, out_of: 1_000 }, fanout_max: 8, period: ms(100), rounds: 10 }
     }

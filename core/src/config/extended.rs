@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Config, ElectionConfig, at_most};
+use super::{Config, ElectionConfig, check_at_most};
 use crate::error::ConfigError;
 
 /// How often a leader renews its lease within `election.lease_term`.
@@ -68,8 +68,8 @@ impl ExtendedConfig {
 impl ExtendedElectionConfig {
     fn validate(&self, election: &ElectionConfig) -> Result<(), ConfigError> {
         if let Some(term) = self.lease_term {
-            at_most("election.patience", election.patience, "election.lease_term", term)?;
-            at_most("election.lease_term", term, "election.lease", election.lease)?;
+            check_at_most("election.patience", election.patience, "election.lease_term", term)?;
+            check_at_most("election.lease_term", term, "election.lease", election.lease)?;
         }
         Ok(())
     }
@@ -82,7 +82,7 @@ mod tests {
     use crate::{Node, Time};
 
     #[test]
-    fn a_node_accepts_a_lease_term_from_the_patience_to_the_lease() {
+    fn lease_term_must_lie_between_patience_and_lease() {
         let config = Config::lan("test");
         let ElectionConfig { patience, lease, .. } = config.election;
         let start = |lease_term| {

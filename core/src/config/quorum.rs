@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::at_most;
+use super::check_at_most;
 use crate::error::ConfigError;
 
 /// Settings for the quorum. The voters are listed in the [`Roster`](crate::quorum::Roster), which all members
@@ -18,8 +18,8 @@ pub struct QuorumConfig {
     /// Default 1 minute, as in libopenstorage/gossip. Set it above the longest partition that the application
     /// can tolerate, so that shorter partitions have no effect.
     ///
-    /// It is also how long [named voters](crate::Command::NameVoters) wait for the first roster before another
-    /// voter creates it.
+    /// It is also how long [named voters](crate::Command::NameVoters) wait for the first roster before
+    /// another voter creates it.
     pub timeout: Duration,
     /// The domain timeout: how long nodes in an unreachable domain stay suspected before they count as down.
     /// A domain is a group of roster nodes, such as a data centre. The timeout restarts while this node has
@@ -39,8 +39,8 @@ impl QuorumConfig {
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         for (field, value) in [("quorum.timeout", self.timeout), ("quorum.probation", self.probation)] {
-            at_most("one millisecond", Duration::from_millis(1), field, value)?;
-            at_most(field, value, "one day", Duration::from_secs(24 * 3_600))?;
+            check_at_most("one millisecond", Duration::from_millis(1), field, value)?;
+            check_at_most(field, value, "one day", Duration::from_secs(24 * 3_600))?;
         }
         Ok(())
     }

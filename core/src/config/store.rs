@@ -4,11 +4,10 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{at_most, range};
+use super::{check_at_most, check_range};
 use crate::error::ConfigError;
 
-/// The seconds of a day.
-const DAY: u64 = 24 * 3_600;
+const SECONDS_PER_DAY: u64 = 24 * 3_600;
 
 /// Settings for the KV store and the member maps. Replication speed depends on the broadcast and membership
 /// settings.
@@ -52,26 +51,38 @@ pub struct StoreConfig {
 }
 
 const fn kv_grace() -> Duration {
-    Duration::from_secs(30 * DAY) // a guess
+    Duration::from_secs(30 * SECONDS_PER_DAY) // untuned
 }
 
 impl StoreConfig {
     pub(super) const fn standard() -> Self {
         Self {
-            quota_bytes: 16 * 1_024 * 1_024,       // a guess
-            grace: Duration::from_secs(3_600),     // a guess
-            persist_after: Duration::from_secs(1), // a guess
+            quota_bytes: 16 * 1_024 * 1_024,       // untuned
+            grace: Duration::from_secs(3_600),     // untuned
+            persist_after: Duration::from_secs(1), // untuned
             kv_grace: kv_grace(),
             keep_left: false,
         }
     }
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
-        range("store.quota_bytes", self.quota_bytes.into(), 1_024, 1 << 30)?;
-        at_most("one second", Duration::from_secs(1), "store.grace", self.grace)?;
-        at_most("store.grace", self.grace, "40 days", Duration::from_secs(40 * DAY))?;
-        at_most("one second", Duration::from_secs(1), "store.kv_grace", self.kv_grace)?;
-        at_most("store.kv_grace", self.kv_grace, "400 days", Duration::from_secs(400 * DAY))?;
-        at_most("store.persist_after", self.persist_after, "one day", Duration::from_secs(DAY))
+        check_range("store.quota_bytes", self.quota_bytes.into(), 1_024, 1 << 30)?;
+
+        check_at_most("one second", Duration::from_secs(1), "store.grace", self.grace)?;
+        check_at_most("store.grace", self.grace, "40 days", Duration::from_secs(40 * SECONDS_PER_DAY))?;
+
+        check_at_most("one second", Duration::from_secs(1), "store.kv_grace", self.kv_grace)?;
+        check_at_most(
+            "store.kv_grace",
+            self.kv_grace,
+            "400 days",
+            Duration::from_secs(400 * SECONDS_PER_DAY),
+        )?;
+        check_at_most(
+            "store.persist_after",
+            self.persist_after,
+            "one day",
+            Duration::from_secs(SECONDS_PER_DAY),
+        )
     }
 }

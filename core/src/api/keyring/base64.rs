@@ -1,24 +1,26 @@
-//! Base64 with padding, the form in which a key is written. Without the feature `seal` there are no keys to write, and the
-//! cipher refuses those that are read.
+//! Padded base64, the encoding of keys in a key file.
+//!
+//! Without the `seal` feature, both functions return placeholders: no key exists to encode, and `Key::new`
+//! rejects every decoded key.
 
 use alloc::string::String;
 
-/// The characters of a key.
+/// The length of an encoded key, in characters.
 pub(super) const KEY_CHARS: usize = 44;
 
-/// The text of a key.
+/// Encodes a key.
 #[cfg(feature = "seal")]
 pub(super) fn encode(key: &[u8; 32]) -> String {
     data_encoding::BASE64.encode(key)
 }
 
-/// The bytes of a key, if the text is one.
+/// Decodes a key. Returns `None` unless `text` is valid base64 for 32 bytes.
 #[cfg(feature = "seal")]
 pub(super) fn decode(text: &str) -> Option<[u8; 32]> {
-    // The decoder wants room for the padding, too.
+    // The decoder also requires buffer space for the padding.
     let mut bytes = zeroize::Zeroizing::new([0; 33]);
     let len = data_encoding::BASE64.decode_mut(text.as_bytes(), &mut *bytes).ok()?;
-    bytes.first_chunk().filter(|_| len == 32).copied()
+    if len == 32 { bytes.first_chunk().copied() } else { None }
 }
 
 #[cfg(not(feature = "seal"))]

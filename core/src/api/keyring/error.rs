@@ -1,4 +1,4 @@
-//! Why a text is no keyring.
+//! Errors from parsing a key file or creating a key.
 
 use core::fmt;
 

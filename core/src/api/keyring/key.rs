@@ -1,4 +1,4 @@
-//! One key. Its `Debug` shows its id, and nothing else shows it but [`Key::reveal`].
+//! An encryption key. `Debug` prints only the key id, and only [`Key::reveal`] formats the secret.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -47,7 +47,7 @@ impl Key {
         base64::encode(&self.0.bytes)
     }
 
-    /// The bytes of the key, for the one message that passes it on.
+    /// Returns the secret bytes, which only the `NewKey` message needs.
     pub(crate) fn secret(&self) -> &[u8; 32] {
         &self.0.bytes
     }

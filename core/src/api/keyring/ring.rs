@@ -29,31 +29,31 @@ use crate::base::limits::KEYRING_LINES_MAX;
 #[doc(alias = "encryption")]
 #[derive(Clone, Eq)]
 pub struct Keyring {
-    lines: Vec<Line>,
-    /// The keys that replace others.
+    entries: Vec<KeyEntry>,
+    /// The id of each key that replaces older keys, with its rotation.
     rotations: Vec<(KeyId, Rotation)>,
-    /// When it was read, in seconds since 1970; 0 if that is not known.
+    /// When the key file was read, in seconds since 1970, or 0 if unknown.
     read_at: u64,
 }
 
 /// Ignores the time at which the keyring was read.
 impl PartialEq for Keyring {
     fn eq(&self, other: &Self) -> bool {
-        (&self.lines, &self.rotations) == (&other.lines, &other.rotations)
+        (&self.entries, &self.rotations) == (&other.entries, &other.rotations)
     }
 }
 
-/// One line of a key file.
+/// One entry of a key file.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) enum Line {
+pub(crate) enum KeyEntry {
     Key(Key),
-    /// A key of which only the id is known.
+    /// A key whose secret is missing, because the keyring was deserialised.
     Locked(KeyId),
-    /// Unencrypted datagrams are read.
+    /// The entry `unsealed`, which allows unencrypted datagrams.
     Unsealed,
 }
 
-impl Line {
+impl KeyEntry {
     pub(crate) fn id(&self) -> KeyId {
         match self {
             Self::Key(key) => key.id(),
@@ -70,14 +70,14 @@ impl Keyring {
     /// Creates a keyring with one key.
     #[must_use]
     pub fn of(key: Key) -> Self {
-        Self::from_lines(alloc::vec![Line::Key(key)], Vec::new())
+        Self::from_entries(alloc::vec![KeyEntry::Key(key)], Vec::new())
     }
 
-    pub(super) const fn from_lines(lines: Vec<Line>, rotations: Vec<(KeyId, Rotation)>) -> Self {
-        Self { lines, rotations, read_at: 0 }
+    pub(super) const fn from_entries(entries: Vec<KeyEntry>, rotations: Vec<(KeyId, Rotation)>) -> Self {
+        Self { entries, rotations, read_at: 0 }
     }
 
-    pub(super) fn replacing(self, rotations: Vec<(KeyId, Rotation)>) -> Self {
+    pub(super) fn with_rotations(self, rotations: Vec<(KeyId, Rotation)>) -> Self {
         Self { rotations, ..self }
     }
 
@@ -93,8 +93,8 @@ impl Keyring {
     /// most [`LINES_MAX`](Self::LINES_MAX) entries.
     #[must_use]
     pub fn and(mut self, other: &Self) -> Self {
-        let new = other.lines.iter().filter(|line| !self.lines.contains(line));
-        self.lines.extend(new.cloned().collect::<Vec<_>>());
+        let new = other.entries.iter().filter(|entry| !self.entries.contains(entry));
+        self.entries.extend(new.cloned().collect::<Vec<_>>());
         self
     }
 
@@ -103,18 +103,18 @@ impl Keyring {
         self.rotations.iter().copied()
     }
 
-    /// How long before it was read a key has replaced others.
+    /// Returns the age of a rotation at the time when the key file was read.
     pub(crate) const fn age(&self, rotation: &Rotation) -> Duration {
         Duration::from_secs(self.read_at.saturating_sub(rotation.since))
     }
 
-    pub(crate) fn lines(&self) -> &[Line] {
-        &self.lines
+    pub(crate) fn lines(&self) -> &[KeyEntry] {
+        &self.entries
     }
 
     /// Returns the key ids in order. [`KeyId::UNSEALED`] represents unencrypted datagrams.
     pub fn ids(&self) -> impl Iterator<Item = KeyId> {
-        self.lines.iter().map(Line::id)
+        self.entries.iter().map(KeyEntry::id)
     }
 
     /// Returns whether the keyring contains a key, rather than only `unsealed`.
@@ -126,13 +126,13 @@ impl Keyring {
     /// Returns whether unencrypted datagrams are accepted.
     #[must_use]
     pub fn reads_unsealed(&self) -> bool {
-        self.lines.contains(&Line::Unsealed)
+        self.entries.contains(&KeyEntry::Unsealed)
     }
 
     pub(crate) fn key(&self, id: KeyId) -> Option<&Key> {
-        self.lines.iter().find_map(|line| match line {
-            Line::Key(key) if key.id() == id => Some(key),
-            Line::Key(_) | Line::Locked(_) | Line::Unsealed => None,
+        self.entries.iter().find_map(|entry| match entry {
+            KeyEntry::Key(key) if key.id() == id => Some(key),
+            KeyEntry::Key(_) | KeyEntry::Locked(_) | KeyEntry::Unsealed => None,
         })
     }
 
@@ -141,11 +141,11 @@ impl Keyring {
     /// # Errors
     /// Returns an id that is missing from `keys`, and leaves this keyring unchanged.
     pub fn unlock(&mut self, keys: &Self) -> Result<(), KeyId> {
-        let unlocked = |line: &Line| match line {
-            Line::Locked(id) => keys.key(*id).cloned().map(Line::Key).ok_or(*id),
-            Line::Key(_) | Line::Unsealed => Ok(line.clone()),
+        let unlocked = |entry: &KeyEntry| match entry {
+            KeyEntry::Locked(id) => keys.key(*id).cloned().map(KeyEntry::Key).ok_or(*id),
+            KeyEntry::Key(_) | KeyEntry::Unsealed => Ok(entry.clone()),
         };
-        self.lines = self.lines.iter().map(unlocked).collect::<Result<_, _>>()?;
+        self.entries = self.entries.iter().map(unlocked).collect::<Result<_, _>>()?;
         Ok(())
     }
 }

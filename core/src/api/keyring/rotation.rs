@@ -1,4 +1,4 @@
-//! Which keys a new key replaces, and since when (rule F4). It stands behind the key in its line.
+//! Key rotations (rule F4). In a key file, a rotation is the `replaces` clause that follows a key.
 
 use core::fmt;
 use core::time::Duration;
@@ -18,12 +18,14 @@ pub struct Rotation {
 }
 
 impl Rotation {
-    /// Reads `replaces 81aa03ff 5f3a19c2 since 2026-03-04T18:30:00Z`.
-    pub(super) fn read(text: &str) -> Option<Self> {
+    /// Parses a clause such as `replaces 81aa03ff 5f3a19c2 since 2026-03-04T18:30:00Z`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let (ids, since) = text.trim().strip_prefix("replaces ")?.split_once(" since ")?;
-        let UtcTime(since) = UtcTime::read(since.trim())?;
-        let id = |text: &str| u32::from_str_radix(text, 16).ok().map(KeyId).filter(|_| text.len() == 8);
-        let mut replaces = ids.split_whitespace().map(id);
+        let UtcTime(since) = UtcTime::parse(since.trim())?;
+
+        let parse_id =
+            |text: &str| if text.len() == 8 { u32::from_str_radix(text, 16).ok().map(KeyId) } else { None };
+        let mut replaces = ids.split_whitespace().map(parse_id);
         let is_valid = replaces.clone().all(|id| id.is_some_and(|id| id != KeyId::UNSEALED));
         let replaces = KeyIds::new(replaces.by_ref().flatten());
         (is_valid && replaces.iter().next().is_some()).then_some(Self { replaces, since })
@@ -34,7 +36,9 @@ impl Rotation {
 impl fmt::Display for Rotation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("replaces")?;
-        self.replaces.iter().try_for_each(|id| write!(f, " {id}"))?;
+        for id in self.replaces.iter() {
+            write!(f, " {id}")?;
+        }
         write!(f, " since {}", UtcTime(self.since))
     }
 }
@@ -64,11 +68,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rotation_is_read_as_it_is_written() {
+    fn rotation_clause_round_trips_and_malformed_clauses_are_rejected() {
         let replaces = KeyIds::new([KeyId(0x81aa_03ff), KeyId(7)]);
         let rotation = Rotation { replaces, since: 1_772_649_000 };
         assert_eq!(rotation.to_string(), "replaces 81aa03ff 00000007 since 2026-03-04T18:30:00Z");
-        assert_eq!(Rotation::read(&rotation.to_string()), Some(rotation));
+        assert_eq!(Rotation::parse(&rotation.to_string()), Some(rotation));
+
         for text in [
             "replaces since 2026-03-04T18:30:00Z",
             "replaces 81aa03ff",
@@ -76,7 +81,7 @@ mod tests {
             "replaces 81aa since 2026-03-04T18:30:00Z",
             "81aa03ff since 2026-03-04T18:30:00Z",
         ] {
-            assert_eq!(Rotation::read(text), None, "{text}");
+            assert_eq!(Rotation::parse(text), None, "{text}");
         }
     }
 }

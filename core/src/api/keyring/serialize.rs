@@ -1,21 +1,21 @@
-//! The serialised form of a keyring: numbers, and no key.
+//! The serialised form of a keyring: a list of integers that contains no key material.
 //!
-//! First stand the ids of the lines. For each key that replaces others its id follows again, then its age when the keyring was read,
-//! in seconds, the number of the replaced keys, and their ids.
+//! The list starts with the id of each entry. Each rotation follows, as: the new key's id, its age in seconds
+//! when the key file was read, the number of replaced keys, and their ids.
 
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::ring::{Keyring, Line};
+use super::ring::{KeyEntry, Keyring};
 use super::rotation::Rotation;
 use crate::base::key_id::KeyId;
 use crate::wire::KeyIds;
 
 impl From<Vec<KeyId>> for Keyring {
     fn from(ids: Vec<KeyId>) -> Self {
-        let line = |id| if id == KeyId::UNSEALED { Line::Unsealed } else { Line::Locked(id) };
-        Self::from_lines(ids.into_iter().map(line).collect(), Vec::new())
+        let entry = |id| if id == KeyId::UNSEALED { KeyEntry::Unsealed } else { KeyEntry::Locked(id) };
+        Self::from_entries(ids.into_iter().map(entry).collect(), Vec::new())
     }
 }
 
@@ -25,40 +25,44 @@ impl From<Keyring> for Vec<KeyId> {
     }
 }
 
-/// What stands in serialised bytes.
+/// The list of integers that represents a keyring.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
-struct Numbers(Vec<u32>);
+struct EncodedKeyring(Vec<u32>);
 
 impl Serialize for Keyring {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Numbers::from(self).serialize(serializer)
+        EncodedKeyring::from(self).serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Keyring {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Numbers::deserialize(deserializer).map(Self::from)
+        EncodedKeyring::deserialize(deserializer).map(Self::from)
     }
 }
 
-impl From<Numbers> for Keyring {
-    fn from(Numbers(numbers): Numbers) -> Self {
-        let is_line = |place: &usize| !numbers[..*place].contains(&numbers[*place]);
-        let lines = (0..numbers.len()).take_while(is_line).count();
-        let mut rest = numbers[lines..].iter().copied();
+impl From<EncodedKeyring> for Keyring {
+    fn from(EncodedKeyring(numbers): EncodedKeyring) -> Self {
+        // Entry ids are distinct, so the first repeated id starts the rotations.
+        let is_entry = |index: &usize| !numbers[..*index].contains(&numbers[*index]);
+        let entry_count = (0..numbers.len()).take_while(is_entry).count();
+
+        let mut rest = numbers[entry_count..].iter().copied();
         let mut rotations = Vec::new();
+        // Only ages are serialised. With this read time, subtracting an age cannot underflow.
         let read_at = u32::MAX.into();
         while let (Some(id), Some(age), Some(count)) = (rest.next(), rest.next(), rest.next()) {
             let replaces = KeyIds::new(rest.by_ref().take(count as usize).map(KeyId));
             rotations.push((KeyId(id), Rotation { replaces, since: read_at - u64::from(age) }));
         }
-        let ids: Vec<KeyId> = numbers[..lines].iter().copied().map(KeyId).collect();
-        Self::from(ids).replacing(rotations).read_at(read_at)
+
+        let ids: Vec<KeyId> = numbers[..entry_count].iter().copied().map(KeyId).collect();
+        Self::from(ids).with_rotations(rotations).read_at(read_at)
     }
 }
 
-impl From<&Keyring> for Numbers {
+impl From<&Keyring> for EncodedKeyring {
     fn from(keyring: &Keyring) -> Self {
         let mut numbers: Vec<u32> = keyring.ids().map(|id| id.0).collect();
         for (id, rotation) in keyring.rotations() {
@@ -76,12 +80,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_keyring_keeps_its_ids_and_the_ages_of_its_rotations() {
+    fn serialised_keyring_preserves_key_ids_and_rotation_ages() {
         for numbers in
             [&[7][..], &[7, 8, 0], &[7, 8, 0, 7, 60, 1, 8], &[7, 8, 7, 60, 2, 8, 9, 8, 90_000, 1, 9]]
         {
-            assert_eq!(Numbers::from(&Keyring::from(Numbers(numbers.to_vec()))).0, numbers);
+            assert_eq!(EncodedKeyring::from(&Keyring::from(EncodedKeyring(numbers.to_vec()))).0, numbers);
         }
-        assert_eq!(Numbers::from(&Keyring::from(Numbers(alloc::vec![7, 7, 60]))).0, [7], "a cut one");
+
+        let truncated = Keyring::from(EncodedKeyring(alloc::vec![7, 7, 60]));
+        assert_eq!(EncodedKeyring::from(&truncated).0, [7], "a truncated rotation is dropped");
     }
 }
