@@ -1,10 +1,11 @@
-//! The link between a node and the network: how datagrams come in, and how they go out.
+//! The link between a node and the network: the inbound and outbound paths of datagrams.
 //!
-//! On the way in the link checks the frame of a datagram: length, version, cluster, checksum and receiver (rules A3 and
-//! A5). Membership then decides how far the sender is believed. On the way out the link begins every datagram with the
-//! header of this process and gives it a number. Files: [`outbox`] (the actions of a call, and one arena for their
-//! bytes), [`writer`] (datagrams being written), [`shares`] (the part of a datagram that each machine may fill), [`seal`] (the encryption
-//! of a node that has keys).
+//! For an inbound datagram, the link checks the length, version, cluster, checksum and receiver (rules A3 and
+//! A5). Membership then determines the sender's trust level. For an outbound datagram, the link writes the
+//! header and assigns a sequence number.
+//!
+//! Files: [`outbox`] (the actions of a call, and an arena for their bytes), [`writer`] (datagram assembly),
+//! [`shares`] (each subsystem's share of a datagram), [`seal`] (encryption).
 
 mod outbox;
 mod seal;
@@ -30,7 +31,7 @@ use crate::base::time::Time;
 use crate::error::{DecodeError, Misbehavior};
 use crate::wire::{self, Datagram, HeaderPrefix, Message};
 
-/// The header with which this process begins its datagrams, and the number of its latest datagram.
+/// The header fields, latest sequence number and encryption state for this process's datagrams.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Link {
     cluster: u64,
@@ -38,9 +39,9 @@ pub(crate) struct Link {
     boot: u64,
     prefix: HeaderPrefix,
     sequence: u64,
-    /// The greatest length of a datagram.
+    /// The maximum length of a datagram.
     mtu: u16,
-    /// Present while this node has keys.
+    /// The encryption state, or `None` if this node has never had a key.
     pub(crate) seal: Option<Box<Seal>>,
 }
 
@@ -60,8 +61,8 @@ impl Link {
         self.cluster
     }
 
-    /// Takes the keys from now on. A node that never had any needs no seal. One that had remembers what it has read: its keys may
-    /// return.
+    /// Replaces the keyring. If all keys are removed, the replay filter is kept, because the keys may be
+    /// added again.
     pub(crate) fn set_keyring(&mut self, keyring: Keyring, now: Time) {
         match &mut self.seal {
             Some(seal) => seal.replace(keyring, now),
@@ -70,38 +71,40 @@ impl Link {
         }
     }
 
-    /// Takes the key that a member passes on.
+    /// Handles a new encryption key from another member.
     #[cold]
     pub(crate) fn take_key(&mut self, new: &wire::NewKey<'_>) {
         if let Some(seal) = &mut self.seal {
-            seal.take_key(new);
+            seal.on_new_key(new);
         }
     }
 
-    /// Makes every datagram from now on carry this incarnation of the node.
+    /// Sets the incarnation in the header of all later datagrams.
     pub(crate) fn set_incarnation(&mut self, incarnation: Incarnation) {
         self.prefix = HeaderPrefix::new(self.cluster, self.id, incarnation, self.boot);
     }
 
-    /// Makes every datagram from now on carry this boot number.
+    /// Sets the boot number. Headers contain it after the next call to `set_incarnation`.
     pub(crate) fn set_boot(&mut self, boot: u64) {
         self.boot = boot;
     }
 
-    /// Opens a received datagram. Returns `None`, and counts the reason, if nothing in it is to be used.
+    /// Validates a received datagram. If the datagram must be dropped, counts the reason and returns `None`.
     pub(crate) fn open<'a>(&self, bytes: &'a [u8], stats: &mut Stats) -> Option<Datagram<'a>> {
-        let datagram = match self.unsealed(bytes, wire::open(bytes, self.cluster)) {
+        let datagram = match self.or_decrypted(bytes, wire::open(bytes, self.cluster)) {
             Ok(datagram) => datagram,
             Err(error) => {
                 stats.count_undecodable(error);
                 return None;
             }
         };
+
         let header = &datagram.header;
         if !header.incarnation.is_sane() {
             stats.count_misbehavior(Misbehavior::Incarnation);
             return None;
         }
+
         // A datagram sent under this node's id reveals a duplicate process, regardless of its receiver.
         if ![NodeId::NOBODY, self.id].contains(&header.receiver) && header.sender != self.id {
             stats.dropped_wrong_receiver += 1;
@@ -110,28 +113,29 @@ impl Link {
         Some(datagram)
     }
 
-    /// Opens a datagram of another cluster that [`open`](Self::open) has refused.
+    /// Parses a datagram that [`open`](Self::open) has rejected because it belongs to another cluster.
     #[cold]
     pub(crate) fn open_foreign<'a>(&self, bytes: &'a [u8]) -> Option<Datagram<'a>> {
-        let opened = self.unsealed(bytes, wire::open_any(bytes));
+        let opened = self.or_decrypted(bytes, wire::open_any(bytes));
         opened.ok().filter(|datagram| datagram.header.cluster != self.cluster)
     }
 
-    /// What was opened, also if it came sealed: the seal has decrypted it and checked its tag. A sealed datagram never comes here as it was
-    /// sent.
-    fn unsealed<'a>(
+    /// Passes `opened` through, except that a datagram marked as encrypted is parsed without a checksum.
+    ///
+    /// This is safe because a node with a [`Seal`] authenticates and decrypts each such datagram first.
+    fn or_decrypted<'a>(
         &self,
         bytes: &'a [u8],
         opened: Result<Datagram<'a>, DecodeError>,
     ) -> Result<Datagram<'a>, DecodeError> {
         if self.seal.is_some() && matches!(opened, Err(DecodeError::Sealed)) {
-            wire::unsealed(bytes)
+            wire::open_decrypted(bytes)
         } else {
             opened
         }
     }
 
-    /// The bytes of a datagram with one message that does not leave with the others.
+    /// Encodes a datagram with one message, which the caller sends separately from the outbox.
     #[cold]
     pub(crate) fn datagram_apart(&mut self, to: SocketAddr, message: &Message<'_>) -> Vec<u8> {
         let mut out = Outbox::new();
@@ -139,7 +143,10 @@ impl Link {
         datagram.push(message);
         datagram.send_alone();
         out.finish();
-        let Some(Action::Send { bytes, .. }) = out.iter().next() else { unreachable!("it was just written") };
+
+        let Some(Action::Send { bytes, .. }) = out.iter().next() else {
+            unreachable!("the outbox contains the datagram")
+        };
         bytes.into_owned()
     }
 

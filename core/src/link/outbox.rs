@@ -1,7 +1,7 @@
-//! The outbox: the actions that a node wants done, and one buffer (arena) for their bytes.
+//! The outbox: the actions that a node produces, and one buffer (arena) for their bytes.
 //!
-//! A cleared outbox keeps its capacity, so a settled node's [`Node::handle_into`](crate::Node::handle_into)
-//! allocates nothing.
+//! A cleared outbox keeps its capacity, so [`Node::handle_into`](crate::Node::handle_into) does not allocate
+//! in steady state.
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
@@ -48,30 +48,30 @@ use crate::wire::{Record, RecordParts};
 pub struct Outbox {
     pub(super) entries: Vec<Entry>,
     pub(super) arena: Vec<u8>,
-    pub(super) sent: Sent,
-    pub(super) unfinished: Vec<Unfinished>,
+    pub(super) sent: SentTotals,
+    pub(super) unfinished: Vec<UnfinishedDatagram>,
 }
 
-/// A datagram of this call that is not finished: it has no checksum yet and can be filled.
+/// A datagram of the current call that has no checksum yet, so that messages can still be added.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Unfinished {
-    /// The index of its action in the outbox.
+pub(super) struct UnfinishedDatagram {
+    /// The index of the datagram's action in the outbox.
     pub(super) entry: usize,
     pub(super) receiver: NodeId,
-    /// The checksum of the bytes that all datagrams of this node begin with.
-    pub(super) prefix: u32,
+    /// The checksum of the header prefix that all of this node's datagrams share.
+    pub(super) prefix_checksum: u32,
     /// The number of message bytes that still fit.
     pub(super) room: usize,
 }
 
-/// The numbers of datagrams and bytes since the outbox was made.
+/// The datagrams and bytes sent since the outbox was created.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sent {
+pub(crate) struct SentTotals {
     pub(crate) datagrams: u64,
     pub(crate) bytes: u64,
 }
 
-/// One action. Its parts of variable length are ranges of the arena.
+/// A stored action. Its variable-length fields are ranges of the arena.
 #[derive(Clone, Debug)]
 pub(super) enum Entry {
     Send { to: SocketAddr, bytes: Range<usize> },
@@ -96,7 +96,7 @@ impl Outbox {
         self.arena.clear();
     }
 
-    /// Frees the memory that an earlier burst, such as a join, has left beyond what most calls need.
+    /// Frees the excess capacity left by a burst, such as a join. Has no effect unless the outbox is empty.
     pub(crate) fn shrink(&mut self) {
         if self.is_empty() {
             self.entries.shrink_to(16);
@@ -131,7 +131,7 @@ impl Outbox {
             }
             Entry::Delivered { id, topic, payload, hops } => Action::Notify(Notice::Delivered {
                 id: *id,
-                topic: Cow::Borrowed(core::str::from_utf8(&self.arena[topic.clone()]).expect(TOPIC)),
+                topic: Cow::Borrowed(core::str::from_utf8(&self.arena[topic.clone()]).expect(TOPIC_IS_UTF8)),
                 payload: self.bytes(payload),
                 hops: *hops,
             }),
@@ -146,7 +146,7 @@ impl Outbox {
         Cow::Borrowed(&self.arena[range.clone()])
     }
 
-    pub(crate) const fn sent(&self) -> Sent {
+    pub(crate) const fn sent(&self) -> SentTotals {
         self.sent
     }
 
@@ -173,17 +173,17 @@ impl Outbox {
 
     pub(crate) fn deliver(&mut self, id: MessageId, topic: &str, payload: &[u8], hops: u8) {
         // Most messages have no topic.
-        let topic = if topic.is_empty() { 0..0 } else { self.keep(topic.as_bytes()) };
-        let payload = self.keep(payload);
+        let topic = if topic.is_empty() { 0..0 } else { self.copy_to_arena(topic.as_bytes()) };
+        let payload = self.copy_to_arena(payload);
         self.entries.push(Entry::Delivered { id, topic, payload, hops });
     }
 
     pub(crate) fn store(&mut self, slot: Slot, serial: u64, bytes: &[u8]) {
-        let bytes = self.keep(bytes);
+        let bytes = self.copy_to_arena(bytes);
         self.entries.push(Entry::Store { slot, serial, bytes });
     }
 
-    /// The slots and serial numbers of the writes after the first `skip` actions.
+    /// Iterates over the slot and serial number of each disk write after the first `skip` actions.
     pub(crate) fn writes(&self, skip: usize) -> impl Iterator<Item = (Slot, u64)> {
         self.entries.iter().skip(skip).filter_map(|entry| {
             if let Entry::Store { slot, serial, .. } = entry { Some((*slot, *serial)) } else { None }
@@ -196,16 +196,17 @@ impl Outbox {
 
     /// Removes the datagrams of this call.
     pub(crate) fn discard_datagrams(&mut self) {
+        // Remove from the back, so that the remaining indexes stay valid.
         for unfinished in self.unfinished.drain(..).rev() {
             self.entries.remove(unfinished.entry);
         }
     }
 
-    fn keep(&mut self, bytes: &[u8]) -> Range<usize> {
+    fn copy_to_arena(&mut self, bytes: &[u8]) -> Range<usize> {
         let start = self.arena.len();
         self.arena.extend_from_slice(bytes);
         start..self.arena.len()
     }
 }
 
-const TOPIC: &str = "a topic was text when it was taken";
+const TOPIC_IS_UTF8: &str = "the topic was copied from a `str`";

@@ -1,14 +1,14 @@
-//! The seal: datagrams are encrypted and authenticated under the keys of the group (rules F2 and F3).
+//! Encrypts and authenticates datagrams with the cluster's keys (rules F2 and F3).
 //!
-//! All other files of the core see unsealed datagrams only. On the way in, a sealed one is opened before anything else looks at it,
-//! and becomes the datagram that an unsealed group would have received. On the way out, the finished datagrams of a call are sealed
-//! last. A node without keys has no [`Seal`], and never comes here.
+//! The rest of the core sees only plaintext. An inbound datagram is decrypted before any other processing,
+//! and outbound datagrams are encrypted as the last step of a call. A node that has never had a key has no
+//! [`Seal`], and skips this module.
 //!
-//! Files: [`datagram`] (the format), [`choice`] (key selection), [`rotation`] (new keys), [`replay`] (replay
-//! detection), [`notice_limit`] (the rate limit for notices).
+//! Files: [`datagram`] (the format), [`key_selection`] (key selection), [`rotation`] (new keys), [`replay`]
+//! (replay detection), [`notice_limit`] (the rate limit for notices).
 
-mod choice;
 mod datagram;
+mod key_selection;
 mod notice_limit;
 mod replay;
 mod rotation;
@@ -20,74 +20,76 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::outbox::{Entry, Outbox, Unfinished};
+use super::outbox::{Entry, Outbox, UnfinishedDatagram};
 use crate::api::action::Notice;
-use crate::api::keyring::{KeyChange, Keyring, Line, Rotation};
+use crate::api::keyring::{KeyChange, KeyEntry, Keyring, Rotation};
 use crate::base::id::NodeId;
 use crate::base::key_id::KeyId;
 use crate::base::time::Time;
 use crate::wire::{self, DecodeError, KeyIds, NewKey, Protection};
 
-pub(crate) use choice::Receiver;
+pub(crate) use key_selection::Receiver;
 use notice_limit::NoticeLimiter;
 use replay::{ReplayFilter, Seen};
 use rotation::Rotations;
 pub(crate) use rotation::{ended, has_it_or_later, lacks};
 
-/// The keys of this node, and what it needs to use them.
+/// This node's encryption state: its keys, replay filter and key rotations.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Seal {
     keyring: Keyring,
-    history: ReplayFilter,
+    replay_filter: ReplayFilter,
     rotations: Rotations,
-    told: NoticeLimiter,
-    /// The datagram that this call handles.
+    notice_limiter: NoticeLimiter,
+    /// The inbound datagram that the current call is handling.
     #[serde(skip)]
-    question: Option<Question>,
+    inbound: Option<InboundDatagram>,
     /// A buffer that is reused for each opened datagram.
     #[serde(skip)]
     buffer: Vec<u8>,
 }
 
-/// The sender of the datagram that is being answered, and the key that it has used.
+/// The sender and key of an inbound datagram, which determine how a response is encrypted.
 #[derive(Clone, Copy, Debug)]
-struct Question {
+struct InboundDatagram {
     sender: NodeId,
     boot: u64,
     key: KeyId,
-    /// Whether it was sealed for this process, and comes for the first time.
+    /// Whether the datagram was encrypted for this process and is not a replay.
     is_for_process: bool,
 }
 
-/// A datagram that may be read.
+/// An accepted inbound datagram.
 #[derive(Debug)]
 pub(crate) enum Opened {
-    /// It came unsealed, and is read as it is.
+    /// The datagram arrived unencrypted, so the caller uses the original bytes.
     AsItCame,
-    /// It was sealed. The bytes are what would have come unsealed; [`Seal::reuse`] takes them back.
+    /// The datagram was decrypted into `bytes`. Return the buffer with [`Seal::reuse`].
     Plain { bytes: Vec<u8>, age: Age },
 }
 
-/// Whether a datagram may say anything (rule F5).
+/// Whether an authenticated datagram is fresh or may be a replay (rule F5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Age {
-    /// It comes for the first time, and is for this process.
+    /// The datagram is meant for this process and has not arrived before.
     New,
-    /// It has come before, or was sealed for a former process of this node. It may only ask, and names no incarnation.
+    /// The datagram has arrived before, or was encrypted for an earlier process of this member. Its
+    /// incarnation is erased, so only its requests are handled.
     Old,
 }
 
 impl Seal {
-    /// `secret` keys its look-ups.
+    /// Creates the encryption state. `secret` keys the replay filter's hash maps.
     pub(crate) fn new(keyring: Keyring, secret: u64, now: Time) -> Self {
-        let (history, mut rotations) = (ReplayFilter::new(secret), Rotations::default());
-        rotations.begin(now);
+        let replay_filter = ReplayFilter::new(secret);
+        let mut rotations = Rotations::default();
+        rotations.reset(now);
         Self {
             keyring,
-            history,
+            replay_filter,
             rotations,
-            told: NoticeLimiter::default(),
-            question: None,
+            notice_limiter: NoticeLimiter::default(),
+            inbound: None,
             buffer: Vec::new(),
         }
     }
@@ -98,107 +100,127 @@ impl Seal {
 
     pub(crate) fn replace(&mut self, keyring: Keyring, now: Time) {
         self.keyring = keyring;
-        self.rotations.begin(now);
+        self.rotations.reset(now);
     }
 
-    /// Whether this node is to look which members lack a new key.
+    /// Returns whether it is time to check which members are missing a new key.
     pub(crate) fn must_look(&self, now: Time) -> bool {
         self.rotations.is_due(&self.keyring, now)
     }
 
-    /// Notes what a look has shown: the keys that end, and whether all members have the new ones.
-    pub(crate) fn has_looked(&mut self, ended: Vec<KeyId>, all_have: bool, interval: Duration, now: Time) {
-        self.rotations.end(ended);
-        self.rotations.look_again(all_have, interval, now);
+    /// Records the result of a rotation check: the keys to retire, and whether all members have the new keys.
+    pub(crate) fn has_looked(
+        &mut self,
+        retired: Vec<KeyId>,
+        all_have_new_keys: bool,
+        interval: Duration,
+        now: Time,
+    ) {
+        self.rotations.set_retired(retired);
+        self.rotations.schedule_check(all_have_new_keys, interval, now);
     }
 
-    /// How long ago a key was made that replaces others.
+    /// Returns the time since the new key of a rotation was generated.
     pub(crate) fn age(&self, rotation: &Rotation, now: Time) -> Duration {
         self.rotations.age(&self.keyring, rotation, now)
     }
 
-    /// Takes the key that a member passes on, if it came as it must.
-    pub(crate) fn take_key(&mut self, new: &NewKey<'_>) {
-        if self.question.is_some_and(|question| question.is_for_process) {
-            self.rotations.take(&self.keyring, new);
+    /// Handles a new key from another member. The key is ignored unless its datagram is fresh and was
+    /// encrypted for this process.
+    pub(crate) fn on_new_key(&mut self, new: &NewKey<'_>) {
+        if self.inbound.is_some_and(|inbound| inbound.is_for_process) {
+            self.rotations.on_new_key(&self.keyring, new);
         }
     }
 
-    /// What the key file must still get.
+    /// Iterates over the pending changes to the key file.
     pub(crate) fn key_changes(&self) -> impl Iterator<Item = KeyChange> {
         self.rotations.changes()
     }
 
-    /// The key that this node uses with a member that reads these.
-    pub(crate) fn key_with(&self, reads: &KeyIds) -> Option<KeyId> {
-        let own = self.keyring.lines();
-        choice::shared(own, reads).map(|place| own[place].id())
+    /// Returns the key that this node uses for a member that accepts the keys `accepted`.
+    pub(crate) fn key_with(&self, accepted: &KeyIds) -> Option<KeyId> {
+        let local = self.keyring.lines();
+        key_selection::first_shared(local, accepted).map(|index| local[index].id())
     }
 
-    /// Gives the keys to a node that was serialised without them.
+    /// Restores the keys of a deserialised node, which has only their ids.
     pub(crate) fn unlock(&mut self, keys: &Keyring) -> Result<(), KeyId> {
         self.keyring.unlock(keys)
     }
 
-    /// Opens a datagram, unless this node must not read it. Nothing may look at its content before. `boot` is
+    /// Authenticates and decrypts a datagram, or accepts it unencrypted if the keyring allows that. `boot` is
     /// this process's boot number.
+    ///
+    /// The caller must not use the datagram's content before this succeeds (rule F2).
     pub(crate) fn open(&mut self, bytes: &[u8], boot: u64, now: Time) -> Result<Opened, DecodeError> {
         let key = match wire::protection(bytes)? {
             Protection::Checksum if self.keyring.reads_unsealed() => KeyId::UNSEALED,
             Protection::Checksum => return Err(DecodeError::Unsealed),
             Protection::Seal(id) => id,
         };
+
         let mut is_for_process = false;
         let opened = if key == KeyId::UNSEALED {
             Opened::AsItCame
         } else {
             let secret = self.keyring.key(key).ok_or(DecodeError::UnknownKey(key))?;
             let sealed_for = datagram::open(secret, bytes, &mut self.buffer)?;
-            let age = self.judge(bytes, key, sealed_for == boot, now)?;
+
+            let age = self.check_freshness(bytes, key, sealed_for == boot, now)?;
             is_for_process = age == Age::New && sealed_for == boot;
-            if age == Age::Old && !wire::outdate(&mut self.buffer) {
+            if age == Age::Old && !wire::mark_stale(&mut self.buffer) {
                 return Err(DecodeError::Repeated);
             }
             Opened::Plain { bytes: core::mem::take(&mut self.buffer), age }
         };
+
         let (sender, boot) = wire::sender(bytes);
-        self.question = Some(Question { sender, boot, key, is_for_process });
+        self.inbound = Some(InboundDatagram { sender, boot, key, is_for_process });
         Ok(opened)
     }
 
-    /// Classifies the age of an authenticated datagram. `is_for_process` is true if it was sealed for this
-    /// process.
-    fn judge(
+    /// Determines whether an authenticated datagram is fresh. `is_for_process` is true if the datagram was
+    /// encrypted for this process.
+    fn check_freshness(
         &mut self,
         bytes: &[u8],
         key: KeyId,
         is_for_process: bool,
         now: Time,
     ) -> Result<Age, DecodeError> {
-        let (receiver, number) = wire::way(bytes);
-        let is_meant = is_for_process || receiver == NodeId::NOBODY;
-        if !is_meant {
+        let (receiver, sequence) = wire::receiver_and_sequence(bytes);
+        let is_addressed_here = is_for_process || receiver == NodeId::NOBODY;
+        if !is_addressed_here {
             return Ok(Age::Old);
         }
-        match self.history.take(wire::sender(bytes), number, (key, datagram::tag(bytes)), now) {
+
+        match self.replay_filter.observe(
+            wire::sender(bytes),
+            sequence,
+            (key, datagram::tag_prefix(bytes)),
+            now,
+        ) {
             Seen::Never => Ok(Age::New),
             Seen::Before => Ok(Age::Old),
-            Seen::Otherwise => Err(DecodeError::Repeated),
+            Seen::WithOtherKey => Err(DecodeError::Repeated),
         }
     }
 
-    /// Forgets the numbers of processes that are not those of members, if there are many.
+    /// Evicts the replay state of processes that are not members, if the replay filter is full.
     pub(crate) fn forget(&mut self, is_member: impl Fn(NodeId, u64) -> bool) {
-        if self.history.is_full() {
-            self.history.forget(is_member);
+        if self.replay_filter.is_full() {
+            self.replay_filter.evict_non_members(is_member);
         }
     }
 
+    /// Takes back the buffer of a decrypted datagram, to avoid an allocation for the next datagram.
     pub(crate) fn reuse(&mut self, buffer: Vec<u8>) {
         self.buffer = buffer;
     }
 
-    /// What the application is told of a datagram that cannot be read.
+    /// Returns the notice for a rejected datagram, if the error is a key mismatch and the rate limit allows a
+    /// notice.
     pub(crate) fn on_refused(
         &mut self,
         from: SocketAddr,
@@ -218,45 +240,50 @@ impl Seal {
             | DecodeError::Repeated
             | DecodeError::Invalid(_) => return None,
         };
+
         let (sender, _) = wire::sender(bytes);
         let notice = match key {
             KeyId::UNSEALED => Notice::Unsealed { from, sender },
             key => Notice::UnknownKey { from, sender, key },
         };
-        self.told.may_tell_of(sender, key, now).then_some(notice)
+        self.notice_limiter.should_report_rejected(sender, key, now).then_some(notice)
     }
 
-    /// The lines of the key file under which a datagram leaves, and the boot number of the receiver's process.
-    fn lines(
+    /// Returns the indexes of the keyring entries to use for a datagram, and the receiver's boot number.
+    fn select_keys(
         &mut self,
         to: NodeId,
-        find: &impl Fn(NodeId) -> Receiver,
-        notices: &mut impl FnMut(Notice<'static>),
+        find_receiver: &impl Fn(NodeId) -> Receiver,
+        notify: &mut impl FnMut(Notice<'static>),
     ) -> (Range<usize>, u64) {
-        let own = self.keyring.lines();
-        // An answer uses the key of its question.
-        if let Some(question) = self.question.filter(|question| question.sender == to)
-            && let Some(place) = own.iter().position(|line| line.id() == question.key)
+        let local = self.keyring.lines();
+
+        // A response uses the key of its request (rule F3).
+        if let Some(inbound) = self.inbound.filter(|inbound| inbound.sender == to)
+            && let Some(index) = local.iter().position(|key_entry| key_entry.id() == inbound.key)
         {
-            return (place..place + 1, question.boot);
+            return (index..index + 1, inbound.boot);
         }
-        let receiver = find(to);
-        if let Some(reads) = receiver.reads {
-            let is_shared = choice::shared(own, &reads).is_some();
-            if self.told.is_news(to, reads, is_shared) {
-                notices(Notice::NoSharedKey { id: to, keys: reads });
+
+        let receiver = find_receiver(to);
+        if let Some(accepted) = receiver.reads {
+            let is_shared = key_selection::first_shared(local, &accepted).is_some();
+            if self.notice_limiter.should_report_mismatch(to, accepted, is_shared) {
+                notify(Notice::NoSharedKey { id: to, keys: accepted });
             }
         }
-        (choice::lines(own, &receiver), receiver.boot)
+
+        (key_selection::select(local, &receiver), receiver.boot)
     }
 
-    /// Seals a finished datagram that does not leave with the others. There are several if the receiver's keys are not known.
+    /// Encrypts a finished datagram that is sent separately from the outbox. Returns one copy per keyring
+    /// entry, because the receiver's keys are unknown.
     pub(crate) fn seal_apart(&self, datagram: &[u8]) -> Vec<Vec<u8>> {
         let plain = 0..datagram.len() - wire::CRC_BYTES;
-        let sealed = |line: &Line| match line {
-            Line::Unsealed => Some(datagram.to_vec()),
-            Line::Locked(_) => None,
-            Line::Key(key) => {
+        let sealed = |key_entry: &KeyEntry| match key_entry {
+            KeyEntry::Unsealed => Some(datagram.to_vec()),
+            KeyEntry::Locked(_) => None,
+            KeyEntry::Key(key) => {
                 let mut bytes = datagram.to_vec();
                 let sealed = datagram::seal(key, &mut bytes, plain.clone(), 0);
                 Some(bytes.split_off(sealed.start))
@@ -267,31 +294,36 @@ impl Seal {
 }
 
 impl Outbox {
-    /// Ends the datagrams of this call, as [`finish`](Self::finish) does for a node without keys. `find` tells what is known of a
-    /// receiver.
-    pub(crate) fn seal(&mut self, seal: &mut Seal, find: impl Fn(NodeId) -> Receiver) {
+    /// Finishes the datagrams of this call like [`finish`](Self::finish), and encrypts them. `find_receiver`
+    /// returns a receiver's boot number and keys.
+    pub(crate) fn seal(&mut self, seal: &mut Seal, find_receiver: impl Fn(NodeId) -> Receiver) {
         let Self { entries, arena, sent, unfinished } = self;
-        for Unfinished { entry, receiver, prefix, .. } in unfinished.drain(..).rev() {
+
+        // Work from the back, so that removing or adding actions keeps the remaining indexes valid.
+        for UnfinishedDatagram { entry, receiver, prefix_checksum, .. } in unfinished.drain(..).rev() {
             let Entry::Send { to, bytes } = &entries[entry] else { continue };
-            let (to, bytes) = (*to, bytes.clone());
+            let to = *to;
+            let bytes = bytes.clone();
             if bytes.len() == wire::HEADER_BYTES + wire::CRC_BYTES {
                 entries.remove(entry);
                 continue;
             }
-            let (lines, boot) =
-                seal.lines(receiver, &find, &mut |notice| entries.push(Entry::Notify(notice)));
-            let has_key = wire::has_key(&arena[bytes.clone()]);
+
+            let (selected, boot) =
+                seal.select_keys(receiver, &find_receiver, &mut |notice| entries.push(Entry::Notify(notice)));
+            let carries_key = wire::carries_key(&arena[bytes.clone()]);
             let plain = bytes.clone();
-            let copies = seal.keyring.lines()[lines].iter().filter_map(|line| {
-                let bytes = match line {
-                    Line::Locked(_) => return None,
-                    // A key never leaves unencrypted.
-                    Line::Unsealed if has_key => return None,
-                    Line::Unsealed => {
-                        wire::finish(&mut arena[bytes.clone()], prefix);
+
+            let copies = seal.keyring.lines()[selected].iter().filter_map(|key_entry| {
+                let bytes = match key_entry {
+                    KeyEntry::Locked(_) => return None,
+                    // A key must never be sent unencrypted.
+                    KeyEntry::Unsealed if carries_key => return None,
+                    KeyEntry::Unsealed => {
+                        wire::finish(&mut arena[bytes.clone()], prefix_checksum);
                         bytes.clone()
                     }
-                    Line::Key(key) => {
+                    KeyEntry::Key(key) => {
                         datagram::seal(key, arena, bytes.start..bytes.end - wire::CRC_BYTES, boot)
                     }
                 };
@@ -300,11 +332,14 @@ impl Outbox {
                 Some(Entry::Send { to, bytes })
             });
             drop(entries.splice(entry..=entry, copies));
-            if has_key {
+
+            // The arena outlives this call, so erase the plaintext copy of the key.
+            if carries_key {
                 arena[plain].fill(0);
             }
         }
-        seal.question = None;
+
+        seal.inbound = None;
     }
 }
 
@@ -319,7 +354,7 @@ impl Keyring {
         let Protection::Seal(id) = wire::protection(datagram)? else { return Ok(datagram.to_vec()) };
         let mut plain = Vec::new();
         datagram::open(self.key(id).ok_or(DecodeError::UnknownKey(id))?, datagram, &mut plain)?;
-        datagram::unseal(&mut plain);
+        datagram::to_unencrypted(&mut plain);
         Ok(plain)
     }
 
@@ -329,9 +364,12 @@ impl Keyring {
     #[must_use]
     pub fn seal(&self, datagram: &[u8], boot: u64) -> Vec<u8> {
         let mut bytes = datagram.to_vec();
-        let key =
-            self.lines().iter().find_map(|line| if let Line::Key(key) = line { Some(key) } else { None });
+        let key = self
+            .lines()
+            .iter()
+            .find_map(|key_entry| if let KeyEntry::Key(key) = key_entry { Some(key) } else { None });
         let Some(key) = key else { return bytes };
+
         let sealed = datagram::seal(key, &mut bytes, 0..datagram.len() - wire::CRC_BYTES, boot);
         bytes.split_off(sealed.start)
     }

@@ -1,30 +1,30 @@
-//! Fair shares of the free room in a datagram (rule G6): deficit round robin between the classes that have messages to
-//! send (Shreedhar and Varghese, SIGCOMM 1995).
+//! Divides the free space in a datagram fairly between traffic classes (rule G6), by deficit round robin
+//! (Shreedhar and Varghese, SIGCOMM 1995).
 //!
-//! Each class is granted an equal share of the room of every datagram that is filled. A class that could not use its
-//! share because its next item is longer keeps the share for later, up to one datagram; a class that has sent all it had
-//! keeps nothing. A class that has nothing for the receiver of a datagram takes no part in it. The class that is served last in a datagram may use all the room that is left.
+//! Each class with messages for the datagram's receiver gets an equal share of the space. If a class's next
+//! item exceeds its share, the class carries the share over as a deficit, up to one datagram. A class that
+//! has sent everything carries nothing over. The class that is served last may use all remaining space.
 
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-/// The shares of all classes.
+/// The deficit round robin state of all traffic classes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Shares {
-    classes: Vec<Class>,
+    classes: Vec<TrafficClass>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Class {
-    /// The bytes that the class is owed; at most one datagram.
-    owed: usize,
-    /// The number of datagrams in a row that had no room for its next item. Among classes that are owed a whole
-    /// datagram each, the one with the highest number is served next.
-    waited: u32,
+struct TrafficClass {
+    /// The unused bytes that the class has carried over, at most one datagram.
+    deficit: usize,
+    /// The number of consecutive datagrams that had no room for the class's next item. This breaks ties
+    /// between classes whose deficit is a whole datagram.
+    skipped: u32,
 }
 
-/// The result of one turn of a class in a datagram.
+/// The result of packing one class's messages into a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Packed {
     pub(crate) bytes: usize,
@@ -32,48 +32,59 @@ pub(crate) struct Packed {
 }
 
 impl Shares {
-    /// Makes the shares of `classes` classes, at most 64.
+    /// Creates the state for `classes` traffic classes, at most 64.
     pub(crate) fn new(classes: usize) -> Self {
-        Self { classes: alloc::vec![Class::default(); classes] }
+        Self { classes: alloc::vec![TrafficClass::default(); classes] }
     }
 
-    /// Fills a datagram that has `room` bytes left. `has_some` says which classes have something to send. `pack` is
-    /// called once for each of them, beginning with the class that is owed most, with the number of bytes that the
-    /// class may use.
+    /// Fills a datagram that has `room` bytes left.
+    ///
+    /// Calls `pack` once for each class that satisfies `has_pending`, with the number of bytes that the class
+    /// may use. The class with the largest deficit is served first.
     pub(crate) fn fill(
         &mut self,
         room: usize,
-        has_some: impl Fn(usize) -> bool,
+        has_pending: impl Fn(usize) -> bool,
         mut pack: impl FnMut(usize, usize) -> Packed,
     ) {
         let mut waiting = 0_u64;
-        (0..self.classes.len()).filter(|place| has_some(*place)).for_each(|place| waiting |= 1 << place);
-        // There are at least two shares, so that a class that is alone does not save up more than one that is not.
+        for index in 0..self.classes.len() {
+            if has_pending(index) {
+                waiting |= 1 << index;
+            }
+        }
+
+        // Divide by at least two, so that a sole class builds up its deficit no faster than a competing
+        // class.
         let share = room / waiting.count_ones().max(2) as usize;
-        let mut left = room;
-        while let Some(place) = self.next(waiting, room) {
-            waiting &= !(1 << place);
-            let class = &mut self.classes[place];
-            let granted = class.owed + share;
-            let packed = pack(place, if waiting == 0 { left } else { granted.min(left) });
-            left -= packed.bytes;
-            // A datagram with little room does not take away what is owed from one with more.
-            let rest = granted.saturating_sub(packed.bytes).min(room.max(class.owed));
-            class.owed = if packed.wants_more { rest } else { 0 };
-            let waits = packed.wants_more && packed.bytes == 0;
-            class.waited = if waits { class.waited.saturating_add(1) } else { 0 };
+        let mut remaining = room;
+        while let Some(index) = self.next_class(waiting, room) {
+            waiting &= !(1 << index);
+            let class = &mut self.classes[index];
+            let granted = class.deficit + share;
+            let packed = pack(index, if waiting == 0 { remaining } else { granted.min(remaining) });
+            remaining -= packed.bytes;
+
+            // A datagram with little room must not cap the deficit carried over from larger datagrams.
+            let unused = granted.saturating_sub(packed.bytes).min(room.max(class.deficit));
+            class.deficit = if packed.wants_more { unused } else { 0 };
+            let was_skipped = packed.wants_more && packed.bytes == 0;
+            class.skipped = if was_skipped { class.skipped.saturating_add(1) } else { 0 };
         }
     }
 
-    /// The class of `set` that is served next in a datagram with `room` bytes left: the one that is owed most, and of
-    /// those that are owed all of it the one that has waited longest.
-    fn next(&self, set: u64, room: usize) -> Option<usize> {
+    /// Returns the class with the largest deficit in the bit set `set`. Among classes whose deficit covers
+    /// all of `room`, the class that has waited longest wins.
+    fn next_class(&self, set: u64, room: usize) -> Option<usize> {
         if set.is_power_of_two() {
             return Some(set.trailing_zeros() as usize);
         }
-        let rank = |Class { owed, waited }| (owed.min(room), if owed >= room { waited } else { 0 });
-        let places = (0..self.classes.len()).filter(|place| set & 1 << place != 0);
-        places.min_by_key(|place| core::cmp::Reverse(rank(self.classes[*place])))
+
+        let rank = |TrafficClass { deficit, skipped }| {
+            (deficit.min(room), if deficit >= room { skipped } else { 0 })
+        };
+        let indexes = (0..self.classes.len()).filter(|index| set & 1 << index != 0);
+        indexes.min_by_key(|index| core::cmp::Reverse(rank(self.classes[*index])))
     }
 }
 
@@ -82,18 +93,20 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Fills datagrams of 100 bytes for classes that each have a number of items of one length. Returns the bytes that
-    /// each class has sent.
-    fn filled<const N: usize>(datagrams: usize, items: [(usize, usize); N]) -> [usize; N] {
-        let (mut shares, mut left) = (Shares::new(N), items);
+    /// Fills datagrams of 100 bytes, and returns the bytes that each class has sent. `items` contains the
+    /// item count and item length of each class.
+    fn fill_fixed<const N: usize>(datagrams: usize, items: [(usize, usize); N]) -> [usize; N] {
+        let mut shares = Shares::new(N);
+        let mut remaining = items;
+
         for _ in 0..datagrams {
             let mut room = 100;
-            let has_some = left.map(|(count, _)| count > 0);
+            let has_pending = remaining.map(|(count, _)| count > 0);
             shares.fill(
                 100,
-                |class| has_some[class],
+                |class| has_pending[class],
                 |class, allowance| {
-                    let (count, len) = &mut left[class];
+                    let (count, len) = &mut remaining[class];
                     let fit = (allowance.min(room) / *len).min(*count);
                     *count -= fit;
                     room -= fit * *len;
@@ -101,52 +114,56 @@ mod tests {
                 },
             );
         }
-        core::array::from_fn(|class| (items[class].0 - left[class].0) * items[class].1)
+
+        core::array::from_fn(|class| (items[class].0 - remaining[class].0) * items[class].1)
     }
 
     // Rule G6.
     #[test]
-    fn floods_share_evenly() {
-        assert_eq!(filled(100, [(9_999, 10), (9_999, 10)]), [5_000; 2]);
-        assert_eq!(filled(100, [(9_999, 5), (9_999, 5), (9_999, 5), (9_999, 5)]), [2_500; 4]);
+    fn saturated_classes_get_equal_shares() {
+        assert_eq!(fill_fixed(100, [(9_999, 10), (9_999, 10)]), [5_000; 2]);
+        assert_eq!(fill_fixed(100, [(9_999, 5), (9_999, 5), (9_999, 5), (9_999, 5)]), [2_500; 4]);
     }
 
     // Rule G6.
     #[test]
-    fn a_class_with_few_items_gets_them_through_a_flood_of_another() {
-        assert_eq!(filled(2, [(3, 20), (9_999, 10)]), [60, 140]);
+    fn light_class_is_served_while_another_class_floods() {
+        assert_eq!(fill_fixed(2, [(3, 20), (9_999, 10)]), [60, 140]);
     }
 
     // Rule G6.
     #[test]
-    fn an_item_longer_than_a_share_is_not_stuck() {
-        let [long, _] = filled(10, [(9, 90), (9_999, 1)]);
+    fn item_larger_than_its_share_is_eventually_sent() {
+        let [long, _] = fill_fixed(10, [(9, 90), (9_999, 1)]);
         assert!(long >= 4 * 90, "{long}");
     }
 
     // Rule G6.
     #[test]
-    fn a_class_that_is_alone_uses_the_whole_datagram() {
-        assert_eq!(filled(1, [(0, 1), (10, 10)]), [0, 100]);
+    fn sole_class_uses_the_whole_datagram() {
+        assert_eq!(fill_fixed(1, [(0, 1), (10, 10)]), [0, 100]);
     }
 
-    /// Fills datagrams of these rooms. A class has items of one length without end, for the datagrams that it takes part in.
-    fn filled_in<const N: usize>(
+    /// Fills one datagram per element of `rooms`, and returns the bytes that each class has sent. While a
+    /// class is active, it has unlimited items of its length in `lens`.
+    fn fill_varying<const N: usize>(
         rooms: impl Iterator<Item = usize>,
         lens: [usize; N],
-        takes_part: impl Fn(usize, usize) -> bool,
+        is_active: impl Fn(usize, usize) -> bool,
     ) -> [usize; N] {
-        let (mut shares, mut sent) = (Shares::new(N), [0; N]);
-        for (place, room) in rooms.enumerate() {
-            let mut left = room;
+        let mut shares = Shares::new(N);
+        let mut sent = [0; N];
+
+        for (index, room) in rooms.enumerate() {
+            let mut remaining = room;
             shares.fill(
                 room,
-                |class| takes_part(class, place),
+                |class| is_active(class, index),
                 |class, allowance| {
-                    assert!(takes_part(class, place), "only classes that have something are asked");
-                    assert!(allowance <= left, "no more than the room is given away");
+                    assert!(is_active(class, index), "only active classes are served");
+                    assert!(allowance <= remaining, "the allowance must fit in the datagram");
                     let bytes = allowance / lens[class] * lens[class];
-                    left -= bytes;
+                    remaining -= bytes;
                     sent[class] += bytes;
                     Packed { bytes, wants_more: true }
                 },
@@ -155,63 +172,64 @@ mod tests {
         sent
     }
 
-    fn even<const N: usize>(lens: [usize; N]) -> Result<(), TestCaseError> {
-        let sent = filled_in(core::iter::repeat_n(100, 100 * N), lens, |_, _| true);
+    fn check_fairness<const N: usize>(lens: [usize; N]) -> Result<(), TestCaseError> {
+        let sent = fill_varying(core::iter::repeat_n(100, 100 * N), lens, |_, _| true);
         for class in 0..N {
             prop_assert!(sent[class] >= 100 * 100 / 4, "{:?} of {:?}", sent, lens);
         }
-        let same = lens.iter().all(|len| *len == lens[0]);
-        let (least, most) = (sent.iter().min().expect("some"), sent.iter().max().expect("some"));
-        prop_assert!(!same || most - least <= 300, "{:?} of {:?}", sent, lens);
+
+        let are_lens_equal = lens.iter().all(|len| *len == lens[0]);
+        let min = sent.iter().min().expect("there is at least one class");
+        let max = sent.iter().max().expect("there is at least one class");
+        prop_assert!(!are_lens_equal || max - min <= 300, "{:?} of {:?}", sent, lens);
         Ok(())
     }
 
     // Rule G6.
     #[test]
-    fn varying_rooms_keep_what_a_class_is_owed() {
+    fn small_datagrams_do_not_reduce_a_deficit() {
         let rooms = || [100, 20].into_iter().cycle().take(400);
-        let sent = filled_in(rooms(), [90, 1], |_, _| true);
+        let sent = fill_varying(rooms(), [90, 1], |_, _| true);
         assert!(sent[0] > 0, "{sent:?}");
     }
 
     // Rule G6.
     #[test]
-    fn a_class_that_has_nothing_for_every_second_datagram_does_not_starve() {
-        let sent = filled_in([100].into_iter().cycle().take(400), [1, 90], |class, place| {
-            class == 0 || place % 2 == 0
+    fn intermittently_active_class_does_not_starve() {
+        let sent = fill_varying([100].into_iter().cycle().take(400), [1, 90], |class, index| {
+            class == 0 || index % 2 == 0
         });
         assert!(sent[1] > 0, "{sent:?}");
     }
 
     proptest! {
         #[test]
-        fn none_of_two_classes_starves(lens in prop::array::uniform2(1_usize..=100)) { even(lens)? }
+        fn none_of_two_classes_starves(lens in prop::array::uniform2(1_usize..=100)) { check_fairness(lens)? }
         #[test]
-        fn none_of_three_classes_starves(lens in prop::array::uniform3(1_usize..=100)) { even(lens)? }
+        fn none_of_three_classes_starves(lens in prop::array::uniform3(1_usize..=100)) { check_fairness(lens)? }
         #[test]
-        fn none_of_five_classes_starves(lens in prop::array::uniform5(1_usize..=100)) { even(lens)? }
+        fn none_of_five_classes_starves(lens in prop::array::uniform5(1_usize..=100)) { check_fairness(lens)? }
         #[test]
-        fn none_of_six_classes_starves(lens in prop::array::uniform6(1_usize..=100)) { even(lens)? }
+        fn none_of_six_classes_starves(lens in prop::array::uniform6(1_usize..=100)) { check_fairness(lens)? }
 
         #[test]
-        fn classes_get_no_more_than_the_room(
+        fn allowances_never_exceed_the_free_space(
             rooms in prop::collection::vec(0_usize..1_500, 1..60),
             lens in prop::array::uniform5(1_usize..=1_500),
             present in any::<u64>(),
         ) {
             let total: usize = rooms.iter().sum();
-            let part = |class: usize, place: usize| present >> ((class * 13 + place) % 64) & 1 == 1;
-            let sent = filled_in(rooms.into_iter(), lens, part);
+            let is_active = |class: usize, index: usize| present >> ((class * 13 + index) % 64) & 1 == 1;
+            let sent = fill_varying(rooms.into_iter(), lens, is_active);
             prop_assert!(sent.iter().sum::<usize>() <= total);
         }
 
-        /// With rooms that vary, but all of them longer than any item.
         #[test]
-        fn no_class_starves_in_rooms_longer_than_its_items(
+        fn no_class_starves_in_datagrams_of_varying_size(
             rooms in prop::collection::vec(100_usize..1_400, 2..8),
             lens in prop::array::uniform3(1_usize..=100),
         ) {
-            let sent = filled_in(rooms.iter().copied().cycle().take(400), lens, |_, _| true);
+            let sent = fill_varying(rooms.iter().copied().cycle().take(400), lens, |_, _| true);
             let total: usize = rooms.iter().copied().cycle().take(400).sum();
             for class in 0..3 {
                 prop_assert!(sent[class] >= total / 3 / 4, "{:?} of {:?}", sent, lens);
@@ -220,12 +238,15 @@ mod tests {
     }
 
     proptest! {
-        /// With four classes, a class that always has something to send gets its share of all bytes, except for the
-        /// item that waits at the end, whatever the lengths of the items.
+        /// Each active class gets a share of the bytes, for any item lengths.
         #[test]
-        fn no_class_starves(lens in prop::array::uniform4(1_usize..=100), idle in prop::array::uniform4(any::<bool>())) {
+        fn no_active_class_starves_while_others_are_idle(
+            lens in prop::array::uniform4(1_usize..=100),
+            idle in prop::array::uniform4(any::<bool>()),
+        ) {
             let items = core::array::from_fn(|class| (if idle[class] { 0 } else { 99_999 }, lens[class]));
-            let sent: [usize; 4] = filled(400, items);
+            let sent: [usize; 4] = fill_fixed(400, items);
+
             let active = idle.iter().filter(|idle| !**idle).count();
             for class in 0..4 {
                 prop_assert_eq!(sent[class] == 0, idle[class]);

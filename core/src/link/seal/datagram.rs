@@ -1,4 +1,4 @@
-//! The bytes of a sealed datagram.
+//! The format of an encrypted datagram.
 //!
 //! ```text
 //! 0        60               68                               len - 16  len
@@ -6,7 +6,7 @@
 //!   readable  └──────────── encrypted ──────────────────────┘
 //! ```
 //!
-//! The tag covers all of it. The boot number of the receiver makes what was recorded useless against a later process.
+//! The tag authenticates the whole datagram. The receiver's boot number prevents replays to a later process.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -16,27 +16,32 @@ use crate::wire::{self, CRC_BYTES, DecodeError, HEADER_BYTES, Protection};
 
 const BOOT_BYTES: usize = 8;
 
-/// Appends to `arena` the sealed form of the datagram whose header and messages stand at `plain`. Returns its place.
+/// Encrypts the header and messages in `arena[plain]` into a new datagram at the end of `arena`, and returns
+/// its range. The header is only authenticated.
 pub(super) fn seal(key: &Key, arena: &mut Vec<u8>, plain: Range<usize>, boot: u64) -> Range<usize> {
-    let (start, messages) = (arena.len(), plain.start + HEADER_BYTES);
+    let start = arena.len();
+    let messages = plain.start + HEADER_BYTES;
     arena.extend_from_within(plain.start..messages);
     arena.extend_from_slice(&boot.to_le_bytes());
     arena.extend_from_within(messages..plain.end);
+
     let (header, message) = arena[start..].split_at_mut(HEADER_BYTES);
-    wire::mark(header, Protection::Seal(key.id()));
+    wire::set_protection(header, Protection::Seal(key.id()));
     let tag = key.seal(wire::nonce(header), header, message);
     arena.extend_from_slice(&tag);
     start..arena.len()
 }
 
-/// Writes into `plain` what was in a datagram, if it was sealed under this key. It is marked as sealed, so that nobody looks for a
-/// checksum ([`wire::opened`]). Returns the boot number of the receiver for which it was sealed.
+/// Authenticates and decrypts a datagram into `plain`. Returns the receiver's boot number from the datagram.
+///
+/// The header stays marked as encrypted, so that no checksum is expected ([`wire::open_decrypted`]).
 pub(super) fn open(key: &Key, datagram: &[u8], plain: &mut Vec<u8>) -> Result<u64, DecodeError> {
     let (header, sealed) = datagram.split_at_checked(HEADER_BYTES).ok_or(DecodeError::Truncated)?;
     let (message, tag) = sealed.split_last_chunk::<TAG_BYTES>().ok_or(DecodeError::Truncated)?;
     if message.len() < BOOT_BYTES {
         return Err(DecodeError::Truncated);
     }
+
     // The header is written over the boot number, so that the messages need not be moved.
     plain.clear();
     plain.resize(HEADER_BYTES - BOOT_BYTES, 0);
@@ -44,21 +49,22 @@ pub(super) fn open(key: &Key, datagram: &[u8], plain: &mut Vec<u8>) -> Result<u6
     if !key.open(wire::nonce(header), header, &mut plain[HEADER_BYTES - BOOT_BYTES..], *tag) {
         return Err(DecodeError::Forged);
     }
-    let boot = plain[HEADER_BYTES - BOOT_BYTES..].first_chunk().expect("the message begins with it");
+
+    let boot = plain[HEADER_BYTES - BOOT_BYTES..].first_chunk().expect("the length was checked above");
     let boot = u64::from_le_bytes(*boot);
     plain[..HEADER_BYTES].copy_from_slice(header);
     plain.extend_from_slice(&[0; CRC_BYTES]);
     Ok(boot)
 }
 
-/// Makes an opened datagram what an unsealed group would have sent.
-pub(super) fn unseal(plain: &mut [u8]) {
-    wire::mark(&mut plain[..HEADER_BYTES], Protection::Checksum);
-    wire::finish_whole(plain);
+/// Converts a decrypted datagram to the unencrypted format, with a checksum.
+pub(super) fn to_unencrypted(plain: &mut [u8]) {
+    wire::set_protection(&mut plain[..HEADER_BYTES], Protection::Checksum);
+    wire::write_checksum(plain);
 }
 
-/// The first half of a datagram's tag. Equal ones are the same datagram.
-pub(super) fn tag(datagram: &[u8]) -> u64 {
+/// Returns the first half of the authentication tag, which identifies a datagram for replay detection.
+pub(super) fn tag_prefix(datagram: &[u8]) -> u64 {
     let tag = datagram.last_chunk::<TAG_BYTES>().and_then(|tag| tag.first_chunk());
     tag.map_or(0, |half| u64::from_le_bytes(*half))
 }
@@ -75,14 +81,15 @@ mod tests {
     use crate::wire::{Ack, Header, Message, cluster_tag, compose};
 
     fn key() -> Key {
-        Key::new(core::array::from_fn(|byte| u8::try_from(byte).expect("32 bytes"))).expect("a key")
+        Key::new(core::array::from_fn(|byte| u8::try_from(byte).expect("32 bytes")))
+            .expect("the key is valid")
     }
 
     fn hex(bytes: &[u8]) -> String {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// An Ack whose boot and sequence carry over into each other in the nonce.
+    /// Returns an Ack whose boot and sequence numbers cause a carry when they are added to form the nonce.
     fn ack() -> Vec<u8> {
         let header = Header {
             cluster: cluster_tag(""),
@@ -92,6 +99,7 @@ mod tests {
             receiver: NodeId(2),
             sequence: (1 << 32) + 2,
         };
+
         let mut messages = Vec::new();
         Message::from(Ack { seq: 7, roots: None, kv: None }).encode(&mut messages);
         compose(&header, &messages)
@@ -99,9 +107,11 @@ mod tests {
 
     // Rule F1.
     #[test]
-    fn a_sealed_datagram_has_golden_bytes() {
-        let (keyring, plain) = (Keyring::of(key()), ack());
+    fn encrypted_datagram_matches_golden_bytes() {
+        let keyring = Keyring::of(key());
+        let plain = ack();
         assert_eq!(key().id().0, 0x1d09_fc9b);
+
         let sealed = keyring.seal(&plain, 9);
         assert_eq!(hex(&wire::nonce(&sealed)), "020000000000000000000000");
         let golden = "010100009bfc091dd70077739d4b921e0100000000000000050000000000000000000000ffffffffffffffff0200000000\
@@ -112,14 +122,16 @@ mod tests {
 
     // Rule F2.
     #[test]
-    fn a_datagram_of_which_one_bit_was_changed_is_refused() {
+    fn encrypted_datagram_with_a_flipped_bit_or_truncation_is_rejected() {
         let keyring = Keyring::of(key());
         let sealed = keyring.seal(&ack(), 9);
+
         for bit in 0..8 * sealed.len() {
             let mut forged = sealed.clone();
             forged[bit / 8] ^= 1 << (bit % 8);
             assert!(keyring.open(&forged).is_err() || forged[1] == 0, "bit {bit}");
         }
+
         for len in 0..sealed.len() {
             assert!(keyring.open(&sealed[..len]).is_err(), "{len} bytes");
         }

@@ -15,33 +15,33 @@ use crate::base::key_id::KeyId;
 use crate::base::limits::{REPEATS_MAX, SENDERS_MIN};
 use crate::base::time::Time;
 
-/// A datagram that is later than this may count as one that has come before.
+/// The length of a period. A datagram that is delayed for longer may be treated as a replay.
 const PERIOD: Duration = Duration::from_secs(10);
 
 /// The datagrams that this node has accepted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ReplayFilter {
-    /// The number of the present period.
+    /// The number of the current period.
     period: u32,
-    /// When it has begun.
-    since: Time,
-    /// The tags of the datagrams that came in this period and in the one before.
+    /// When the current period started.
+    period_start: Time,
+    /// The authentication tags received in the current period and in the previous period.
     tags: [Lookup<u64, ()>; 2],
-    senders: Lookup<(NodeId, u64), Numbers>,
-    /// The number of senders at which those that are not members are forgotten.
-    room: usize,
+    senders: Lookup<(NodeId, u64), SenderState>,
+    /// The number of tracked senders at which non-members are evicted.
+    eviction_threshold: usize,
 }
 
 /// The highest sequence numbers received from one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Numbers {
-    /// The period in which it was heard last.
+struct SenderState {
+    /// The period in which the last datagram from this process was accepted.
     period: u32,
     highest: u64,
-    /// The key under which the highest one came.
+    /// The key of the datagram with the highest sequence number.
     key: KeyId,
-    /// The highest one at the end of the period before that, and of the one before it.
-    before: [u64; 2],
+    /// The value of `highest` at the end of each of the two preceding periods, most recent first.
+    previous_highest: [u64; 2],
 }
 
 /// Whether a datagram has been received before.
@@ -49,80 +49,92 @@ struct Numbers {
 pub(super) enum Seen {
     Never,
     Before,
-    /// It has just arrived under a different key. A sender that does not know which key the receiver has
-    /// tries each.
-    Otherwise,
+    /// The datagram has just arrived with a different key. A sender that does not know the receiver's keys
+    /// sends one copy per key.
+    WithOtherKey,
 }
 
-impl Numbers {
-    const NONE: Self = Self { period: 0, highest: 0, key: KeyId::UNSEALED, before: [0; 2] };
+impl SenderState {
+    const NONE: Self = Self { period: 0, highest: 0, key: KeyId::UNSEALED, previous_highest: [0; 2] };
 
-    /// The same numbers as seen from a later period.
-    const fn seen_from(self, period: u32) -> Self {
-        let Self { highest, key, before: [last, _], .. } = self;
-        let before = match period - self.period {
-            0 => self.before,
+    /// Returns this state advanced to `period`.
+    const fn advanced_to(self, period: u32) -> Self {
+        let Self { highest, key, previous_highest: [last, _], .. } = self;
+        let previous_highest = match period - self.period {
+            0 => self.previous_highest,
             1 => [highest, last],
             _ => [highest; 2],
         };
-        Self { period, highest, key, before }
+        Self { period, highest, key, previous_highest }
     }
 }
 
 impl ReplayFilter {
-    /// `secret` keys the look-ups.
+    /// Creates an empty filter. `secret` keys its hash maps.
     pub(super) fn new(secret: u64) -> Self {
         let tags = [Lookup::new(secret), Lookup::new(secret)];
-        Self { period: 0, since: Time::ZERO, tags, senders: Lookup::new(secret), room: SENDERS_MIN }
+        Self {
+            period: 0,
+            period_start: Time::ZERO,
+            tags,
+            senders: Lookup::new(secret),
+            eviction_threshold: SENDERS_MIN,
+        }
     }
 
-    /// Takes the datagram `number` of a process, which came under this key and has this tag.
-    pub(super) fn take(
+    /// Records an authenticated datagram, and returns whether it was received before.
+    pub(super) fn observe(
         &mut self,
         sender: (NodeId, u64),
-        number: u64,
+        sequence: u64,
         (key, tag): (KeyId, u64),
         now: Time,
     ) -> Seen {
-        if now.since(self.since) >= PERIOD || self.tags[0].len() >= REPEATS_MAX {
+        if now.since(self.period_start) >= PERIOD || self.tags[0].len() >= REPEATS_MAX {
             self.begin_period(now);
         }
-        let held = self.senders.get(&sender).copied().unwrap_or(Numbers::NONE);
-        let mut numbers = held.seen_from(self.period);
-        let [_, oldest] = numbers.before;
-        if number == numbers.highest && key != numbers.key {
+
+        let stored = self.senders.get(&sender).copied().unwrap_or(SenderState::NONE);
+        let mut state = stored.advanced_to(self.period);
+        let [_, oldest] = state.previous_highest;
+        if sequence == state.highest && key != state.key {
             self.tags[0].insert(tag, ());
-            return Seen::Otherwise;
+            return Seen::WithOtherKey;
         }
-        let is_new = number > numbers.highest
-            || number > oldest && self.tags.iter().all(|tags| tags.get(&tag).is_none());
+
+        // The tags cover only two periods, so sequence numbers from before those periods count as replays.
+        let is_new = sequence > state.highest
+            || sequence > oldest && self.tags.iter().all(|tags| tags.get(&tag).is_none());
         if !is_new {
             return Seen::Before;
         }
-        if number > numbers.highest {
-            (numbers.highest, numbers.key) = (number, key);
+
+        if sequence > state.highest {
+            state.highest = sequence;
+            state.key = key;
         }
         self.tags[0].insert(tag, ());
-        self.senders.insert(sender, numbers);
+        self.senders.insert(sender, state);
         Seen::Never
     }
 
     fn begin_period(&mut self, now: Time) {
         let next = Lookup::new(self.tags[0].secret());
         self.tags[1] = core::mem::replace(&mut self.tags[0], next);
-        self.since = now;
+        self.period_start = now;
         self.period += 1;
     }
 
-    /// Whether processes that have gone are to be forgotten.
+    /// Returns whether so many senders are tracked that non-members should be evicted.
     pub(super) fn is_full(&self) -> bool {
-        self.senders.len() >= self.room
+        self.senders.len() >= self.eviction_threshold
     }
 
-    /// Forgets the processes that are not those of members. The cost is spread over as many new processes.
-    pub(super) fn forget(&mut self, is_member: impl Fn(NodeId, u64) -> bool) {
+    /// Evicts the processes that are not members. The next eviction waits until the number of senders has
+    /// doubled, which amortises the cost.
+    pub(super) fn evict_non_members(&mut self, is_member: impl Fn(NodeId, u64) -> bool) {
         self.senders.retain(|(id, boot)| is_member(*id, *boot));
-        self.room = SENDERS_MIN.max(2 * self.senders.len());
+        self.eviction_threshold = SENDERS_MIN.max(2 * self.senders.len());
     }
 }
 
@@ -132,69 +144,70 @@ mod tests {
 
     use super::*;
 
-    const ONE: (NodeId, u64) = (NodeId(1), 7);
+    const SENDER: (NodeId, u64) = (NodeId(1), 7);
 
     fn at(seconds: u64) -> Time {
         Time::from_secs(seconds)
     }
 
-    /// Takes datagrams whose tags are their numbers.
-    fn take(history: &mut ReplayFilter, numbers: &[u64], now: Time) -> Vec<bool> {
-        numbers
+    /// Returns whether the filter accepts each datagram. A datagram's tag equals its sequence number.
+    fn observe(filter: &mut ReplayFilter, sequences: &[u64], now: Time) -> Vec<bool> {
+        sequences
             .iter()
-            .map(|number| history.take(ONE, *number, (KeyId(1), *number), now) == Seen::Never)
+            .map(|sequence| filter.observe(SENDER, *sequence, (KeyId(1), *sequence), now) == Seen::Never)
             .collect()
     }
 
     // Rule F5.
     #[test]
-    fn a_late_datagram_is_used_once() {
-        let mut history = ReplayFilter::new(1);
+    fn reordered_datagram_is_accepted_exactly_once() {
+        let mut filter = ReplayFilter::new(1);
         assert_eq!(
-            take(&mut history, &[1, 900, 2, 900, 2, 3], at(1)),
+            observe(&mut filter, &[1, 900, 2, 900, 2, 3], at(1)),
             [true, true, true, false, false, true]
         );
-        assert_eq!(take(&mut history, &[4, 3, 901], at(11)), [true, false, true], "in the next period");
-        assert_eq!(take(&mut history, &[900, 901, 4, 902], at(21)), [false, false, false, true]);
+        assert_eq!(observe(&mut filter, &[4, 3, 901], at(11)), [true, false, true], "in the next period");
+        assert_eq!(observe(&mut filter, &[900, 901, 4, 902], at(21)), [false, false, false, true]);
     }
 
     #[test]
-    fn of_the_copies_under_several_keys_one_is_read() {
-        let mut history = ReplayFilter::new(1);
-        let seen = [1, 2, 3, 1].map(|key| history.take(ONE, 7, (KeyId(key), key.into()), at(1)));
-        assert_eq!(seen, [Seen::Never, Seen::Otherwise, Seen::Otherwise, Seen::Before]);
+    fn datagram_sent_with_several_keys_is_accepted_once() {
+        let mut filter = ReplayFilter::new(1);
+        let seen = [1, 2, 3, 1].map(|key| filter.observe(SENDER, 7, (KeyId(key), key.into()), at(1)));
+        assert_eq!(seen, [Seen::Never, Seen::WithOtherKey, Seen::WithOtherKey, Seen::Before]);
     }
 
     #[test]
-    fn whatever_is_older_than_two_periods_has_come_before() {
-        let mut history = ReplayFilter::new(1);
-        take(&mut history, &[900], at(1));
-        assert_eq!(take(&mut history, &[5, 901], at(11)), [true, true]);
-        assert_eq!(take(&mut history, &[6, 900, 902], at(21)), [false, false, true]);
-        assert_eq!(take(&mut history, &[903], at(500)), [true]);
-        assert_eq!(take(&mut history, &[902, 901], at(501)), [false, false], "it was silent for a long time");
+    fn datagram_older_than_two_periods_counts_as_a_replay() {
+        let mut filter = ReplayFilter::new(1);
+        observe(&mut filter, &[900], at(1));
+        assert_eq!(observe(&mut filter, &[5, 901], at(11)), [true, true]);
+        assert_eq!(observe(&mut filter, &[6, 900, 902], at(21)), [false, false, true]);
+        assert_eq!(observe(&mut filter, &[903], at(500)), [true]);
+        assert_eq!(observe(&mut filter, &[902, 901], at(501)), [false, false], "after a long silence");
     }
 
     #[test]
-    fn a_flood_shortens_the_period_and_lets_nothing_come_twice() {
-        let mut history = ReplayFilter::new(1);
+    fn flooded_replay_filter_stays_bounded_and_accepts_no_replay() {
+        let mut filter = ReplayFilter::new(1);
         let flood: Vec<u64> = (1..=3 * REPEATS_MAX as u64).collect();
-        assert!(take(&mut history, &flood, at(1)).iter().all(|is_new| *is_new));
-        assert!(take(&mut history, &flood, at(1)).iter().all(|is_new| !is_new));
-        assert!(history.tags.iter().all(|tags| tags.len() <= REPEATS_MAX));
+        assert!(observe(&mut filter, &flood, at(1)).iter().all(|is_new| *is_new));
+        assert!(observe(&mut filter, &flood, at(1)).iter().all(|is_new| !is_new));
+        assert!(filter.tags.iter().all(|tags| tags.len() <= REPEATS_MAX));
     }
 
     #[test]
-    fn processes_that_are_no_members_are_forgotten_when_there_are_many() {
-        let mut history = ReplayFilter::new(1);
+    fn full_replay_filter_evicts_only_non_members() {
+        let mut filter = ReplayFilter::new(1);
         for id in 0..5 * SENDERS_MIN as u64 {
-            history.take((NodeId(id), 7), 1, (KeyId(1), id), at(1));
-            if history.is_full() {
-                history.forget(|id, _| id == NodeId(0));
+            filter.observe((NodeId(id), 7), 1, (KeyId(1), id), at(1));
+            if filter.is_full() {
+                filter.evict_non_members(|id, _| id == NodeId(0));
             }
         }
-        assert!(history.senders.len() < SENDERS_MIN);
-        let again = history.take((NodeId(0), 7), 1, (KeyId(1), 0), at(1));
-        assert_eq!(again, Seen::Before, "a member is remembered");
+
+        assert!(filter.senders.len() < SENDERS_MIN);
+        let replayed = filter.observe((NodeId(0), 7), 1, (KeyId(1), 0), at(1));
+        assert_eq!(replayed, Seen::Before, "a member is remembered");
     }
 }
