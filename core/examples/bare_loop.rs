@@ -1,10 +1,10 @@
-//! A member in forty lines: one std socket and one `Node`, no driver.
+//! A minimal member: one std socket and one `Node`, without a driver.
 //!
 //! ```text
 //! cargo run --example bare_loop -- 127.0.0.1:7001
 //! cargo run --example bare_loop -- 127.0.0.1:7002 127.0.0.1:7001
 //! ```
-#![expect(clippy::std_instead_of_core, reason = "it stands on std; one spelling reads better")]
+#![expect(clippy::std_instead_of_core, reason = "the example uses std throughout")]
 
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -17,6 +17,7 @@ fn main() -> Result<(), Box<dyn core::error::Error>> {
     let [addr, seeds @ ..] = addresses.as_slice() else {
         return Err("usage: bare_loop ADDR [SEED]...".into());
     };
+
     let socket = UdpSocket::bind(addr)?;
     let start = Instant::now();
     let now = || Time::ZERO + start.elapsed();
@@ -31,6 +32,7 @@ fn main() -> Result<(), Box<dyn core::error::Error>> {
     let mut out = Outbox::new();
     let mut buffer = [0; 65_535];
     node.handle_into(Event::Command(Command::Join { seeds: seeds.to_vec() }), now(), &mut out);
+
     loop {
         for action in out.iter() {
             match action {
@@ -42,6 +44,7 @@ fn main() -> Result<(), Box<dyn core::error::Error>> {
             }
         }
         out.clear();
+
         let wait = node.next_wake().map_or(Duration::MAX, |wake| wake.since(now()));
         socket.set_read_timeout(Some(wait.clamp(Duration::from_micros(1), Duration::from_secs(60))))?;
         if let Ok((len, from)) = socket.recv_from(&mut buffer) {

@@ -1,4 +1,4 @@
-//! The context of a handler: everything that it is given beside its machine's own state.
+//! The context that a subsystem's handlers receive, and the signals between subsystems.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -13,28 +13,28 @@ use crate::config::{Config, ExtendedConfig};
 use crate::link::{DatagramWriter, Link, Outbox};
 use crate::wire::{Candidacy, Forward, KvSummary, Message, TABLES};
 
-/// The context of one call: the time, the settings, and the places to which handlers write their results.
+/// The context of one call: the current time, the settings, and the outputs that handlers write to.
 #[derive(Debug)]
 pub(crate) struct Ctx<'a> {
     /// The time of this call: the clock is read once for each event.
     pub(crate) now: Time,
     pub(crate) config: &'a Config,
     pub(crate) extended: &'a ExtendedConfig,
-    /// The roots of all tables that are reconciled, as they were when the call began.
+    /// The root hashes of the reconciled tables at the start of the call.
     pub(crate) roots: [u64; TABLES],
-    /// The KV summary that this node advertises at that time.
+    /// The KV summary that this node advertises at the start of the call.
     pub(crate) kv: KvSummary,
     pub(crate) out: &'a mut Outbox,
     pub(crate) stats: &'a mut Stats,
     pub(crate) link: &'a mut Link,
     pub(crate) signals: &'a mut Signals,
-    /// How the message that is being handled was forwarded, if it was.
+    /// The return path of the current message, if another member forwarded it.
     pub(crate) forwarded: Option<ReturnPath>,
     /// The factor by which periodic traffic slows down. It is 1 unless acks arrive late (rule B27).
     pub(crate) backoff: u32,
 }
 
-/// The way back to the sender of a forwarded message.
+/// The path back to the sender of a forwarded message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReturnPath {
     pub(crate) sender: NodeId,
@@ -48,8 +48,8 @@ impl Ctx<'_> {
         self.link.datagram(to, receiver, self.out)
     }
 
-    /// Sends a message to another member, in one datagram with others to it. A response to a forwarded message
-    /// also returns through its forwarder.
+    /// Sends a message in a datagram on which queued messages can be piggybacked. A response to a forwarded
+    /// message is also sent through its forwarder.
     pub(crate) fn send(&mut self, to: SocketAddr, receiver: NodeId, message: &Message<'_>) {
         let mut datagram = self.datagram(to, receiver);
         datagram.push(message);
@@ -75,43 +75,44 @@ impl Ctx<'_> {
     }
 }
 
-/// A fact that one machine passes to the others.
+/// An event or request from one subsystem to the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Signal {
     /// The node has started.
     Started,
     /// The record of a member was received for the first time, or for the first time in an epoch.
     MemberKnown(NodeId),
-    /// A member is in another epoch than before.
+    /// A member's epoch has changed.
     MemberEpoch(NodeId),
-    /// The local view shows a member from now on.
+    /// A member has become visible in the local view.
     MemberShown(NodeId),
     /// A member has left, or was removed, perhaps after it had failed.
     MemberLeft(NodeId),
     /// A member has failed, left, or been removed or hidden.
     MemberGone(NodeId),
-    /// The tombstone of a member was held back (it is older than half of `forget_after` and is no longer spread), or
-    /// the member was forgotten (rule B3).
+    /// A member's tombstone is no longer gossiped because it is older than half of `forget_after`, or the
+    /// member was forgotten (rule B3).
     MemberExpired(NodeId),
-    /// A member does not answer, so it is to be probed next.
+    /// A member is not responding, so the failure detector should probe it next.
     MemberSilent(NodeId),
     /// Another process uses this node's id, so this process may have been resumed from a snapshot (rule A2c).
     Duplicate,
-    /// Others have messages of this node that this process has not sent, in its own epoch or a later one (rule A1).
+    /// Other members have messages with this node's id that this process did not send, from its current epoch
+    /// or a later epoch (rule A1).
     EpochUsed(u64),
     /// This node has moved to a new epoch (rule A1).
     NewEpoch(u64),
-    /// A member holds another roster than this node.
+    /// A member's roster differs from the local roster.
     RosterSeen(NodeId),
-    /// The roster of this node has given way to that of another life.
+    /// A roster of a different generation has replaced the local roster.
     LifeLeft,
     /// The local record must show this election role.
     Candidacy(Candidacy),
     /// The local record must show whether this node is giving up its vote.
     GivesUpVote(bool),
-    /// It is to be found out whether this node answers at this address.
+    /// Membership should check whether the node `id` responds at `addr`.
     AskAlive { id: NodeId, addr: SocketAddr },
-    /// The node that was asked has answered, or it has not.
+    /// The check that `AskAlive` requested has completed.
     AskEnded { id: NodeId, answered: bool },
     /// The node has stopped.
     Stopped,
@@ -121,8 +122,8 @@ pub(crate) enum Signal {
     MemberBack,
 }
 
-/// The signals that wait for delivery, first in, first out. They are delivered after each message and each deadline, so
-/// the queue never holds more than one message or deadline can cause (rule G3).
+/// A FIFO queue of undelivered signals. The queue is drained after each message and each timer, which bounds
+/// its length (rule G3).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Signals {
     queue: VecDeque<Signal>,

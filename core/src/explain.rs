@@ -1,4 +1,5 @@
-//! Refused commands in words that name members. A [`Rejected`] has their ids at most, and does not know who leads.
+//! Explanations of rejected commands, with member names. A [`Rejected`] contains only ids, and does not
+//! identify the leader.
 
 use alloc::borrow::ToOwned;
 use alloc::format;
@@ -28,13 +29,13 @@ impl Node {
     /// node.handle(Event::Command(Command::Join { seeds: vec![] }), Time::ZERO);
     /// let roster = Roster::of_voters(["db-1", "db-2", "db-3"]);
     /// node.handle(Event::Command(Command::ChangeRoster(RosterChange::Replace(roster))), Time::ZERO);
-    /// let words = node.explain(&Rejected::NotLeader);
+    /// let message = node.explain(&Rejected::NotLeader);
     /// let expected = "no leader: 1 of 3 voters are up, and 2 must be; db-2 and db-3 are missing";
-    /// assert!(words.starts_with(expected));
+    /// assert!(message.starts_with(expected));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[must_use]
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the others name no member")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants name no member")]
     pub fn explain(&self, rejected: &Rejected) -> String {
         let text = rejected.to_string();
         match rejected {
@@ -55,12 +56,14 @@ impl Node {
                 self.name_of(leader)
             );
         }
+
         if let Some(slot) = self.machines.unconfirmed.overdue(self.now()) {
             let file = slot.file_name();
             return format!(
                 "no leader: this member cannot vote, because its write of {file} is not confirmed"
             );
         }
+
         self.missing_votes().map_or_else(
             || {
                 "only the leader can change the roster, and there is no leader yet; retry in a few seconds"
@@ -76,10 +79,11 @@ impl Node {
     #[must_use]
     pub fn missing_votes(&self) -> Option<String> {
         let Reason::Votes(tally) = self.quorum().reason() else { return None };
-        let lacking = tally.needed().saturating_sub(tally.up);
-        if lacking == 0 {
+        let shortfall = tally.needed().saturating_sub(tally.up);
+        if shortfall == 0 {
             return None;
         }
+
         let absent = || {
             let nodes = self.quorum().nodes();
             nodes
@@ -87,23 +91,25 @@ impl Node {
                 .map(|listed| listed.id)
         };
         let has_left = |id: &NodeId| self.member(*id).is_some_and(|member| member.state == MemberState::Left);
-        let names = |has_left_too: bool| {
+        let names = |departed: bool| {
             let mut names: Vec<_> =
-                absent().filter(|id| has_left(id) == has_left_too).map(|id| self.name_of(id)).collect();
+                absent().filter(|id| has_left(id) == departed).map(|id| self.name_of(id)).collect();
             names.sort();
             names
         };
-        let groups =
+
+        let clauses =
             [(names(true), ["has left", "have left"]), (names(false), ["is missing", "are missing"])];
-        let groups = groups.into_iter().filter(|(names, _)| !names.is_empty());
-        let groups: Vec<_> = groups
-            .map(|(names, verb)| format!("{} {}", listing(&names), verb[usize::from(names.len() > 1)]))
+        let clauses = clauses.into_iter().filter(|(names, _)| !names.is_empty());
+        let clauses: Vec<_> = clauses
+            .map(|(names, verb)| format!("{} {}", join_names(&names), verb[usize::from(names.len() > 1)]))
             .collect();
-        let some = if lacking == 1 { "one".to_owned() } else { lacking.to_string() };
-        Some(format!("{}; {}. Start {some} of them", Reason::Votes(tally), groups.join(", and ")))
+
+        let count = if shortfall == 1 { "one".to_owned() } else { shortfall.to_string() };
+        Some(format!("{}; {}. Start {count} of them", Reason::Votes(tally), clauses.join(", and ")))
     }
 
-    /// The name of a node, as its record or the roster has it; else its id.
+    /// Returns a node's name from its record or from the roster, or its id if neither has a name.
     fn name_of(&self, id: NodeId) -> String {
         let member = self.member(id).map(|member| member.name.into_owned());
         let seat = || Some(self.quorum().roster()?.nodes.get(&id)?.name.clone());
@@ -111,8 +117,8 @@ impl Node {
     }
 }
 
-/// Names as a text: `a, b and c`.
-fn listing(names: &[String]) -> String {
+/// Joins names in the form `a, b and c`.
+fn join_names(names: &[String]) -> String {
     match names {
         [] => String::new(),
         [name] => name.clone(),
@@ -125,8 +131,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_listed_as_in_a_sentence() {
-        let listed = |names: &[&str]| listing(&names.iter().map(ToString::to_string).collect::<Vec<_>>());
+    fn names_are_joined_with_commas_and_a_final_conjunction() {
+        let listed = |names: &[&str]| join_names(&names.iter().map(ToString::to_string).collect::<Vec<_>>());
         assert_eq!(
             [&[][..], &["a"], &["a", "b"], &["a", "b", "c"]].map(listed),
             ["", "a", "a and b", "a, b and c"]

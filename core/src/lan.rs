@@ -1,5 +1,7 @@
-//! A few nodes on a perfect wire, for unit tests: what happens when nothing goes wrong, and at single faults. Loss,
-//! cuts and storms are the simulator's. Every node is in every multicast group, and hears what it sends there itself.
+//! A few nodes on a reliable network, for unit tests of normal operation and of single faults.
+//!
+//! Use the simulator for random loss, partitions and combined faults. Every node belongs to every multicast
+//! group, and receives its own multicasts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
@@ -21,37 +23,41 @@ use crate::link::{Link, Outbox};
 use crate::node::Node;
 use crate::wire::{Kind, describe};
 
-/// Nodes `1..=n`, node i at `10.0.0.i:7`, one millisecond apart.
+/// A network of nodes `1..=n`. Node i has the address `10.0.0.i:7`, and the default latency is 1 ms.
 #[derive(Clone)]
 pub(crate) struct Lan {
     pub(crate) nodes: BTreeMap<u64, Node>,
     pub(crate) now: Time,
+    /// The datagrams in flight, by arrival time and send order, as (source, destination, bytes).
     pub(crate) wires: BTreeMap<(Time, u64), (SocketAddr, SocketAddr, Vec<u8>)>,
     pub(crate) sent: u64,
     pub(crate) notices: Vec<(u64, Notice<'static>)>,
+    /// The nodes that receive no datagrams.
     pub(crate) deaf: Vec<u64>,
-    /// The links that lose everything, as sender and receiver.
+    /// The links that drop every datagram, as (sender, receiver).
     pub(crate) broken: Vec<(u64, u64)>,
-    /// Datagrams that hold a message of one of these kinds are lost.
+    /// Datagrams that contain a message of one of these kinds are dropped.
     pub(crate) lost: Vec<Kind>,
     /// How many messages of each kind were sent.
     pub(crate) kinds: BTreeMap<Kind, u64>,
     pub(crate) answers: Vec<(u64, Result<Answer, Rejected>)>,
+    /// All disk writes, as (node, slot, serial number, bytes).
     pub(crate) stored: Vec<(u64, Slot, u64, Vec<u8>)>,
-    /// Whether the disk confirms ballots. Otherwise a test must do that.
+    /// Whether ballot writes are confirmed automatically. Otherwise the test must confirm them.
     pub(crate) confirms_ballots: bool,
-    /// The time that a write of the ballot takes, and the writes in flight with their node and serial number.
+    /// The latency of a ballot write.
     pub(crate) ballot_delay: Duration,
+    /// The ballot writes in flight, as (completion time, node, serial number).
     ballot_writes: BTreeSet<(Time, u64, u64)>,
-    /// The time that a datagram takes.
+    /// The one-way latency of a datagram.
     pub(crate) delay: Duration,
-    /// The further settings of the nodes that start from now on.
+    /// The extended settings for nodes that start later.
     pub(crate) extended: ExtendedConfig,
-    events: u64,
+    event_count: u64,
 }
 
 pub(crate) fn addr(id: u64) -> SocketAddr {
-    format!("10.0.0.{id}:7").parse().expect("an address")
+    format!("10.0.0.{id}:7").parse().expect("the address is valid")
 }
 
 pub(crate) fn boot(id: u64, epoch: u64) -> Boot {
@@ -67,14 +73,12 @@ impl Lan {
     }
 
     pub(crate) fn with(n: u64, config: &Config) -> Self {
-        let now = Time::ZERO;
-        let (wires, notices) = (BTreeMap::new(), Vec::new());
         let mut lan = Self {
             nodes: BTreeMap::new(),
-            now,
-            wires,
+            now: Time::ZERO,
+            wires: BTreeMap::new(),
             sent: 0,
-            notices,
+            notices: Vec::new(),
             deaf: Vec::new(),
             broken: Vec::new(),
             lost: Vec::new(),
@@ -86,8 +90,9 @@ impl Lan {
             ballot_writes: BTreeSet::new(),
             delay: Duration::from_millis(1),
             extended: ExtendedConfig::default(),
-            events: 0,
+            event_count: 0,
         };
+
         for id in 1..=n {
             lan.start(boot(id, 1), config);
         }
@@ -101,7 +106,7 @@ impl Lan {
     /// Starts a process under the key `id`, with the addresses of the nodes `seeds` as its seeds.
     pub(crate) fn start_with_seeds(&mut self, id: u64, boot: Boot, config: &Config, seeds: &[u64]) {
         let node = Node::new_extended(boot, config.clone(), self.extended.clone(), self.now);
-        self.nodes.insert(id, node.expect("a good configuration"));
+        self.nodes.insert(id, node.expect("the configuration is valid"));
         self.command(id, Command::Join { seeds: seeds.iter().copied().map(addr).collect() });
     }
 
@@ -115,38 +120,45 @@ impl Lan {
 
     pub(crate) fn command(&mut self, id: u64, command: Command) {
         self.event(id, Event::Command(command));
-        let (_, answer) = self.answers.last().expect("a command is answered");
+        let (_, answer) = self.answers.last().expect("every command has a result");
         assert!(answer.is_ok(), "{answer:?}");
     }
 
-    /// Gives a node a command that it must refuse, and returns the reason.
+    /// Submits a command that the node must reject, and returns the reason.
     pub(crate) fn refused(&mut self, id: u64, command: Command) -> Rejected {
         self.event(id, Event::Command(command));
-        let (_, answer) = self.answers.pop().expect("a command is answered");
-        answer.expect_err("the command is to be refused")
+        let (_, answer) = self.answers.pop().expect("every command has a result");
+        answer.expect_err("the node must reject the command")
     }
 
     pub(crate) fn event(&mut self, id: u64, event: Event<'_>) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        let ticks = matches!(event, Event::Tick);
+        let is_tick = matches!(event, Event::Tick);
         let actions = node.handle(event, self.now);
-        self.events += 1;
-        // A check walks through everything that the node holds.
-        if node.store().usage().entries < 1_000 || self.events.is_multiple_of(500) {
+        self.event_count += 1;
+
+        // The invariant check scans the node's whole state, so it runs less often for a large store.
+        if node.store().usage().entries < 1_000 || self.event_count.is_multiple_of(500) {
             node.check();
         }
-        let (mut reseed, mut durable) = (false, Vec::new());
+
+        let mut reseed = false;
+        let mut durable = Vec::new();
         for action in actions {
             match action {
                 Action::Send { to, bytes } => {
                     self.sent += 1;
-                    let described = describe(&bytes).expect("nodes write what can be read");
+                    let described = describe(&bytes).expect("nodes send only valid datagrams");
                     let kinds: Vec<Kind> = described.kinds().collect();
-                    kinds.iter().for_each(|kind| *self.kinds.entry(*kind).or_insert(0) += 1);
+                    for kind in &kinds {
+                        *self.kinds.entry(*kind).or_insert(0) += 1;
+                    }
+
                     let is_broken = self.broken.iter().any(|link| link.0 == id && addr(link.1) == to);
                     if is_broken || kinds.iter().any(|kind| self.lost.contains(kind)) {
                         continue;
                     }
+
                     let at = (self.now + self.delay, self.sent);
                     self.wires.insert(at, (node.addr(), to, bytes.into_owned()));
                 }
@@ -164,10 +176,11 @@ impl Lan {
                 }
                 Action::Reseed => reseed = true,
                 Action::WakeAt(at) => {
-                    assert!(!ticks || at > self.now, "after a tick the next one lies ahead")
+                    assert!(!is_tick || at > self.now, "the wake-up after a tick must be in the future")
                 }
             }
         }
+
         for (slot, serial) in durable {
             self.event(id, Event::Stored { slot, serial });
         }
@@ -177,13 +190,14 @@ impl Lan {
         }
     }
 
+    /// Advances the time by `millis`. Simultaneous events run in this order: ballot writes, datagrams, ticks.
     pub(crate) fn run(&mut self, millis: u64) {
         let end = self.now + Duration::from_millis(millis);
         loop {
             let wake = self.nodes.iter().filter_map(|(id, node)| Some((node.next_wake()?, *id))).min();
-            let wire = self.wires.first_key_value().map(|(at, _)| at.0);
+            let arrival = self.wires.first_key_value().map(|(at, _)| at.0);
 
-            let next = wire.into_iter().chain(wake.map(|(at, _)| at)).fold(end, Time::min);
+            let next = arrival.into_iter().chain(wake.map(|(at, _)| at)).fold(end, Time::min);
             if let Some(&(at, id, serial)) = self.ballot_writes.first().filter(|write| write.0 <= next) {
                 self.ballot_writes.pop_first();
                 self.now = at;
@@ -191,14 +205,14 @@ impl Lan {
                 continue;
             }
 
-            match (wire, wake) {
+            match (arrival, wake) {
                 (Some(at), wake) if at <= end && wake.is_none_or(|(wake, _)| at <= wake) => {
                     self.now = at;
-                    let (_, (from, to, bytes)) = self.wires.pop_first().expect("just seen");
-                    let hears = |(id, node): &(&u64, &Node)| {
+                    let (_, (from, to, bytes)) = self.wires.pop_first().expect("a datagram is in flight");
+                    let receives = |(id, node): &(&u64, &Node)| {
                         (to.ip().is_multicast() || node.addr() == to) && !self.deaf.contains(id)
                     };
-                    let ids: Vec<u64> = self.nodes.iter().filter(hears).map(|(id, _)| *id).collect();
+                    let ids: Vec<u64> = self.nodes.iter().filter(receives).map(|(id, _)| *id).collect();
                     for id in ids {
                         self.event(id, Event::Datagram { from, bytes: &bytes });
                     }
@@ -210,6 +224,7 @@ impl Lan {
                 _ => break,
             }
         }
+
         self.now = end;
     }
 
@@ -218,13 +233,14 @@ impl Lan {
     }
 
     pub(crate) fn changes(&self, observer: u64, subject: u64) -> Vec<MemberChange> {
-        let of = |(id, notice): &(u64, Notice<'static>)| {
+        let matching_change = |(id, notice): &(u64, Notice<'static>)| {
             let Notice::Member { change, member } = notice else { return None };
             (*id == observer && member.id.0 == subject).then_some(*change)
         };
-        self.notices.iter().filter_map(of).collect()
+        self.notices.iter().filter_map(matching_change).collect()
     }
 
+    /// Returns whether all nodes have the same root hashes.
     pub(crate) fn agree(&self) -> bool {
         let mut roots: Vec<_> = self.nodes.values().map(Node::roots).collect();
         roots.dedup();
@@ -232,11 +248,14 @@ impl Lan {
     }
 }
 
-/// Calls a subsystem directly, as node 1 at `now`. Returns the result and the counters that the call raised.
+/// Calls a subsystem directly, as node 1 at `now`. Returns the result and the counters after the call.
 pub(crate) fn with_ctx<R>(now: Time, call: impl FnOnce(&mut Ctx<'_>) -> R) -> (R, Stats) {
     let config = Config::lan("test");
-    let (mut out, mut stats, mut signals) = (Outbox::new(), Stats::default(), Signals::default());
+    let mut out = Outbox::new();
+    let mut stats = Stats::default();
+    let mut signals = Signals::default();
     let mut link = Link::new(0, NodeId(1), Incarnation::first(1), 0, config.mtu);
+
     let result = call(&mut Ctx {
         extended: &ExtendedConfig::default(),
         now,
