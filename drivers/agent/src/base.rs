@@ -1,4 +1,4 @@
-//! What all rooms use: values as texts, names, places and failures.
+//! Utilities that all other modules use: formatting, names, paths, errors and child processes.
 
 pub(crate) mod bytes;
 #[cfg(unix)]

@@ -1,4 +1,4 @@
-//! Bytes that are most often a text, in JSON and in lines for people.
+//! Encoding of payloads, which are usually UTF-8 text, for JSON and for terminal output.
 
 use std::fmt::Write;
 
@@ -23,7 +23,7 @@ impl Bytes {
         }
     }
 
-    /// Returns the bytes; `None` if the hexadecimal form is wrong.
+    /// Returns the bytes, or `None` if the hexadecimal encoding is invalid.
     pub(crate) fn to_vec(&self) -> Option<Vec<u8>> {
         match self {
             Self::Text(text) => Some(text.clone().into_bytes()),
@@ -31,7 +31,7 @@ impl Bytes {
         }
     }
 
-    /// The bytes for a line of text. Characters that would control a terminal are escaped.
+    /// Formats the bytes as one line, with terminal control characters escaped.
     pub(crate) fn shown(&self) -> String {
         match self {
             Self::Text(text) => shown(text.as_bytes()),
@@ -40,7 +40,7 @@ impl Bytes {
     }
 }
 
-/// Bytes for a line of text, as [`Bytes::shown`] gives them.
+/// Formats bytes as one line, with control characters and invalid UTF-8 escaped.
 pub(crate) fn shown(bytes: &[u8]) -> String {
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {
@@ -57,10 +57,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_come_back_whatever_they_are() {
+    fn arbitrary_bytes_round_trip_and_invalid_hex_is_rejected() {
         for bytes in [&b"hello"[..], b"", b"\xff\x00\x7f", "gr\u{fc}n\n".as_bytes()] {
             assert_eq!(Bytes::of(bytes).to_vec().as_deref(), Some(bytes));
         }
+
         assert_eq!(Bytes::of(b"\xff\x00"), Bytes::Hex("ff00".to_owned()));
         assert_eq!(Bytes::Hex("f".to_owned()).to_vec(), None);
         assert_eq!(Bytes::Hex("+f".to_owned()).to_vec(), None);
@@ -68,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn no_payload_controls_a_terminal() {
+    fn control_characters_and_invalid_utf8_are_escaped() {
         assert_eq!(Bytes::of(b"a\nb\x1b[2J").shown(), "a\\nb\\u{1b}[2J");
         assert_eq!(Bytes::of(b"a\xffb").shown(), "a\\xffb");
         assert_eq!(Bytes::of("gr\u{fc}n".as_bytes()).shown(), "gr\u{fc}n");

@@ -1,8 +1,9 @@
-//! Runs the commands that an operator has given for queries and events. Texts of other members reach them by standard input and by the
-//! environment, and never by the command line.
+//! Runs the operator's shell commands for queries and events. Data from other members is passed on standard
+//! input and in the environment, never on the command line.
 //!
-//! A command has ended when its shell has ended: what was printed until then counts, and what goes on in the background is left alone. A
-//! command that still runs at its time limit, or when this process ends, is killed with its group.
+//! A command is complete when its shell exits. Its result is the output up to that point, and its background
+//! processes keep running. If the shell is still running at the timeout, or when this process exits, its
+//! whole process group is killed.
 
 mod background;
 
@@ -25,15 +26,16 @@ use crate::base::label::harmless;
 
 pub(crate) use background::keep_reaping;
 
-/// The pauses between two looks at a command that runs.
-const LOOK_FIRST: Duration = Duration::from_millis(1);
-const LOOK_LAST: Duration = Duration::from_millis(20);
-/// The most bytes of a command's errors that are shown.
-const ERRORS_MAX: usize = 300;
-/// What a process of the agent knows and its commands must not.
-const SECRETS: [&str; 2] = ["BRUIT_KEYRING_TEXT", "NOTIFY_SOCKET"];
+/// The bounds of the interval at which a running command is polled. The interval doubles after each poll.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(20);
+/// The maximum number of bytes of a command's standard error that are logged.
+const STDERR_BYTES_MAX: usize = 300;
+/// The agent's environment variables that commands must not inherit.
+const PRIVATE_VARIABLES: [&str; 2] = ["BRUIT_KEYRING_TEXT", "NOTIFY_SOCKET"];
 
-/// The groups of the commands that run, by the numbers of their shells, and how those have ended that somebody else has waited for.
+/// The process groups of running commands, keyed by the shell's process id. The value is the shell's exit
+/// status if the reaper thread has collected it.
 type Groups = BTreeMap<i32, Option<ExitStatus>>;
 static GROUPS: Mutex<Groups> = Mutex::new(BTreeMap::new());
 
@@ -41,9 +43,13 @@ fn groups() -> MutexGuard<'static, Groups> {
     GROUPS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Kills all commands that run, each with its group: this process ends.
+/// Kills the process groups of all running commands. Called before this process exits.
 pub(crate) fn end_all() {
-    groups().iter().filter(|(_, ended)| ended.is_none()).for_each(|(group, _)| kill(*group));
+    for (group, exit_status) in groups().iter() {
+        if exit_status.is_none() {
+            kill(*group);
+        }
+    }
 }
 
 fn kill(group: i32) {
@@ -62,9 +68,9 @@ fn keep_exit_statuses() {
 /// The reason why a command produced no response.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct HookError {
-    /// In words that other members may read, such as `exit status 3`.
+    /// A description that is safe to send to other members, such as `exit status 3`.
     pub(crate) reason: String,
-    /// The first of what the command has written to standard error. It is for the operator alone.
+    /// The start of the command's standard error. It is only logged locally.
     errors: String,
 }
 
@@ -73,7 +79,7 @@ impl HookError {
         Self { reason, errors: String::new() }
     }
 
-    /// The output is longer than an answer may be.
+    /// Returns the error for output that exceeds the size limit of a response.
     fn too_long(len: usize, max: usize) -> Self {
         Self::new(format!("output too large: {len} bytes, maximum {max}"))
     }
@@ -86,94 +92,115 @@ impl fmt::Display for HookError {
     }
 }
 
-/// So many blocks are read at once of a stream that does not end.
-const TURNS_MAX: usize = 256;
+/// The maximum number of reads per poll, so that endless output cannot delay the timeout.
+const READS_PER_POLL_MAX: usize = 256;
 
 /// A command to run.
 #[derive(Debug)]
 pub(crate) struct Run<'a> {
-    /// What the shell runs.
+    /// The argument of `sh -c`.
     pub(crate) command: &'a str,
     pub(crate) env: &'a [(&'a str, &'a str)],
-    /// The socket of the agent, if `bruit` does not find it by itself.
+    /// The agent's control socket, which the command receives in `BRUIT_CONTROL`.
     pub(crate) control: Option<&'a Path>,
     pub(crate) input: &'a [u8],
-    /// After this time the command and all that it has started are killed.
+    /// The timeout, after which the command's process group is killed.
     pub(crate) within: Duration,
-    /// The most bytes that it may print, without the last line end.
+    /// The maximum size of the output, excluding a trailing newline.
     pub(crate) output_max: usize,
 }
 
 impl Run<'_> {
-    /// Runs the command, and returns what it prints, without the last line end.
+    /// Runs the command, and returns its output without the trailing newline.
     ///
     /// # Errors
-    /// It cannot be started, has failed, has printed too much, or has taken too long.
+    /// Fails if the command cannot start, exits with an error, prints too much or times out.
     pub(crate) fn output(&self) -> Result<Vec<u8>, HookError> {
         let not_started =
             |error: std::io::Error| HookError::new(format!("cannot start the command: {error}"));
         let mut shell = Shell::start(self).map_err(not_started)?;
-        let (until, mut pause) = (Instant::now() + self.within, LOOK_FIRST);
+
+        let deadline = Instant::now() + self.within;
+        let mut pause = POLL_INTERVAL_MIN;
         let status = loop {
-            let status = shell.ended();
-            // What it has printed before its end is there now.
-            shell.exchange();
+            let status = shell.poll_exit();
+            // Reading after the status check ensures that the output of an exited shell is complete.
+            shell.pump_pipes();
             if let Some(status) = status {
                 break status;
             }
-            let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return Err(HookError::new(format!("timed out after {}", span(millis(self.within)))));
             }
-            thread::sleep(pause.min(left));
-            pause = (pause * 2).min(LOOK_LAST);
+            thread::sleep(pause.min(remaining));
+            pause = (pause * 2).min(POLL_INTERVAL_MAX);
         };
-        let (output, errors) = shell.leave();
+
+        let (output, errors) = shell.detach();
         if !status.success() {
             let errors = harmless(String::from_utf8_lossy(&errors.bytes).trim());
             return Err(HookError { reason: status.to_string().replace(": ", " "), errors });
         }
-        let (mut bytes, mut all) = (output.bytes, output.all);
-        if bytes.len() == all && bytes.ends_with(b"\n") {
+
+        let mut bytes = output.bytes;
+        let mut total_len = output.total_len;
+        if bytes.len() == total_len && bytes.ends_with(b"\n") {
             bytes.pop();
-            all -= 1;
+            total_len -= 1;
         }
-        if all > self.output_max { Err(HookError::too_long(all, self.output_max)) } else { Ok(bytes) }
+        if total_len > self.output_max {
+            Err(HookError::too_long(total_len, self.output_max))
+        } else {
+            Ok(bytes)
+        }
     }
 }
 
-/// A shell that runs a command, and its streams. One that is dropped before its end is killed with its group.
+/// A running shell and its pipes. Dropping this value before the shell exits kills the process group.
 struct Shell<'a> {
     child: Child,
-    /// The number of the group, until the shell has ended.
+    /// The process group id, or `None` once the shell has exited.
     group: Option<i32>,
     input: &'a [u8],
-    output: Printed,
-    errors: Printed,
+    output: CapturedOutput,
+    errors: CapturedOutput,
 }
 
 impl<'a> Shell<'a> {
     fn start(run: &Run<'a>) -> std::io::Result<Self> {
         keep_exit_statuses();
+
         let mut shell = Command::new("/bin/sh");
         shell.arg("-c").arg(run.command).process_group(0);
-        SECRETS.iter().for_each(|name| _ = shell.env_remove(name));
+        for name in PRIVATE_VARIABLES {
+            shell.env_remove(name);
+        }
         if let Some(control) = run.control {
             shell.env("BRUIT_CONTROL", control);
         }
         for (name, value) in run.env {
-            // No variable can hold a zero.
+            // Environment variables cannot contain NUL bytes.
             shell.env(name, OsStr::new(&value.replace('\0', "\\0")));
         }
         shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        // Nobody may wait for it before it is listed.
+
+        // Holding the lock keeps the reaper thread from collecting the child before it is registered.
         let mut groups = groups();
         let child = shell.spawn()?;
         let group = i32::try_from(child.id()).ok();
-        group.into_iter().for_each(|group| _ = groups.insert(group, None));
+        if let Some(group) = group {
+            groups.insert(group, None);
+        }
         drop(groups);
-        let (output, errors) = (Printed::new(run.output_max.saturating_add(1)), Printed::new(ERRORS_MAX));
+
+        // The extra byte is for the trailing newline.
+        let output = CapturedOutput::new(run.output_max.saturating_add(1));
+        let errors = CapturedOutput::new(STDERR_BYTES_MAX);
         let shell = Self { child, group, input: run.input, output, errors };
+
+        // One thread serves all three pipes, so none of them may block.
         let Child { stdin, stdout, stderr, .. } = &shell.child;
         let streams = [
             stdin.as_ref().map(AsFd::as_fd),
@@ -186,38 +213,42 @@ impl<'a> Shell<'a> {
         Ok(shell)
     }
 
-    /// How the shell has ended, if it has.
-    fn ended(&mut self) -> Option<ExitStatus> {
+    /// Returns the shell's exit status, or `None` if it is still running.
+    fn poll_exit(&mut self) -> Option<ExitStatus> {
         let mut groups = groups();
         let group = self.group?;
         let status = match self.child.try_wait() {
             Ok(status) => status,
-            // Process 1 has waited for all that have ended.
+            // As PID 1, the agent has a reaper thread, which may have collected the status first.
             Err(_) => groups.get(&group).copied().flatten(),
         }?;
+
         groups.remove(&group);
         self.group = None;
         Some(status)
     }
 
-    /// Writes what the command takes of its input, and reads what it has printed.
-    fn exchange(&mut self) {
+    /// Writes pending input and reads available output, without blocking.
+    fn pump_pipes(&mut self) {
         while let Some(stdin) = &mut self.child.stdin {
             match stdin.write(self.input) {
                 Ok(len @ 1..) => self.input = &self.input[len..],
                 Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => break,
-                // All is written, or the command does not read it.
+                // The input is complete, or the command has closed its standard input.
                 Ok(_) | Err(_) => self.child.stdin = None,
             }
         }
+
         self.output.read(&mut self.child.stdout);
         self.errors.read(&mut self.child.stderr);
     }
 
-    /// Leaves what still runs in the background to itself, and returns what was printed.
-    fn leave(mut self) -> (Printed, Printed) {
+    /// Detaches from any background processes, and returns the captured standard output and standard error.
+    fn detach(mut self) -> (CapturedOutput, CapturedOutput) {
         let streams = [self.child.stdout.take().map(Into::into), self.child.stderr.take().map(Into::into)];
-        streams.into_iter().flatten().for_each(background::ignore);
+        for stream in streams.into_iter().flatten() {
+            background::discard_output(stream);
+        }
         (std::mem::take(&mut self.output), std::mem::take(&mut self.errors))
     }
 }
@@ -231,31 +262,33 @@ impl Drop for Shell<'_> {
     }
 }
 
-/// What a stream has brought: its first bytes, and the number of all.
+/// The first `max` bytes that were read from a pipe, and the total number of bytes read.
 #[derive(Debug, Default)]
-struct Printed {
+struct CapturedOutput {
     bytes: Vec<u8>,
-    all: usize,
+    total_len: usize,
     max: usize,
 }
 
-impl Printed {
+impl CapturedOutput {
     const fn new(max: usize) -> Self {
-        Self { bytes: Vec::new(), all: 0, max }
+        Self { bytes: Vec::new(), total_len: 0, max }
     }
 
-    /// Reads what is there, and closes the stream at its end.
+    /// Reads the available bytes, and closes the stream at end of file.
     fn read(&mut self, stream: &mut Option<impl Read>) {
-        let (mut block, mut turns) = ([0; 4_096], 0);
+        let mut block = [0; 4_096];
+        let mut reads = 0;
+
         while let Some(open) = stream
-            && turns < TURNS_MAX
+            && reads < READS_PER_POLL_MAX
         {
             match open.read(&mut block) {
                 Ok(len @ 1..) => {
-                    let room = self.max.saturating_sub(self.bytes.len()).min(len);
-                    self.bytes.extend_from_slice(&block[..room]);
-                    self.all += len;
-                    turns += 1;
+                    let captured_len = self.max.saturating_sub(self.bytes.len()).min(len);
+                    self.bytes.extend_from_slice(&block[..captured_len]);
+                    self.total_len += len;
+                    reads += 1;
                 }
                 Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
@@ -265,10 +298,10 @@ impl Printed {
     }
 }
 
-/// The longest time for the command of a query.
-const QUERY_WITHIN: Duration = Duration::from_secs(60);
+/// The maximum timeout of a query handler.
+const QUERY_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// Runs the command for a query, and returns what it prints, without the last line end.
+/// Runs a query handler, and returns its output without the trailing newline.
 pub(crate) fn command_answer(
     command: &str,
     name: &str,
@@ -278,7 +311,7 @@ pub(crate) fn command_answer(
     control: Option<&Path>,
 ) -> Result<Vec<u8>, HookError> {
     let env = [("BRUIT_QUERY", name), ("BRUIT_FROM", from)];
-    let within = within.min(QUERY_WITHIN);
+    let within = within.min(QUERY_TIMEOUT_MAX);
     Run { command, env: &env, control, input: payload, within, output_max: QUERY_BYTES_MAX }.output()
 }
 
@@ -293,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_others_are_data_and_never_run() {
+    fn remote_input_is_not_interpreted_by_the_shell() {
         assert_eq!(
             run("cat; printf %s \"$BRUIT_FROM\"", 20_000),
             Ok(b"`never`$(touch /tmp/never); web-1".to_vec())
@@ -301,48 +334,53 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_fails_prints_too_much_or_takes_too_long_is_told() {
-        let failed = run("echo no such thing >&2; exit 3", 20_000).expect_err("it fails");
+    fn failure_oversized_output_and_timeout_are_reported() {
+        let failed = run("echo no such thing >&2; exit 3", 20_000).expect_err("the command fails");
         assert_eq!(
             (failed.to_string().as_str(), failed.reason.as_str()),
             ("exit status 3: no such thing", "exit status 3"),
-            "others do not read its errors"
+            "the reason omits standard error"
         );
-        let long = run("yes | head -c 100000", 20_000).expect_err("it is too long");
+
+        let long = run("yes | head -c 100000", 20_000).expect_err("the output is too long");
         assert_eq!(long.to_string(), "output too large: 100000 bytes, maximum 40");
         assert_eq!(
             run("printf '%040d\\n' 0", 20_000),
             Ok(vec![b'0'; 40]),
-            "the last line end does not count"
+            "the trailing newline does not count"
         );
-        let long = run("printf '%041d' 0", 20_000).expect_err("it is too long");
+        let long = run("printf '%041d' 0", 20_000).expect_err("the output is too long");
         assert_eq!(long.to_string(), "output too large: 41 bytes, maximum 40");
+
         let started = Instant::now();
         for slow in ["sleep 60", "sleep 60 | cat", "exec >&- 2>&-; sleep 60"] {
             assert_eq!(run(slow, 200), Err(HookError::new("timed out after 0.2s".to_owned())), "{slow}");
         }
-        assert!(started.elapsed() < Duration::from_secs(30), "what it has started is killed as well");
+        assert!(started.elapsed() < Duration::from_secs(30), "child processes are killed too");
     }
 
     #[test]
-    fn what_goes_on_in_the_background_delays_no_answer_and_may_print_more() {
+    fn background_process_does_not_delay_the_response_and_can_keep_writing() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("ended");
         let started = Instant::now();
         let command =
             format!("(sleep 1; yes | head -c 200000; echo more; touch {}) & echo here", file.display());
+
         assert_eq!(run(&command, 20_000), Ok(b"here".to_vec()));
         assert!(started.elapsed() < Duration::from_millis(900), "{:?}", started.elapsed());
+
         while !file.exists() {
-            assert!(started.elapsed() < Duration::from_secs(30), "nobody reads what it prints");
+            assert!(started.elapsed() < Duration::from_secs(30), "the background output was not drained");
             thread::sleep(Duration::from_millis(20));
         }
     }
 
     #[test]
-    fn a_command_gets_a_long_input_whole_and_no_key() {
+    fn command_receives_large_input_and_control_path_but_no_encryption_key() {
         let env = [("BRUIT_QUERY", "x")];
-        let (input, within) = (vec![b'x'; 1_000_000], Duration::from_secs(20));
+        let input = vec![b'x'; 1_000_000];
+        let within = Duration::from_secs(20);
         let control = Some(Path::new("/run/one.sock"));
         let command = "wc -c | tr -d ' '; printf %s \"$BRUIT_CONTROL$BRUIT_KEYRING_TEXT\"";
         let run = Run { command, env: &env, control, input: &input, within, output_max: 100 };

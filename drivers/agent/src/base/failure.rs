@@ -10,13 +10,13 @@ use crate::base::label::{abridged, without_keys};
 pub(crate) enum Failure {
     /// The command was understood and refused.
     Refused(String),
-    /// The answer was printed, and it is no.
+    /// The command has already printed a negative result, so only the exit code remains.
     Told,
     /// No agent could be reached.
     NoAgent(String),
     /// The command line or the settings are wrong.
     Usage(String),
-    /// A failure with an exit code of its own, such as that of a command that was run. An empty text is not printed.
+    /// A failure with a specific exit code, such as a child process's. An empty message is not printed.
     Exit(u8, String),
 }
 
@@ -37,9 +37,10 @@ impl Failure {
     }
 }
 
-/// The text of an error, followed by those of its causes.
+/// Formats an error followed by its chain of sources.
 pub(crate) fn in_full(error: &dyn Error) -> String {
-    let (mut text, mut source) = (error.to_string(), error.source());
+    let mut text = error.to_string();
+    let mut source = error.source();
     while let Some(cause) = source {
         text = format!("{text}: {cause}");
         source = cause.source();

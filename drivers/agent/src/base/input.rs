@@ -33,7 +33,7 @@ pub(crate) fn read(input: impl Read, max: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads and decodes a text of at most `max` bytes.
+/// Reads and decodes at most `max` bytes of text.
 pub(crate) fn read_text(input: impl Read, max: u64) -> Result<String, String> {
     decode(&read(input, max).map_err(|error| error.to_string())?)
 }
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endless_input_is_refused_at_the_limit() {
+    fn endless_input_is_rejected_at_the_size_limit() {
         assert!(read(io::repeat(b'x').take(FILE_BYTES_MAX), FILE_BYTES_MAX).is_ok());
         let error = read_text(io::repeat(b'x'), FILE_BYTES_MAX).expect_err("too large");
         assert!(error.contains("the limit is 1 MiB"), "{error}");

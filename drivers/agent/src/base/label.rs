@@ -1,4 +1,4 @@
-//! Names and other texts of members in lines for people.
+//! Display names of members, and redaction of encryption keys in messages.
 
 pub(crate) use bruit_driver::text::harmless;
 pub(crate) use bruit_udp::core::text::{abridged, escaped_lines, quoted};
@@ -9,26 +9,29 @@ pub(crate) fn label(name: &str, id: &str) -> String {
     if name.is_empty() { id.to_owned() } else { harmless(name) }
 }
 
-/// The label of a member, with the name that `node` knows.
+/// Returns the label of a member in the node's view.
 pub(crate) fn node_label(node: &Node, id: NodeId) -> String {
     let name = node.member(id).map(|member| member.name.into_owned()).unwrap_or_default();
     label(&name, &id.to_string())
 }
 
-/// A text in which each key of a group is replaced by words: people mix up files and variables, and errors show what was wrong.
+/// Redacts all encryption keys in a message. Errors quote their input, and users sometimes pass a key where a
+/// path is expected.
 pub(crate) fn without_keys(text: &str) -> String {
-    let is_of_key = |letter: char| letter.is_ascii_alphanumeric() || "+/=".contains(letter);
-    let mut shown = String::with_capacity(text.len());
+    let is_base64 = |letter: char| letter.is_ascii_alphanumeric() || "+/=".contains(letter);
+    let mut redacted = String::with_capacity(text.len());
     let mut rest = text;
+
     while !rest.is_empty() {
-        let (word, behind) = rest.split_at(rest.find(|letter| !is_of_key(letter)).unwrap_or(rest.len()));
+        let (word, tail) = rest.split_at(rest.find(|letter| !is_base64(letter)).unwrap_or(rest.len()));
         let is_key = word.len() == 44 && word.ends_with('=') && word.parse::<bruit_udp::Keyring>().is_ok();
-        shown.push_str(if is_key { "(a key)" } else { word });
-        let between = behind.find(is_of_key).unwrap_or(behind.len());
-        shown.push_str(&behind[..between]);
-        rest = &behind[between..];
+        redacted.push_str(if is_key { "(a key)" } else { word });
+
+        let separator_len = tail.find(is_base64).unwrap_or(tail.len());
+        redacted.push_str(&tail[..separator_len]);
+        rest = &tail[separator_len..];
     }
-    shown
+    redacted
 }
 
 #[cfg(test)]
@@ -36,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_text_shows_a_key() {
+    fn encryption_keys_are_redacted() {
         let key = bruit_udp::new_key().expect("a key").reveal();
         let text = format!("cannot read {key}: no such file; 1 | \"{key}\"\u{e9}");
         assert_eq!(without_keys(&text), "cannot read (a key): no such file; 1 | \"(a key)\"\u{e9}");
@@ -44,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_a_name_has_its_id() {
+    fn label_is_the_escaped_name_or_falls_back_to_the_id() {
         assert_eq!(label("", "n1"), "n1");
         assert_eq!(label("e\nvil", "n1"), "e\\nvil");
     }

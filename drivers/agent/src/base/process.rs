@@ -1,4 +1,4 @@
-//! Facts about processes: ignored signals, and on Linux the contents of `/proc/PID/stat`.
+//! Process inspection: ignored signals, and on Linux the contents of `/proc/PID/stat`.
 
 use std::process::{Command, Stdio};
 
@@ -21,7 +21,10 @@ impl Stat {
         // The name is in parentheses, and may contain any bytes.
         let after_name = stat.rsplit(|byte| *byte == b')').next()?;
         let mut fields = str::from_utf8(after_name).ok()?.split_whitespace();
-        let (state, parent, threads) = (fields.next()?, fields.next()?.parse().ok()?, fields.nth(15)?);
+        let state = fields.next()?;
+        let parent = fields.next()?.parse().ok()?;
+        let threads = fields.nth(15)?;
+
         // The main thread is also a zombie if it has exited before the other threads.
         Some(Self { parent, runs: !matches!(state, "Z" | "X") || threads != "1" })
     }
@@ -42,7 +45,8 @@ fn is_in_mask(status: &str, signal: i32) -> Option<bool> {
     Some(u64::from_str_radix(mask.trim(), 16).ok()? >> (signal - 1) & 1 == 1)
 }
 
-/// A child process ignores what its parent ignores. So a shell that survives the signal tells it, on every system.
+/// Portable fallback: a child inherits ignored signals, so a shell survives the signal only if this process
+/// ignores it.
 fn is_ignored_by_child(signal: i32) -> bool {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &format!("kill -{signal} $$")]).stdin(Stdio::null()).stderr(Stdio::null());
@@ -59,22 +63,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mask_of_ignored_signals_is_read() {
+    fn ignored_signal_mask_is_parsed() {
         let status = "SigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\nSigCgt:\t0000000000000000\n";
         assert_eq!([SIGHUP, SIGINT].map(|signal| is_in_mask(status, signal)), [Some(true), Some(false)]);
         assert_eq!(is_in_mask("", SIGHUP), None);
     }
 
     #[test]
-    fn a_child_tells_whether_a_signal_is_ignored() {
+    fn child_process_detects_ignored_signals() {
         assert_eq!(is_ignored_by_child(SIGHUP), is_ignored(SIGHUP));
-        flag::register(SIGUSR1, Arc::default()).expect("it can be caught");
-        assert!(!is_ignored_by_child(SIGUSR1), "what a process catches has its default in a child");
+        flag::register(SIGUSR1, Arc::default()).expect("the signal can be caught");
+        assert!(!is_ignored_by_child(SIGUSR1), "a child does not inherit signal handlers");
     }
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn a_process_is_read_whatever_its_name_and_a_zombie_does_not_run() {
+    fn stat_parser_accepts_any_process_name_and_detects_zombies() {
         let stat = |state: &str, threads: u32| {
             let fields = format!(" {state} 7 8 9 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 4711 0\n");
             Stat::parse(&[b"12 (a) R \xff)", fields.as_bytes()].concat())

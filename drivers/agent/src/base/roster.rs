@@ -1,4 +1,4 @@
-//! The roster as a file: the TOML of `bruit roster` and `bruit aside`, and the other forms in which people write it.
+//! Roster files: the TOML that `bruit roster` and `bruit archived` print, and the other accepted formats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,10 +12,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::base::label::quoted;
 
-/// The beginning of the first line of each.
+/// The prefix of the heading of each archive in the output of `bruit archived`.
 pub(crate) const HEAD: &str = "# ";
 
-/// A roster as people write it.
+/// A roster in its user-editable form.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct RosterFile {
@@ -27,7 +27,7 @@ pub(crate) struct RosterFile {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     inactive: BTreeSet<String>,
     /// The nodes, by name.
-    #[serde(deserialize_with = "each_once")]
+    #[serde(deserialize_with = "deserialize_unique_nodes")]
     nodes: BTreeMap<String, NodeFile>,
 }
 
@@ -39,15 +39,17 @@ struct NodeFile {
     domain: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     addr: Option<SocketAddr>,
-    /// The id, if it is not made from the name.
+    /// The id, unless it is derived from the name.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     removed: bool,
 }
 
-/// Reads the nodes, and refuses a name that stands there twice. JSON allows that, and the last one would win.
-fn each_once<'de, D: Deserializer<'de>>(nodes: D) -> Result<BTreeMap<String, NodeFile>, D::Error> {
+/// Deserialises the nodes, and rejects duplicate names. In JSON, the last duplicate would silently win.
+fn deserialize_unique_nodes<'de, D: Deserializer<'de>>(
+    nodes: D,
+) -> Result<BTreeMap<String, NodeFile>, D::Error> {
     struct Nodes;
 
     impl<'de> Visitor<'de> for Nodes {
@@ -75,10 +77,10 @@ fn each_once<'de, D: Deserializer<'de>>(nodes: D) -> Result<BTreeMap<String, Nod
     nodes.deserialize_map(Nodes)
 }
 
-/// A roster as it is shown in JSON.
+/// The output of `bruit roster show --json`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Shown {
+struct ShowOutput {
     roster: RosterFile,
 }
 
@@ -89,22 +91,26 @@ impl NodeFile {
 }
 
 impl RosterFile {
-    /// Reads a roster from TOML, from the JSON of `bruit roster show --json`, or from a list of the voters' names.
+    /// Reads a roster from TOML, from the JSON of `bruit roster show --json`, or from a list of the voters'
+    /// names.
     pub(crate) fn read(text: &str) -> Result<Self, String> {
-        if let [one, _, ..] = rosters_in(text).as_slice() {
-            return Err(choose_one(one));
+        if let [first, _, ..] = archived_roster_labels(text).as_slice() {
+            return Err(multiple_rosters_error(first));
         }
         let is_empty = |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
         if text.lines().all(is_empty) {
             return Err("no nodes are listed; list the voter names, one per line".to_owned());
         }
+
         let roster = if text.trim_start().starts_with('{') {
             from_json(text).map_err(|error| error.to_string())?
-        } else if let Some(names) = names(text) {
-            Self::of_voters(names?)
+        } else if let Some(names) = parse_name_list(text) {
+            Self::from_voters(names?)
         } else {
-            toml::from_str(text).map_err(|error| dotted_name(text).unwrap_or_else(|| with_advice(&error)))?
+            toml::from_str(text)
+                .map_err(|error| dotted_name_hint(text).unwrap_or_else(|| toml_error_with_hint(&error)))?
         };
+
         if roster.rule != Rule::Always && !roster.nodes.values().any(|node| node.voter) {
             let text =
                 "no node is a voter, so a quorum is impossible; set voter = true, or rule = \"always\"";
@@ -114,6 +120,7 @@ impl RosterFile {
             let len = name.len();
             return Err(format!("name {} is too long: {len} bytes, maximum {NAME_BYTES_MAX}", quoted(name)));
         }
+
         let ids: BTreeSet<NodeId> = roster.nodes.iter().map(|(name, node)| node.id(name)).collect();
         if ids.len() < roster.nodes.len() {
             return Err("two nodes have the same id".to_owned());
@@ -121,7 +128,7 @@ impl RosterFile {
         Ok(roster)
     }
 
-    fn of_voters(names: Vec<String>) -> Self {
+    fn from_voters(names: Vec<String>) -> Self {
         let voter = || NodeFile { voter: true, ..NodeFile::default() };
         Self { nodes: names.into_iter().map(|name| (name, voter())).collect(), ..Self::default() }
     }
@@ -156,58 +163,67 @@ impl RosterFile {
     }
 }
 
-/// The advice for a text with the rosters of several clusters, of which this is one.
-fn choose_one(cluster: &str) -> String {
+/// Returns the error message for input with several rosters. `cluster` is used as an example.
+fn multiple_rosters_error(cluster: &str) -> String {
     format!(
         "the input contains the rosters of several clusters; select one with `bruit archived --state DIR \
          --cluster {cluster}`"
     )
 }
 
-/// The roster itself, or as `bruit roster show --json` or `bruit aside --json` prints it.
+/// Parses a bare JSON roster, or the output of `bruit roster show --json` or `bruit archived --json`.
 fn from_json(text: &str) -> serde_json::Result<RosterFile> {
     let json: serde_json::Value = serde_json::from_str(text)?;
     if let Some(listed) = json.get("aside").and_then(serde_json::Value::as_array) {
         let rosters: Vec<_> = listed.iter().filter(|aside| aside["roster"].is_object()).collect();
         return match rosters.as_slice() {
             [] => Err(serde_json::Error::custom("the input contains no archived roster")),
-            [one] => RosterFile::deserialize(&one["roster"]),
-            [one, ..] => {
-                let label = one["cluster"].as_str().or(one["mark"].as_str()).unwrap_or_default();
-                Err(serde_json::Error::custom(choose_one(label)))
+            [first] => RosterFile::deserialize(&first["roster"]),
+            [first, ..] => {
+                let label = first["cluster"].as_str().or(first["mark"].as_str()).unwrap_or_default();
+                Err(serde_json::Error::custom(multiple_rosters_error(label)))
             }
         };
     }
+
+    // The text is parsed again, because `Value` has already dropped duplicate names.
     if json.get("roster").is_some() {
-        serde_json::from_str(text).map(|Shown { roster }| roster)
+        serde_json::from_str(text).map(|ShowOutput { roster }| roster)
     } else {
         serde_json::from_str(text)
     }
 }
 
-/// The names in a plain list, with line ends or commas between them; `None` if the text is something else.
-fn names(text: &str) -> Option<Result<Vec<String>, String>> {
+/// Parses a list of names separated by newlines or commas. Returns `None` if the text has another format.
+fn parse_name_list(text: &str) -> Option<Result<Vec<String>, String>> {
     if let Ok(names) = serde_json::from_str(text) {
         return Some(Ok(names));
     }
+
     let lines = || text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     if lines().any(|line| line.contains('=') || line.starts_with('[')) {
         return None;
     }
-    let names =
-        lines().enumerate().flat_map(|(at, line)| line.split(',').map(move |name| (at + 1, name.trim())));
+
+    let names = lines()
+        .enumerate()
+        .flat_map(|(index, line)| line.split(',').map(move |name| (index + 1, name.trim())));
     let names = names.filter(|(_, name)| !name.is_empty());
     Some(
-        names.map(|(line, name)| plain_name(name).map_err(|error| format!("line {line}: {error}"))).collect(),
+        names
+            .map(|(line, name)| parse_plain_name(name).map_err(|error| format!("line {line}: {error}")))
+            .collect(),
     )
 }
 
-/// Reads a name of a plain list. Whatever looks like another format must not become a name that nobody has.
-fn plain_name(text: &str) -> Result<String, String> {
+/// Parses one name in a plain list. Most punctuation is rejected, so that a file in another format cannot
+/// produce voters that do not exist.
+fn parse_plain_name(text: &str) -> Result<String, String> {
     let name = text.trim_matches(['"', '\'']);
     let is_plain = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
-    let Some(wrong) = name.chars().find(|c| !is_plain(*c)) else { return Ok(name.to_owned()) };
-    let advice = match wrong {
+    let Some(invalid) = name.chars().find(|c| !is_plain(*c)) else { return Ok(name.to_owned()) };
+
+    let advice = match invalid {
         ' ' if name.starts_with("- ") => "remove the leading '-'".to_owned(),
         c if c.is_whitespace() || c == ';' => "separate names with commas".to_owned(),
         ':' => "remove the ':' and everything after it".to_owned(),
@@ -218,8 +234,8 @@ fn plain_name(text: &str) -> Result<String, String> {
     ))
 }
 
-/// The text of an error in TOML, with advice for names that TOML takes only in quotes.
-fn with_advice(error: &toml::de::Error) -> String {
+/// Formats a TOML error, with a hint if a name needs quotes.
+fn toml_error_with_hint(error: &toml::de::Error) -> String {
     let advice = if error.message().contains("unquoted key") {
         "; put the name in quotes, as in nodes.\"NAME\".voter = true"
     } else {
@@ -228,23 +244,26 @@ fn with_advice(error: &toml::de::Error) -> String {
     format!("{}{advice}", error.to_string().trim_end())
 }
 
-/// Advice for a name whose dots were read as those of TOML, as in `nodes.a.b.voter`.
-fn dotted_name(text: &str) -> Option<String> {
+/// Returns a hint if an unquoted name with dots was parsed as nested tables, as in `nodes.a.b.voter`.
+fn dotted_name_hint(text: &str) -> Option<String> {
     let file: toml::Table = text.parse().ok()?;
     let name = file.get("nodes")?.as_table()?.iter().find_map(|(first, node)| {
-        let (mut name, mut node) = (first.clone(), node.as_table()?);
+        let mut name = first.clone();
+        let mut node = node.as_table()?;
         while let Some((part, inner)) = node.iter().find_map(|(part, value)| Some((part, value.as_table()?)))
         {
-            (name, node) = (format!("{name}.{part}"), inner);
+            name = format!("{name}.{part}");
+            node = inner;
         }
         (name != *first).then_some(name)
     })?;
     Some(format!("a name with dots needs quotes: nodes.\"{name}\".voter = true"))
 }
 
-/// The words for `--cluster` of each roster in the output of `bruit aside`, if that is what the text is.
-fn rosters_in(text: &str) -> Vec<String> {
-    let (mut labels, mut last) = (Vec::new(), None);
+/// Returns the `--cluster` argument for each roster, if the text is the output of `bruit archived`.
+fn archived_roster_labels(text: &str) -> Vec<String> {
+    let mut labels = Vec::new();
+    let mut last = None;
     for line in text.lines() {
         let head =
             line.strip_prefix(HEAD).filter(|head| head.starts_with("of-") || head.starts_with("life-"));
@@ -262,11 +281,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_roster_is_read_as_people_write_it() {
+    fn roster_is_parsed_from_toml_json_and_plain_lists() {
         let toml = "nodes.one.voter = true\nnodes.\"a.b\".voter = true\n";
         let expected = RosterFile::read(toml).expect("valid").text();
         let json = "{\"nodes\":{\"one\":{\"voter\":true},\"a.b\":{\"voter\":true}}}";
         let shown = format!("{{\"roster\":{json}}}");
+
         for text in
             ["one\na.b\n", "one, a.b", "# ours\n\"one\",\n a.b,\n", "[\"one\", \"a.b\"]", json, &shown]
         {
@@ -275,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_roster_that_cannot_be_read_is_refused_with_advice() {
+    fn invalid_roster_is_rejected_with_a_hint() {
         let refused = |text: &str| RosterFile::read(text).expect_err(text);
         let quoted = "nodes.\"ip-10-0-0-1.ec2.internal\".voter";
         assert!(
@@ -283,29 +303,32 @@ mod tests {
         );
         assert!(refused("[nodes.ip-10-0-0-1.ec2.internal]\nvoter = true").contains(quoted));
         assert!(refused("nodes.büro.voter = true").contains("put the name in quotes"));
+
         assert!(refused("one two").contains("comma"));
         assert!(
             refused("```\n{\"nodes\":{\"one\":{\"voter\":true}}}\n```").contains("not valid in a plain list")
         );
+
         assert!(refused("nodes.one = {}").contains("no node is a voter"));
         assert!(
             ["", "\n", "# no archived state in state\n"]
                 .iter()
-                .all(|it| refused(it).contains("no nodes are listed"))
+                .all(|text| refused(text).contains("no nodes are listed"))
         );
         assert!(refused("nodes.one.vote = true").contains("unknown field `vote`"));
     }
 
     #[test]
-    fn a_wrong_name_in_a_plain_list_is_told_with_its_line_and_character() {
-        let wrong = [
+    fn plain_list_error_names_the_line_and_invalid_character() {
+        let invalid = [
             ("db-1:7946", "remove the ':' and everything"),
             ("- db-1", "remove the leading '-'"),
             ("“db-1”", "remove the '“'"),
             ("db-1 db-2", "separate names with commas"),
             ("db-1;db-2", "separate names with commas"),
         ];
-        for (name, advice) in wrong {
+
+        for (name, advice) in invalid {
             let error = RosterFile::read(&format!("# ours\ndb-0\n{name}\n")).expect_err(name);
             assert!(error.starts_with(&format!("line 3: {name:?} is not valid")), "{error}");
             assert!(error.contains(advice), "{error}");
@@ -313,9 +336,9 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_too_long_is_a_mistake_in_the_file() {
+    fn oversized_node_name_is_rejected() {
         let [fits, long] = [64, 65].map(|len| "n".repeat(len));
-        RosterFile::read(&fits).expect("it fits");
+        RosterFile::read(&fits).expect("64 bytes are allowed");
         for text in [long.clone(), format!("nodes.{long}.voter = true")] {
             let error = RosterFile::read(&text).expect_err("too long");
             assert!(error.contains("65 bytes, maximum 64"), "{error}");
@@ -323,10 +346,10 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_json_has_twice_is_refused() {
+    fn duplicate_node_name_in_json_is_rejected() {
         let json = r#"{"nodes":{"db-1":{"voter":true},"db-2":{"voter":true},"db-1":{"voter":false}}}"#;
         for text in [json.to_owned(), format!("{{\"roster\":{json}}}")] {
-            let error = RosterFile::read(&text).expect_err("it has db-1 twice");
+            let error = RosterFile::read(&text).expect_err("db-1 is a duplicate");
             assert!(error.contains("duplicate node \"db-1\"") && error.contains("line 1"), "{error}");
         }
     }

@@ -1,4 +1,4 @@
-//! The members as voters.
+//! Helpers that combine the roster with the membership view.
 
 use bruit_udp::Leadership;
 use bruit_udp::core::quorum::Roster;
@@ -6,11 +6,12 @@ use bruit_udp::core::{MemberState, Node, NodeId};
 
 use crate::base::label::harmless;
 
-/// Advice about voters that have left gracefully and still count.
+/// Returns a hint about voters that have left gracefully but still count towards the quorum size.
 pub(crate) fn left_voters(node: &Node) -> Option<String> {
     let left = node.quorum().nodes().filter(|listed| listed.seat.voter && has_left(node, listed.id));
     let mut left: Vec<_> = left.map(|listed| harmless(&listed.seat.name)).collect();
     left.sort();
+
     let verb = if left.len() == 1 {
         "has left but still counts as a voter"
     } else {
@@ -21,6 +22,7 @@ pub(crate) fn left_voters(node: &Node) -> Option<String> {
     } else {
         ""
     };
+
     (!left.is_empty()).then(|| {
         format!(
             "{} {verb}; to remove a voter permanently, omit it from `bruit roster set`{force}",
@@ -37,7 +39,7 @@ pub(crate) fn is_live(node: &Node, id: NodeId) -> bool {
     node.member(id).is_some_and(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect))
 }
 
-/// The name of a node that is in the new roster or in the present one.
+/// Returns a node's name from the new roster, or else from the current roster.
 pub(crate) fn seat_label(node: &Node, new: &Roster, id: NodeId) -> String {
     let seat = new.nodes.get(&id).or_else(|| node.quorum().roster()?.nodes.get(&id));
     seat.map_or_else(|| id.to_string(), |seat| harmless(&seat.name))

@@ -1,30 +1,34 @@
-//! Tables of text, for people.
+//! Plain-text tables for terminal output.
 
 use unicode_width::UnicodeWidthStr;
 
-/// A table whose columns are as wide as their widest cell, with two spaces between them. A column without any content is left
-/// out, and so is the head of a table without rows.
-pub(crate) fn table<const N: usize>(heads: [&str; N], rows: &[[String; N]]) -> String {
+/// Formats a table with aligned columns that are two spaces apart. Empty columns are omitted, and a table
+/// without rows is printed as `none`.
+pub(crate) fn table<const N: usize>(headers: [&str; N], rows: &[[String; N]]) -> String {
     if rows.is_empty() {
         return "none\n".to_owned();
     }
-    let mut widths = heads.map(UnicodeWidthStr::width);
+
+    let mut widths = headers.map(UnicodeWidthStr::width);
     for row in rows {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = (*width).max(cell.width());
         }
     }
-    for (place, width) in widths.iter_mut().enumerate() {
-        if rows.iter().all(|row| row[place].is_empty()) {
+    for (column, width) in widths.iter_mut().enumerate() {
+        if rows.iter().all(|row| row[column].is_empty()) {
             *width = 0;
         }
     }
-    let mut text = line(&heads, &widths);
-    rows.iter().for_each(|row| text.push_str(&line(&row.each_ref().map(String::as_str), &widths)));
+
+    let mut text = format_row(&headers, &widths);
+    for row in rows {
+        text.push_str(&format_row(&row.each_ref().map(String::as_str), &widths));
+    }
     text
 }
 
-fn line(cells: &[&str], widths: &[usize]) -> String {
+fn format_row(cells: &[&str], widths: &[usize]) -> String {
     let mut text = String::new();
     for (cell, width) in cells.iter().zip(widths).filter(|(_, width)| **width > 0) {
         text.push_str(cell);
@@ -40,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_line_up() {
+    fn columns_are_aligned_and_empty_columns_are_omitted() {
         let rows = [["web-1".to_owned(), "alive".to_owned()], ["x".to_owned(), "down".to_owned()]];
         assert_eq!(table(["NAME", "STATE"], &rows), "NAME   STATE\nweb-1  alive\nx      down\n");
         let rows = [["web-1".to_owned(), String::new()]];

@@ -1,4 +1,4 @@
-//! Values as texts.
+//! Formatting of member states, metadata, protocol versions and long names.
 
 use bruit_udp::core::{MemberState, NodeId};
 use data_encoding::HEXLOWER;
@@ -22,19 +22,20 @@ pub(crate) fn printable(meta: &[u8]) -> String {
     }
 }
 
-/// The versions of the protocol that a member speaks, such as `1` or `1 to 2`.
-pub(crate) fn versions((least, greatest): (u8, u8)) -> String {
-    if least == greatest { least.to_string() } else { format!("{least} to {greatest}") }
+/// Formats a range of supported protocol versions, such as `1` or `1 to 2`.
+pub(crate) fn versions((min, max): (u8, u8)) -> String {
+    if min == max { min.to_string() } else { format!("{min} to {max}") }
 }
 
-/// The digits of a hash that replaces the rest of a text that is too long.
+/// The number of hexadecimal digits in the hash suffix of a shortened string.
 pub(crate) const HASH_DIGITS: usize = 8;
 
-/// A text of at most `max` bytes: of a longer one the beginning, and a hash of the whole text.
+/// Shortens a string to at most `max` bytes. A truncated string ends with a hash of the original.
 pub(crate) fn shortened(text: &str, max: usize) -> String {
     if text.len() <= max {
         return text.to_owned();
     }
+
     let mut end = max.saturating_sub(HASH_DIGITS + 1);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -42,7 +43,7 @@ pub(crate) fn shortened(text: &str, max: usize) -> String {
     format!("{}-{}", text[..end].trim_end_matches(['-', '.']), hash(text))
 }
 
-/// A short hash of a text, in hexadecimal.
+/// Returns a short hexadecimal hash of a string.
 pub(crate) fn hash(text: &str) -> String {
     let mut digits = format!("{:016x}", NodeId::from_name(text).0);
     digits.truncate(HASH_DIGITS);

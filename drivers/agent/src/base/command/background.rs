@@ -1,4 +1,4 @@
-//! What commands leave in the background: it goes on, and may print what nobody reads.
+//! Drains the output of background processes that commands leave running, and reaps orphans as PID 1.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read as _};
@@ -13,35 +13,35 @@ use rustix::process::WaitOptions;
 
 use super::groups;
 
-/// The time between two looks at what is in the background.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The interval at which pipes are drained and orphans are reaped.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The streams of what still runs. A thread reads them as long as there are some.
+/// The output pipes of background processes. A thread drains them while the list is not empty.
 static STREAMS: Mutex<Vec<File>> = Mutex::new(Vec::new());
 
-/// Reads a stream to its end, so that who prints there is not stopped.
-pub(super) fn ignore(stream: OwnedFd) {
+/// Discards a pipe's data until end of file, so that the writing process never blocks.
+pub(super) fn discard_output(stream: OwnedFd) {
     let mut streams = STREAMS.lock().unwrap_or_else(PoisonError::into_inner);
     streams.push(File::from(stream));
     if streams.len() == 1 {
-        // Without the thread a full pipe stops it at last.
-        let _ = thread::Builder::new().name("bruit-background".to_owned()).spawn(read_all);
+        // If the thread cannot start, the writer blocks once the pipe is full.
+        let _ = thread::Builder::new().name("bruit-background".to_owned()).spawn(drain_all);
     }
 }
 
-fn read_all() {
+fn drain_all() {
     loop {
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_INTERVAL);
         let mut streams = STREAMS.lock().unwrap_or_else(PoisonError::into_inner);
-        streams.retain_mut(is_open);
+        streams.retain_mut(drain);
         if streams.is_empty() {
             return;
         }
     }
 }
 
-/// Drops what a stream has brought. Returns whether it goes on.
-fn is_open(stream: &mut File) -> bool {
+/// Discards the available data. Returns whether the pipe is still open.
+fn drain(stream: &mut File) -> bool {
     let mut block = [0; 65_536];
     for _ in 0..64 {
         match stream.read(&mut block) {
@@ -53,18 +53,19 @@ fn is_open(stream: &mut File) -> bool {
     true
 }
 
-/// As process 1 of a container, waits for whatever has ended below it: nobody else does.
+/// Starts a thread that reaps zombies if the agent is PID 1, which adopts all orphans of a container.
 pub(crate) fn keep_reaping() -> io::Result<()> {
     if std::process::id() != 1 {
         return Ok(());
     }
+
     let reap = || {
         loop {
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
             let mut groups = groups();
             while let Ok(Some((pid, status))) = rustix::process::wait(WaitOptions::NOHANG) {
-                if let Some(ended) = groups.get_mut(&pid.as_raw_nonzero().get()) {
-                    *ended = Some(ExitStatus::from_raw(status.as_raw()));
+                if let Some(exit_status) = groups.get_mut(&pid.as_raw_nonzero().get()) {
+                    *exit_status = Some(ExitStatus::from_raw(status.as_raw()));
                 }
             }
         }
