@@ -27,7 +27,7 @@ pub(crate) use tools::{EstimateArgs, ReplayArgs};
 pub(crate) use values::Kinds;
 pub(crate) use values::{seed, version};
 
-/// The exit code of `bruit lock` if it does not run the command, as that of `env` and `timeout`.
+/// The exit code of `bruit lock` if it does not run the command. `env` and `timeout` use the same code.
 pub(crate) const LOCK_REFUSED: u8 = 125;
 
 /// Gossip-based cluster membership, broadcast, queries, key-value store, leader election and locks. `bruit
@@ -140,9 +140,9 @@ pub(crate) enum CliCommand {
     },
 }
 
-/// The exit code for a wrong command line. `bruit lock` leaves the small ones to the command that it runs.
-pub(crate) fn usage_code(words: &[String]) -> u8 {
-    let is_lock = words.get(1).is_some_and(|word| word == "lock");
+/// Returns the exit code for a usage error. `bruit lock` reserves the low codes for the command that it runs.
+pub(crate) fn usage_code(args: &[String]) -> u8 {
+    let is_lock = args.get(1).is_some_and(|word| word == "lock");
     if is_lock { LOCK_REFUSED } else { Failure::USAGE }
 }
 
@@ -152,7 +152,7 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
@@ -164,8 +164,11 @@ mod tests {
                 let long = help.lines().find(|line| line.chars().count() > 80);
                 assert_eq!(long, None, "{}", command.get_name());
             }
-            command.get_subcommands_mut().for_each(check);
+            for subcommand in command.get_subcommands_mut() {
+                check(subcommand);
+            }
         }
+
         let mut command = Cli::command();
         command.build();
         check(&mut command);

@@ -1,6 +1,7 @@
-//! The `bruit` command. `bruit agent` runs a member of a cluster; the other commands ask it over a local socket.
+//! The `bruit` command. `bruit agent` runs a cluster member; most other commands send it a request over its
+//! control socket.
 //!
-//! Exit codes: 0 done, 1 refused, 2 no agent reachable, 3 wrong usage. `--json` prints one JSON value a line.
+//! Exit codes: 0 success, 1 refused, 2 no agent reachable, 3 usage error. `--json` prints one value per line.
 //!
 //! ```text
 //! base/      formatting, names, paths, errors and child processes
@@ -58,16 +59,17 @@ fn main() -> ExitCode {
     if let Some(result) = client::lock::run_internal() {
         return finish(result);
     }
+
     match config::read(std::env::args_os().collect(), &|name| std::env::var_os(name)) {
-        // An agent whose lines cannot be written has done its work all the same.
+        // A failure to write the log does not change the agent's exit code.
         Ok((cli, given)) if matches!(cli.does, CliCommand::Agent(_)) => finish(run(cli, &given)),
         Ok((cli, given)) => finish(run(cli, &given).and_then(|()| output::end_output())),
         Err(ArgsError::Rest(failure)) => finish(Err(failure)),
         Err(ArgsError::Words(error)) => {
-            let words: Vec<_> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
-            let error = tips::with_tip(error, &words);
+            let args: Vec<_> = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
+            let error = tips::with_tip(error, &args);
             let _ = error.print();
-            if error.use_stderr() { ExitCode::from(cli::usage_code(&words)) } else { ExitCode::SUCCESS }
+            if error.use_stderr() { ExitCode::from(cli::usage_code(&args)) } else { ExitCode::SUCCESS }
         }
     }
 }
@@ -86,7 +88,7 @@ fn run(cli: Cli, given: &ResolvedOptions) -> Result<(), Failure> {
         }
         #[cfg(unix)]
         CliCommand::Ask(ClientCommand::Top) => top::top(control, json),
-        CliCommand::Ask(ask) => run_client(&ask, control, json),
+        CliCommand::Ask(command) => run_client(&command, control, json),
         CliCommand::Estimate(mut args) => {
             // An estimate does not depend on the name of the cluster.
             args.config.cluster.get_or_insert_with(|| "any".to_owned());

@@ -1,4 +1,4 @@
-//! The files in `packaging` call commands and set variables that exist.
+//! Tests that the files in `packaging` use only commands and variables that exist.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use clap::CommandFactory;
 use crate::cli::Cli;
 use crate::config::variables;
 
-/// The files with their names.
+/// Returns the name and the contents of each packaging file.
 fn files() -> Vec<(String, String)> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
     let names = ["bruit.service", "Dockerfile", "kubernetes/bruit.yaml"];
@@ -17,31 +17,32 @@ fn files() -> Vec<(String, String)> {
     names.map(|name| (name.to_owned(), read(name))).into()
 }
 
-/// The calls of `bruit` in a line: as words of a shell or of a unit, or as a list in quotes.
-fn calls(line: &str) -> Vec<Vec<String>> {
+/// Extracts the invocations of `bruit` from a line in shell, systemd or JSON array syntax.
+fn invocations(line: &str) -> Vec<Vec<String>> {
     if let Some(start) = line.find("[\"bruit\"") {
         let end = line[start..].find(']').expect("the list ends") + start;
-        return vec![serde_json::from_str(&line[start..=end]).expect("a list of texts")];
+        return vec![serde_json::from_str(&line[start..=end]).expect("a list of strings")];
     }
+
     let text = line.trim_start_matches('#').trim_start();
     let parts = text.split([';', '|', '>', '`']).flat_map(|part| part.split("&&"));
     let words = parts.map(|part| part.split_whitespace().collect::<Vec<_>>());
     let is_program = |word: &&str| *word == "bruit" || word.ends_with("=/usr/local/bin/bruit");
     let call = |words: Vec<&str>| {
-        // Only variables, and the instruction of a Dockerfile, stand before the name of a program.
-        let at = words.iter().position(is_program)?;
-        let is_call = words[..at].iter().all(|word| word.starts_with("BRUIT_") || *word == "CMD")
-            || words[..at].ends_with(&["--"]);
-        is_call.then(|| words[at..].iter().map(|word| (*word).to_owned()).collect())
+        // Only variable assignments, a Dockerfile's `CMD`, or `--` may precede the program name.
+        let index = words.iter().position(is_program)?;
+        let is_call = words[..index].iter().all(|word| word.starts_with("BRUIT_") || *word == "CMD")
+            || words[..index].ends_with(&["--"]);
+        is_call.then(|| words[index..].iter().map(|word| (*word).to_owned()).collect())
     };
     words.filter_map(call).collect()
 }
 
 #[test]
-fn each_call_in_the_packaging_files_is_one_that_the_command_line_takes() {
+fn packaging_files_contain_only_valid_command_lines() {
     let mut seen = Vec::new();
     for (file, text) in files() {
-        for words in text.lines().flat_map(calls).filter(|words| words.len() > 1) {
+        for words in text.lines().flat_map(invocations).filter(|words| words.len() > 1) {
             let words: Vec<_> =
                 std::iter::once("bruit").chain(words[1..].iter().map(String::as_str)).collect();
             let parsed = Cli::command().try_get_matches_from(&words);
@@ -49,6 +50,7 @@ fn each_call_in_the_packaging_files_is_one_that_the_command_line_takes() {
             seen.push(format!("{file} {}", words[1]));
         }
     }
+
     for call in
         ["bruit.service agent", "bruit.service reload", "Dockerfile health", "kubernetes/bruit.yaml health"]
     {
@@ -57,7 +59,7 @@ fn each_call_in_the_packaging_files_is_one_that_the_command_line_takes() {
 }
 
 #[test]
-fn each_variable_in_the_packaging_files_exists() {
+fn packaging_files_set_only_known_variables() {
     let known = variables();
     for (file, text) in files() {
         let is_name = |letter: char| letter.is_ascii_uppercase() || letter == '_';
@@ -69,10 +71,11 @@ fn each_variable_in_the_packaging_files_exists() {
 }
 
 #[test]
-fn the_voters_of_all_pods_are_the_pods_of_the_stateful_set() {
+fn kubernetes_voters_are_the_pods_of_the_stateful_set() {
     let manifest = include_str!("../packaging/kubernetes/bruit.yaml");
     let field = |kind: &str, start: &str| {
-        let object = manifest.split("---").find(|it| it.contains(&format!("kind: {kind}\n"))).expect(kind);
+        let object =
+            manifest.split("---").find(|object| object.contains(&format!("kind: {kind}\n"))).expect(kind);
         object.lines().find_map(|line| line.trim().strip_prefix(start)).expect(start)
     };
     let replicas: u32 = field("StatefulSet", "replicas: ").parse().expect("a number");

@@ -1,5 +1,5 @@
-//! Replaces the agent and its client on systems without Unix sockets. The commands that need no agent, such as `estimate` and `replay`, work
-//! there.
+//! Stubs for the agent and its client on systems without Unix sockets. Commands that need no agent, such as
+//! `estimate` and `replay`, still work on those systems.
 
 pub(crate) mod agent {
     use std::path::PathBuf;

@@ -11,7 +11,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::values::{addr, count, priority, tag, tag_filter, version};
 use super::{AnswerArgs, KvCommand, LockArgs, PutArgs, QueryArgs};
 
-/// The commands that ask a running agent.
+/// The commands that send a request to a running agent.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClientCommand {
     /// List the known members, sorted by name.
@@ -227,8 +227,8 @@ pub(crate) enum ClientCommand {
     },
     /// Show shard sets and their owners.
     ///
-    /// Applications open shard sets with the library. This command reads what they publish in their member maps,
-    /// which can lag behind the locks.
+    /// Applications open shard sets with the library. This command reads what they publish in their member
+    /// maps, which can lag behind the locks.
     Shards {
         /// Only the set with this name.
         name: Option<String>,
@@ -348,7 +348,7 @@ pub(crate) enum Status {
 }
 
 impl Status {
-    /// The state of this name.
+    /// Returns the corresponding member state.
     pub(crate) const fn state(self) -> MemberState {
         match self {
             Self::Alive => MemberState::Alive,
@@ -380,7 +380,7 @@ pub(crate) enum Tags {
     },
 }
 
-/// What `bruit keyring` changes.
+/// The subcommands of `bruit keyring`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keys {
     /// Generate a key that replaces all current keys.

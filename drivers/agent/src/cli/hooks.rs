@@ -1,4 +1,4 @@
-//! The options of `bruit agent` that connect a member with programs of its machine.
+//! The options of `bruit agent` that integrate it with other applications on the host.
 
 use std::net::SocketAddr;
 
@@ -35,10 +35,11 @@ pub(crate) struct HookArgs {
     pub(crate) http: Option<SocketAddr>,
 }
 
-/// A name, and the command behind the first `=`.
+/// Parses `NAME=COMMAND`, splitting at the first `=`.
 fn on_query(text: &str) -> Result<(String, String), String> {
     let (name, command) = text.split_once('=').ok_or_else(|| format!("{text:?} is not NAME=COMMAND"))?;
-    let (name, command) = (name.trim(), command.trim());
+    let name = name.trim();
+    let command = command.trim();
     if name.is_empty() || command.is_empty() {
         return Err(format!("{text:?} is not NAME=COMMAND"));
     }

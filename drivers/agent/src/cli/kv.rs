@@ -27,8 +27,8 @@ pub(crate) struct PutArgs {
     /// Write only if the key has no value.
     #[arg(long)]
     pub(crate) if_absent: bool,
-    /// Skip the write if the key already has this value, and print the unchanged version. A write with a TTL is
-    /// never skipped.
+    /// Skip the write if the key already has this value, and print the unchanged version. A write with a TTL
+    /// is never skipped.
     #[arg(long)]
     pub(crate) if_changed: bool,
 }

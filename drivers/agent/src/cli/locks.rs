@@ -24,9 +24,9 @@ pub(crate) struct LockArgs {
     pub(crate) min_hold: Option<Duration>,
     /// The lock's time to live: 1.2s to 15s (the default) with the lan preset.
     ///
-    /// If this host crashes, another host acquires the lock after about 4/3 of the TTL. If no leader renews the
-    /// lock within the TTL, the command is stopped, and has less than a third of the TTL to exit. A lock with a
-    /// TTL below two lease durations (10s) may be lost when the leader crashes.
+    /// If this host crashes, another host acquires the lock after about 4/3 of the TTL. If no leader renews
+    /// the lock within the TTL, the command is stopped, and has less than a third of the TTL to exit. A lock
+    /// with a TTL below two lease durations (10s) may be lost when the leader crashes.
     #[arg(long, value_name = "DURATION", value_parser = positive)]
     pub(crate) ttl: Option<Duration>,
     /// The command to run under the lock, with its arguments. Without a command, `bruit lock` prints the

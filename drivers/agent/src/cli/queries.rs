@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::values::tag;
 
-/// What `bruit query` asks, and whom.
+/// The content and the recipients of a query.
 #[derive(Debug, Args)]
 pub(crate) struct QueryArgs {
     /// The query name, which selects the handler on each member.
@@ -38,7 +38,7 @@ pub(crate) struct QueryArgs {
     pub(crate) within: Duration,
 }
 
-/// What `bruit answer` answers.
+/// The query name that `bruit answer` handles, and its response.
 #[derive(Debug, Args)]
 pub(crate) struct AnswerArgs {
     /// The query name to respond to.

@@ -1,11 +1,12 @@
-//! Tips for words that other systems have for a command. The most similar word of this command line would mislead.
+//! Tips for users who type a command or option of another tool, such as Serf or Consul. clap's suggestion of
+//! the most similar spelling would mislead them.
 
 use clap::Error;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-/// A word, and what does its work here.
-const TIPS: [(&str, &str); 16] = [
+/// Commands of other tools, each with a tip that names bruit's equivalent.
+const COMMAND_TIPS: [(&str, &str); 16] = [
     ("event", BROADCAST),
     ("publish", BROADCAST),
     (
@@ -13,7 +14,7 @@ const TIPS: [(&str, &str); 16] = [
         "bruit does not run arbitrary remote commands; `bruit query NAME` calls the query handlers of \
          members",
     ),
-    ("reachability", REACHES),
+    ("reachability", REACHABILITY),
     ("logs", "`bruit monitor` follows the agent's log"),
     ("debug", "`bruit info`, `bruit stats` and `bruit config` show the agent's internal state"),
     ("rtt", "`bruit ping MEMBER` measures the round-trip time"),
@@ -29,13 +30,13 @@ const TIPS: [(&str, &str); 16] = [
 ];
 
 const BROADCAST: &str = "`bruit broadcast TEXT` sends a message to all members";
-const REACHES: &str = "`bruit broadcast --report 10s TEXT` reports which members received a message";
+const REACHABILITY: &str = "`bruit broadcast --report 10s TEXT` reports which members received a message";
 const MEMBERS: &str = "`bruit members` lists the members with their tags";
 const VOTERS: &str = "`bruit roster` shows and replaces the voters, and `bruit status` shows their status";
 const BACKUP: &str = "`bruit kv export` prints a backup, and `bruit kv import` restores it";
 
-/// An option of another system with the command that it stands behind, and what does its work here.
-const OPTIONS: [(&str, &str, &str); 6] = [
+/// Options of other tools, as the command, the option, and a tip that names bruit's equivalent.
+const OPTION_TIPS: [(&str, &str, &str); 6] = [
     ("tags", "-set", "`bruit tags set KEY=VALUE` sets a tag"),
     ("tags", "-delete", "`bruit tags unset KEY` removes a tag"),
     ("keys", "-list", "`bruit keyring` lists encryption keys; `bruit keys` lists the keys in member maps"),
@@ -46,17 +47,18 @@ const OPTIONS: [(&str, &str, &str); 6] = [
 
 const ROTATE: &str = "`bruit keyring rotate` distributes a new encryption key and retires the old keys";
 
-/// The error with a tip that helps, if there is one for the unknown command or option among these words.
-pub(crate) fn with_tip(mut error: Error, words: &[String]) -> Error {
+/// Adds a tip to an error about an unknown command or option, if a tip exists.
+pub(crate) fn with_tip(mut error: Error, args: &[String]) -> Error {
     let tip = match (error.get(ContextKind::InvalidSubcommand), error.get(ContextKind::InvalidArg)) {
-        (Some(ContextValue::String(word)), _) => {
-            TIPS.iter().find(|(known, _)| known == word).map(|(_, tip)| (*tip).to_owned())
+        (Some(ContextValue::String(arg)), _) => {
+            COMMAND_TIPS.iter().find(|(known, _)| known == arg).map(|(_, tip)| (*tip).to_owned())
         }
-        (_, Some(ContextValue::String(word))) if error.kind() == ErrorKind::UnknownArgument => {
-            if word.starts_with('-') { single_dash(word, words) } else { lock_command(&error) }
+        (_, Some(ContextValue::String(arg))) if error.kind() == ErrorKind::UnknownArgument => {
+            if arg.starts_with('-') { single_dash_tip(arg, args) } else { lock_command_tip(&error) }
         }
         _ => None,
     };
+
     if let Some(tip) = tip {
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![StyledStr::from(tip)]));
@@ -65,19 +67,21 @@ pub(crate) fn with_tip(mut error: Error, words: &[String]) -> Error {
 }
 
 /// Returns the tip for a command that follows the lock name without `--`, as `flock` accepts it.
-fn lock_command(error: &Error) -> Option<String> {
+fn lock_command_tip(error: &Error) -> Option<String> {
     let is_lock = error.get(ContextKind::Usage)?.to_string().contains(" lock ");
     is_lock.then(|| "put `--` before the command: bruit lock NAME -- COMMAND".to_owned())
 }
 
-/// The tip for a long option with one dash, as serf and consul take it. It is read as several letters here, of which this is the first
-/// unknown one.
-fn single_dash(letter: &str, words: &[String]) -> Option<String> {
-    let is_it = |word: &&String| word.len() > 2 && !word.starts_with("--") && word.starts_with(letter);
-    let word = words.iter().find(is_it)?;
-    let name = word.split('=').next().unwrap_or(word);
-    let known =
-        OPTIONS.iter().find(|(command, option, _)| *option == name && words.iter().any(|it| it == command));
+/// Returns the tip for a long option with a single dash, as in Serf and Consul. clap parses such an option as
+/// several short flags, and reports the first unknown one, `short_flag`.
+fn single_dash_tip(short_flag: &str, args: &[String]) -> Option<String> {
+    let is_match = |arg: &&String| arg.len() > 2 && !arg.starts_with("--") && arg.starts_with(short_flag);
+    let arg = args.iter().find(is_match)?;
+    let name = arg.split('=').next().unwrap_or(arg);
+
+    let known = OPTION_TIPS
+        .iter()
+        .find(|(command, option, _)| *option == name && args.iter().any(|arg| arg == command));
     Some(
         known.map_or_else(|| format!("long options take two dashes: -{name}"), |(.., tip)| (*tip).to_owned()),
     )
@@ -91,36 +95,37 @@ mod tests {
     use crate::cli::Cli;
 
     #[test]
-    fn words_of_other_systems_lead_to_the_command_here() {
-        for (word, tip) in TIPS {
-            let error = Cli::try_parse_from(["bruit", word]).expect_err("it is no command");
+    fn commands_of_other_tools_get_a_tip() {
+        for (arg, tip) in COMMAND_TIPS {
+            let error = Cli::try_parse_from(["bruit", arg]).expect_err("the command is unknown");
             let text = with_tip(error, &[]).to_string();
             assert!(text.contains(tip) && !text.contains("similar"), "{text}");
         }
+
         let text = with_tip(Cli::try_parse_from(["bruit", "membrs"]).expect_err("unknown"), &[]).to_string();
         assert!(text.contains("'members'"), "{text}");
     }
 
     #[test]
-    fn options_with_one_dash_lead_to_those_here() {
-        for (words, tip) in [
+    fn long_options_with_a_single_dash_get_a_tip() {
+        for (args, tip) in [
             ("members -status alive", "two dashes: --status"),
             ("tags -set role=web", "`bruit tags set KEY=VALUE`"),
             ("keys -list", "`bruit keyring` lists"),
             ("agent -node=one", "two dashes: --node"),
         ] {
-            let words: Vec<_> = ["bruit"].into_iter().chain(words.split(' ')).map(str::to_owned).collect();
-            let error = Cli::try_parse_from(&words).expect_err("it is refused");
-            let text = with_tip(error, &words).to_string();
+            let args: Vec<_> = ["bruit"].into_iter().chain(args.split(' ')).map(str::to_owned).collect();
+            let error = Cli::try_parse_from(&args).expect_err("invalid arguments");
+            let text = with_tip(error, &args).to_string();
             assert!(text.contains(tip), "{text}");
         }
     }
 
     #[test]
-    fn a_surplus_word_is_not_taken_for_an_option() {
+    fn extra_argument_gets_a_tip_only_for_the_lock_command() {
         let message = |line: &str| {
-            let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
-            with_tip(Cli::try_parse_from(&words).expect_err("it is refused"), &words).to_string()
+            let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
+            with_tip(Cli::try_parse_from(&args).expect_err("invalid arguments"), &args).to_string()
         };
         assert!(message("bruit lock job echo hi").contains("put `--` before the command"));
         assert!(!message("bruit kv put lock value surplus").contains("tip"));

@@ -25,18 +25,21 @@ const TOPICS: [(&str, &[&str]); 9] = [
 
 /// Returns the help template of the top-level command.
 pub(super) fn help_template() -> String {
-    let all = CliCommand::augment_subcommands(Command::new("bruit"));
-    let (header, literal) = (all.get_styles().get_header(), all.get_styles().get_literal());
-    let width = all.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or_default();
+    let root = CliCommand::augment_subcommands(Command::new("bruit"));
+    let header = root.get_styles().get_header();
+    let literal = root.get_styles().get_literal();
+    let width = root.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or_default();
+
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (topic, names) in TOPICS {
         text += &format!("\n{header}{topic}:{header:#}\n");
         for name in names {
-            let about = all.find_subcommand(name).and_then(Command::get_about);
+            let about = root.find_subcommand(name).and_then(Command::get_about);
             let about = about.map(ToString::to_string).unwrap_or_default();
             text += &format!("  {literal}{name:<width$}{literal:#}  {about}\n");
         }
     }
+
     text += &format!("\n{header}Options:{header:#}\n");
     text + "{options}\n\nRun `bruit help COMMAND` for details on a command.\n"
 }
@@ -50,8 +53,8 @@ mod tests {
 
     #[test]
     fn every_visible_command_is_in_exactly_one_topic() {
-        let all = Cli::command();
-        let visible = all.get_subcommands().filter(|command| !command.is_hide_set());
+        let root = Cli::command();
+        let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
         let mut visible: Vec<_> = visible.map(Command::get_name).collect();
         let mut listed: Vec<_> = TOPICS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
         visible.sort_unstable();
@@ -60,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn the_help_lists_each_command_with_its_summary_under_its_topic() {
+    fn help_lists_each_command_with_its_summary_under_its_topic() {
         let help = Cli::command().render_help().to_string();
         assert!(help.contains("\nEncryption:\n  keygen       Generate an encryption key\n"), "{help}");
     }

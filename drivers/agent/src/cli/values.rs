@@ -1,4 +1,4 @@
-//! How the values of arguments are read.
+//! Parsers for argument values.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -16,7 +16,7 @@ pub(super) fn kinds(word: &str) -> Result<Kinds, String> {
         .ok_or_else(|| format!("unknown message kind {word:?}; choose from all, {}", known()))
 }
 
-/// An id, also as the agent prints it.
+/// Parses a member id, with or without the prefix `n` that the agent prints.
 pub(super) fn id(text: &str) -> Result<u64, String> {
     let number = text.strip_prefix('n').unwrap_or(text).parse().ok();
     number
@@ -34,26 +34,29 @@ pub(super) fn priority(text: &str) -> Result<u32, String> {
     })
 }
 
-/// How many to list. None at all would look as if there were none.
+/// Parses the maximum length of a listing. Zero is rejected, because the empty listing would be misleading.
 pub(super) fn count(text: &str) -> Result<usize, String> {
     text.parse().ok().filter(|count| *count > 0).ok_or_else(|| "must be a positive integer".to_owned())
 }
 
-/// A key to write. An empty one is a variable of a script that has no value.
+/// Parses a key to write. An empty key is rejected, because it usually comes from an unset shell variable.
 pub(super) fn key(text: &str) -> Result<String, String> {
     if text.is_empty() { Err("the key is empty".to_owned()) } else { Ok(text.to_owned()) }
 }
 
-/// A version as it is printed: epoch and number.
+/// Parses a version in the form `EPOCH.NUMBER`.
 pub(crate) fn version(text: &str) -> Result<Version, String> {
-    let wrong = || {
+    let invalid = || {
         format!(
             "invalid version {text:?}: expected a value such as 1790000000000000000.7, as shown by `bruit \
              kv get --json` and `bruit get --all`"
         )
     };
-    let (epoch, number) = text.split_once('.').ok_or_else(wrong)?;
-    Ok(Version { epoch: epoch.parse().map_err(|_| wrong())?, number: number.parse().map_err(|_| wrong())? })
+    let (epoch, number) = text.split_once('.').ok_or_else(invalid)?;
+    Ok(Version {
+        epoch: epoch.parse().map_err(|_| invalid())?,
+        number: number.parse().map_err(|_| invalid())?,
+    })
 }
 
 pub(super) fn tag(text: &str) -> Result<(String, String), String> {
@@ -65,13 +68,13 @@ pub(super) fn tag_filter(text: &str) -> Result<(String, Option<String>), String>
     Ok(tag(text).map_or_else(|_| (text.trim().to_owned(), None), |(key, value)| (key, Some(value))))
 }
 
-/// A text without the spaces and line ends around it, which scripts and templates leave there.
-#[expect(clippy::unnecessary_wraps, reason = "it is what clap calls")]
+/// Trims the surrounding whitespace that scripts and templates often add.
+#[expect(clippy::unnecessary_wraps, reason = "clap requires this signature")]
 pub(super) fn trimmed(text: &str) -> Result<String, String> {
     Ok(text.trim().to_owned())
 }
 
-/// An address with its port.
+/// Parses an IP address with a port.
 pub(super) fn addr(text: &str) -> Result<SocketAddr, String> {
     if let Ok(addr) = text.trim().parse() {
         return Ok(addr);
@@ -83,33 +86,37 @@ pub(super) fn addr(text: &str) -> Result<SocketAddr, String> {
     }
 }
 
-/// An address of one member.
+/// Parses a unicast address.
 pub(super) fn own_addr(text: &str) -> Result<SocketAddr, String> {
     let addr = addr(text)?;
     let is_broadcast = matches!(addr, SocketAddr::V4(v4) if v4.ip().is_broadcast());
-    if is_broadcast || addr.ip().is_multicast() { Err(GROUP.to_owned()) } else { Ok(addr) }
+    if is_broadcast || addr.ip().is_multicast() { Err(MULTICAST_ERROR.to_owned()) } else { Ok(addr) }
 }
 
-/// A member to join through.
+/// Validates a seed address.
 ///
 /// # Errors
-/// It is neither an address nor `host:port`, or it is the address of a group.
+/// Fails if the seed is not `host:port`, or is a multicast address.
 pub(crate) fn seed(text: &str) -> Result<String, BadSeed> {
     let ip = match text.parse()? {
         Seed::Addr(addr) => Some(addr.ip()),
-        // The address of a group on an interface, such as `[ff02::1%eth0]:7946`.
+        // An IPv6 address with an interface name, such as `[ff02::1%eth0]:7946`, is parsed as a host name.
         Seed::Name(name) => {
             name.strip_prefix('[').and_then(|name| name.split('%').next()).and_then(|ip| ip.parse().ok())
         }
     };
-    let is_group = ip.is_some_and(|ip: IpAddr| ip.is_multicast());
-    if is_group { Err(BadSeed { text: text.to_owned(), reason: GROUP }) } else { Ok(text.to_owned()) }
+    let is_multicast = ip.is_some_and(|ip: IpAddr| ip.is_multicast());
+    if is_multicast {
+        Err(BadSeed { text: text.to_owned(), reason: MULTICAST_ERROR })
+    } else {
+        Ok(text.to_owned())
+    }
 }
 
 /// The error message for a multicast address where a unicast address is expected.
-const GROUP: &str = "it is a multicast address; see --multicast";
+const MULTICAST_ERROR: &str = "it is a multicast address; see --multicast";
 
-/// One word of `--trace`: a kind, or `all` for every kind.
+/// One value of `--trace`: a single message kind, or every kind for `all`.
 #[derive(Clone, Debug)]
 pub(crate) struct Kinds(pub(crate) Vec<Kind>);
 
@@ -120,12 +127,12 @@ mod tests {
     use clap::Parser;
 
     #[test]
-    fn the_address_of_a_group_is_refused_as_that_of_a_member() {
+    fn multicast_address_is_rejected_as_member_or_seed_address() {
         for group in ["239.1.2.3:7000", "[ff02::1]:7000", "255.255.255.255:7000"] {
-            assert_eq!(own_addr(group), Err(GROUP.to_owned()), "{group}");
+            assert_eq!(own_addr(group), Err(MULTICAST_ERROR.to_owned()), "{group}");
         }
         for group in ["239.1.2.3:7000", "[ff02::1]:7000", "[ff02::1%eth0]:7000"] {
-            assert_eq!(seed(group).expect_err(group).reason, GROUP);
+            assert_eq!(seed(group).expect_err(group).reason, MULTICAST_ERROR);
         }
         for member in ["10.0.0.1:7000", "[fe80::1%eth0]:7000", "web:7000"] {
             assert_eq!(seed(member).expect(member), member);
@@ -134,17 +141,22 @@ mod tests {
     }
 
     #[test]
-    fn values_are_read_as_people_type_them() {
+    fn value_parsers_accept_whitespace_and_negative_numbers_and_reject_mistakes() {
         assert_eq!(tag("role = web"), Ok(("role".to_owned(), "web".to_owned())));
         assert_eq!(tag_filter(" role "), Ok(("role".to_owned(), None)));
-        let put = |words: &[&str]| Cli::try_parse_from([&["bruit", "put", "key"], words].concat()).is_ok();
+
+        let put = |args: &[&str]| Cli::try_parse_from([&["bruit", "put", "key"], args].concat()).is_ok();
         assert!(put(&["-5"]) && put(&["-0.5"]) && put(&["-"]) && put(&["--ttl", "5s", "-5"]));
-        assert!(!put(&["--tll", "5s"]), "a mistyped option is no value");
-        assert!(!put(&["--ttl", "0s", "x"]) && !put(&["--ttl", "1us", "x"]), "the value would end at once");
+        assert!(!put(&["--tll", "5s"]), "a mistyped option is not a value");
+        assert!(
+            !put(&["--ttl", "0s", "x"]) && !put(&["--ttl", "1us", "x"]),
+            "the value would expire immediately"
+        );
         assert!(
             Cli::try_parse_from(["bruit", "put", "", "x"])
-                .is_err_and(|it| it.to_string().contains("is empty"))
+                .is_err_and(|error| error.to_string().contains("is empty"))
         );
+
         assert_eq!(addr(" 10.0.0.1:7946"), Ok(SocketAddr::from(([10, 0, 0, 1], 7_946))));
         assert!(addr("10.0.0.1").is_err_and(|error| error.contains("port is missing")));
         assert!(addr("web-1:7946").is_err_and(|error| error.contains("not a host name")));

@@ -17,19 +17,19 @@ use super::sources::{ResolvedOptions, Source};
 /// One setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SettingView {
-    /// Its name in the file, with that of its table before it.
+    /// The dotted name, such as `election.lease`.
     pub(crate) name: String,
-    /// Its value as TOML.
+    /// The value in TOML syntax.
     pub(crate) value: String,
-    /// Where it comes from.
+    /// The flag, variable, file line or preset that provides the value.
     pub(crate) source: String,
-    /// Whether it is the default.
+    /// Whether the value is the default.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) default: bool,
 }
 
 impl SettingView {
-    /// The tags that a member has.
+    /// Returns the `tag` setting for a member's current tags.
     pub(crate) fn of_tags(tags: &BTreeMap<String, String>, source: &str) -> Self {
         let tags: Vec<_> = tags.iter().map(|(name, value)| quoted(&format!("{name}={value}"))).collect();
         let value = format!("[{}]", tags.join(", "));
@@ -37,22 +37,26 @@ impl SettingView {
     }
 }
 
-/// The settings of an agent: first its options, then those of the protocol. `chosen` are the values of options that were not
-/// given, and that the agent has chosen itself.
+/// Returns the agent's options, followed by the protocol settings. `defaults` contains the values that the
+/// agent has chosen for unset options.
 pub(crate) fn in_force(
     given: &ResolvedOptions,
     preset: &str,
     config: &Config,
     extended: &ExtendedConfig,
-    chosen: &[(&str, String)],
+    defaults: &[(&str, String)],
 ) -> Vec<SettingView> {
     let table = overlay::to_table(config, extended).unwrap_or_default();
     let mut settings = Vec::new();
+
     for option in agent_options() {
         let name = option.name();
-        // What is a setting, too, is listed there.
-        let is_setting = SAME.iter().any(|(same, setting)| *same == name && find(&table, setting).is_some());
-        if let Some((values, source)) = given.values.get(name).filter(|_| !is_setting) {
+        // An option that is an alias of a setting is listed with the settings.
+        let is_setting =
+            SAME.iter().any(|(alias, setting)| *alias == name && find(&table, setting).is_some());
+        if let Some((values, source)) = given.values.get(name)
+            && !is_setting
+        {
             let value = option_value(&option, values);
             settings.push(SettingView {
                 name: key(name),
@@ -60,11 +64,13 @@ pub(crate) fn in_force(
                 source: given.source(name, *source),
                 default: false,
             });
-        } else if let Some((_, value)) = chosen.iter().find(|(of, _)| *of == name) {
-            let (value, source) = (quoted(value), "default".to_owned());
+        } else if let Some((_, value)) = defaults.iter().find(|(option, _)| *option == name) {
+            let value = quoted(value);
+            let source = "default".to_owned();
             settings.push(SettingView { name: key(name), value, source, default: true });
         }
     }
+
     flatten(&table, "", &mut |name, value| {
         let source = given.source_of_setting(name);
         let default = source.is_none();
@@ -79,60 +85,64 @@ impl ResolvedOptions {
         match source {
             Source::Flag => format!("--{option}"),
             Source::Variable => format!("BRUIT_{}", option.replace('-', "_").to_uppercase()),
-            Source::File(line) => self.in_line(line),
+            Source::File(line) => self.file_location(line),
         }
     }
 
-    fn in_line(&self, line: usize) -> String {
+    fn file_location(&self, line: usize) -> String {
         let path = self.file.as_ref().map_or_else(String::new, |file| file.path.display().to_string());
         format!("{path}, line {line}")
     }
 
-    /// What has changed a setting of the preset.
+    /// Returns the source that overrides a setting, or `None` if the value comes from the preset.
     fn source_of_setting(&self, name: &str) -> Option<String> {
-        let within = |setting: &str| {
+        let is_nested = |setting: &str| {
             setting.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
-        let same = SAME.iter().find(|(_, setting)| within(setting)).map(|(option, _)| *option);
-        let option = if name == "cluster" { Some(name) } else { same };
+        let alias = SAME.iter().find(|(_, setting)| is_nested(setting)).map(|(option, _)| *option);
+        let option = if name == "cluster" { Some(name) } else { alias };
         if let Some((option, (_, source))) =
             option.and_then(|option| Some((option, self.values.get(option)?)))
         {
             return Some(self.source(option, *source));
         }
+
         if let Some(line) = self.file.as_ref().and_then(|file| file.line_of(name)) {
-            return Some(self.in_line(line));
+            return Some(self.file_location(line));
         }
         let preset = self.file.as_ref().and_then(|file| file.line_of("broadcast.preset"));
-        if let Some(line) = preset.filter(|_| name.starts_with("broadcast.")) {
-            return Some(self.in_line(line));
+        if let Some(line) = preset
+            && name.starts_with("broadcast.")
+        {
+            return Some(self.file_location(line));
         }
+
         (name == "election.durable" && self.values.contains_key("state"))
             .then(|| "follows from state".to_owned())
     }
 }
 
-/// A setting by its full name.
+/// Looks up a setting by its dotted name.
 fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Value> {
     let mut parts = name.split('.');
     let first = table.get(parts.next()?)?;
     parts.try_fold(first, |value, part| value.get(part))
 }
 
-/// Calls `see` for each setting, those at the top first.
-fn flatten(table: &Table, prefix: &str, see: &mut impl FnMut(&str, &Value)) {
-    let is_part = |value: &Value| prefix.is_empty() && value.is_table();
-    for (key, value) in table.iter().filter(|(_, value)| !is_part(value)) {
-        see(&format!("{prefix}{key}"), value);
+/// Calls `visit` for each setting, starting with the top-level settings.
+fn flatten(table: &Table, prefix: &str, visit: &mut impl FnMut(&str, &Value)) {
+    let is_section = |value: &Value| prefix.is_empty() && value.is_table();
+    for (key, value) in table.iter().filter(|(_, value)| !is_section(value)) {
+        visit(&format!("{prefix}{key}"), value);
     }
-    for (key, value) in table.iter().filter(|(_, value)| is_part(value)) {
-        if let Value::Table(part) = value {
-            flatten(part, &format!("{key}."), see);
+    for (key, value) in table.iter().filter(|(_, value)| is_section(value)) {
+        if let Value::Table(section) = value {
+            flatten(section, &format!("{key}."), visit);
         }
     }
 }
 
-/// The name of an option as the settings of a file are written.
+/// Converts an option name to its spelling in a file, with underscores.
 fn key(option: &str) -> String {
     option.replace('-', "_")
 }
@@ -146,18 +156,20 @@ fn option_value(option: &AgentOption, values: &[String]) -> String {
             values.iter().filter(|value| !value.is_empty()).map(|value| quoted(value)).collect();
         return format!("[{}]", values.join(", "));
     }
+
     let text = values.last().map(String::as_str).unwrap_or_default();
     if option.is_path() {
-        // A file takes whole paths only.
+        // A configuration file accepts only absolute paths.
         let path =
             std::path::absolute(text).map_or_else(|_| text.to_owned(), |path| path.display().to_string());
         return quoted(&path);
     }
+
     let is_number = text.parse::<i64>().is_ok_and(|number| number.to_string() == text);
     if is_number { text.to_owned() } else { quoted(text) }
 }
 
-/// A value as a file takes it: a duration as a text, and a choice with its settings in one line.
+/// Formats a value for a configuration file: durations as strings, and other tables inline.
 pub(super) fn value_text(value: &Value) -> String {
     match value {
         Value::Table(table) => match duration(table) {
@@ -175,12 +187,12 @@ pub(super) fn value_text(value: &Value) -> String {
 }
 
 fn duration(table: &Table) -> Option<Duration> {
-    let part = |name| u64::try_from(table.get(name)?.as_integer()?).ok();
+    let field = |name| u64::try_from(table.get(name)?.as_integer()?).ok();
     (table.len() == 2)
-        .then(|| Some(Duration::from_secs(part("secs")?) + Duration::from_nanos(part("nanos")?)))?
+        .then(|| Some(Duration::from_secs(field("secs")?) + Duration::from_nanos(field("nanos")?)))?
 }
 
-/// A duration in the greatest unit that gives a whole number.
+/// Formats a duration in the largest unit that gives a whole number.
 fn duration_text(duration: Duration) -> String {
     let units = [
         ("d", 86_400_000_000_000),
@@ -190,6 +202,7 @@ fn duration_text(duration: Duration) -> String {
         ("ms", 1_000_000),
         ("us", 1_000),
     ];
+
     let nanos = duration.as_nanos();
     let unit = units.iter().find(|(_, unit)| nanos > 0 && nanos.is_multiple_of(*unit));
     match unit {
@@ -212,25 +225,28 @@ pub(super) fn quoted(text: &str) -> String {
     quoted + "\""
 }
 
-/// The settings as a file, each with its source behind it.
+/// Formats the settings as a TOML file, with each source in a trailing comment.
 pub(crate) fn text(settings: &[SettingView]) -> String {
     let split = |setting: &SettingView| match setting.name.split_once('.') {
-        Some((part, name)) => (part.to_owned(), format!("{name} = {}", setting.value)),
+        Some((section, name)) => (section.to_owned(), format!("{name} = {}", setting.value)),
         None => (String::new(), format!("{} = {}", setting.name, setting.value)),
     };
     let lines: Vec<_> = settings.iter().map(|setting| (split(setting), &setting.source)).collect();
-    // A long value does not push the sources of all others to the right.
+
+    // Long lines are excluded from the alignment, so that they do not push all comments to the right.
     let width = lines
         .iter()
         .map(|((_, line), _)| line.chars().count())
         .filter(|width| *width <= 44)
         .max()
         .unwrap_or(0);
-    let (mut text, mut current) = (String::new(), String::new());
-    for ((part, line), source) in lines {
-        if part != current {
-            let _ = write!(text, "\n[{part}]\n");
-            current = part;
+
+    let mut text = String::new();
+    let mut current = String::new();
+    for ((section, line), source) in lines {
+        if section != current {
+            let _ = write!(text, "\n[{section}]\n");
+            current = section;
         }
         let _ = writeln!(text, "{line:<width$}  # {}", crate::base::label::harmless(source));
     }

@@ -1,4 +1,4 @@
-//! Reads the file of `--config`: the names of the agent's options stand at its top, and the settings of the protocol beside them.
+//! Parses the `--config` file, which contains agent options as top-level keys, and protocol settings.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,42 +14,44 @@ use crate::base::label::abridged;
 
 use super::options::agent_options;
 
-/// Options and settings that are one thing. A file with both would leave open which one counts.
+/// Options that are aliases of settings. A file that contains both spellings is ambiguous, and is rejected.
 pub(super) const SAME: [(&str, &str); 3] = [
     ("elect", "election.mode"),
     ("priority", "election.priority"),
     ("multicast", "broadcast.first.multicast.group"),
 ];
 
-/// No setting has a longer name. The keys below such a name need no line numbers.
+/// An upper bound on the length of a setting's name. Keys nested under a longer name are not indexed.
 const NAME_BYTES_MAX: usize = 256;
 
-/// A file, read and checked line by line. The settings are checked when they are put in the place of those of a preset.
+/// A parsed configuration file. Its options are validated; its settings are validated when they are applied
+/// to a preset.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConfigFile {
     pub(super) path: PathBuf,
     /// The options by their long names.
-    pub(super) options: BTreeMap<String, Written>,
+    pub(super) options: BTreeMap<String, FileOption>,
     /// The settings of the protocol.
     pub(super) settings: Table,
-    /// The line of each name in the file. The name of a setting has that of its table before it.
+    /// The line number of each key in the file, by dotted name.
     lines: Vec<(String, usize)>,
 }
 
-/// An option as it stands in the file.
+/// An option that the file sets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Written {
-    /// Its values, as the command line takes them.
+pub(super) struct FileOption {
+    /// The values, in command-line syntax.
     pub(super) values: Vec<String>,
     pub(super) line: usize,
 }
 
 impl ConfigFile {
-    /// Reads a file.
+    /// Reads and parses a configuration file.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let bytes = File::open(path)
             .and_then(|file| input::read(file, input::FILE_BYTES_MAX))
             .map_err(|error| Failure::Usage(format!("cannot read {}: {error}", path.display())))?;
+
         let text = decode(&bytes);
         if text.as_ref().is_ok_and(|text| text.trim().is_empty()) {
             eprintln!("bruit: {} is empty; using the settings of the preset", path.display());
@@ -61,76 +63,83 @@ impl ConfigFile {
     }
 
     pub(super) fn parse(text: &str) -> Result<Self, String> {
+        // Only `DeTable` keeps the source positions, which error messages need.
         let table = DeTable::parse(text).map_err(|error| error.to_string())?;
         let mut settings: Table = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
         let mut lines = Vec::new();
         let index = LineIndex::of(text);
-        note_lines(table.get_ref(), "", &index, &mut lines);
+        collect_lines(table.get_ref(), "", &index, &mut lines);
+
         let known = agent_options();
         let mut options = BTreeMap::new();
         for (key, value) in table.get_ref() {
-            let (key, line) = (key.get_ref(), index.line_at(key.span().start));
-            let at = |error: String| format!("line {line}: {error}");
+            let line = index.line_at(key.span().start);
+            let key = key.get_ref();
+            let with_line = |error: String| format!("line {line}: {error}");
             if key == "config" {
-                return Err(at("a configuration file cannot include another file".to_owned()));
+                return Err(with_line("a configuration file cannot include another file".to_owned()));
             }
+
             let Some(option) = known.iter().find(|option| option.is_called(key)) else { continue };
-            let values = option.values(key, value.get_ref()).map_err(at)?;
+            let values = option.values(key, value.get_ref()).map_err(with_line)?;
             settings.remove(&**key);
-            if options.insert(option.name().to_owned(), Written { values, line }).is_some() {
-                return Err(at(format!("{} is set twice; remove one", option.name())));
+            if options.insert(option.name().to_owned(), FileOption { values, line }).is_some() {
+                return Err(with_line(format!("{} is set twice; remove one", option.name())));
             }
         }
+
         let file = Self { path: PathBuf::new(), options, settings, lines };
-        file.must_say_things_once()?;
+        file.reject_duplicate_aliases()?;
         Ok(file)
     }
 
-    fn must_say_things_once(&self) -> Result<(), String> {
+    fn reject_duplicate_aliases(&self) -> Result<(), String> {
         for (option, setting) in SAME {
-            if let (Some(written), Some(line)) = (self.options.get(option), self.line_of(setting)) {
-                let line = line.max(written.line);
+            if let (Some(file_option), Some(line)) = (self.options.get(option), self.line_of(setting)) {
+                let line = line.max(file_option.line);
                 return Err(format!("line {line}: {option} and {setting} set the same value; remove one"));
             }
         }
         Ok(())
     }
 
-    /// The line of a setting that the file names, or of one in it.
+    /// Returns the line that sets this setting or one of its nested keys.
     pub(super) fn line_of(&self, setting: &str) -> Option<usize> {
-        let is_it = |name: &str| {
+        let is_match = |name: &str| {
             name.strip_prefix(setting).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
-        self.lines.iter().find(|(name, _)| is_it(name)).map(|(_, line)| *line)
+        self.lines.iter().find(|(name, _)| is_match(name)).map(|(_, line)| *line)
     }
 
-    /// Whether a setting stands in the file.
+    /// Returns whether the file contains a setting.
     pub(crate) fn names(&self, setting: &str) -> bool {
         self.line_of(setting).is_some()
     }
 
-    /// An error about the settings, with this file and the line that it is about.
+    /// Prefixes an error about a setting with the file's path and the setting's line number.
     pub(super) fn blame(&self, error: &str) -> String {
-        // The first name in the text is that of the wrong setting. Others explain it.
+        // The first setting that the message names is the invalid one. Later names only explain the error.
         let searched = abridged(error);
-        let place = |name: &str| {
-            let mut places = searched.match_indices(name).map(|(at, _)| at);
+        let find_name = |name: &str| {
+            let mut offsets = searched.match_indices(name).map(|(offset, _)| offset);
             let is_word = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '-');
-            places.find(|at| {
-                !searched[..*at].ends_with(|letter| is_word(letter) || letter == '.')
-                    && !searched[at + name.len()..].starts_with(is_word)
+            offsets.find(|offset| {
+                !searched[..*offset].ends_with(|letter| is_word(letter) || letter == '.')
+                    && !searched[offset + name.len()..].starts_with(is_word)
             })
         };
-        let named = self.lines.iter().filter_map(|(name, line)| Some((place(name)?, name.len(), *line)));
-        let first = named.min_by_key(|(at, len, _)| (*at, usize::MAX - len));
+
+        let named = self.lines.iter().filter_map(|(name, line)| Some((find_name(name)?, name.len(), *line)));
+        let first = named.min_by_key(|(offset, len, _)| (*offset, usize::MAX - len));
         let line = first.map_or_else(String::new, |(_, _, line)| format!("line {line}: "));
-        let error = misplaced(error).unwrap_or_else(|| error.to_owned());
+
+        let error = explain_unknown_key(error).unwrap_or_else(|| error.to_owned());
         format!("{}: {line}{error}", self.path.display())
     }
 }
 
-/// What serf and consul call options, and their names here.
-const ELSEWHERE: [(&str, &str); 12] = [
+/// Option names of Serf and Consul, each with bruit's equivalent.
+const FOREIGN_NAMES: [(&str, &str); 12] = [
     ("retry_join", "join"),
     ("start_join", "join"),
     ("data_dir", "state"),
@@ -145,24 +154,26 @@ const ELSEWHERE: [(&str, &str); 12] = [
     ("datacenter", "zone"),
 ];
 
-/// The error for a name at the top that is neither an option nor a setting, with the one that was probably meant.
-fn unknown(name: &str) -> String {
+/// Returns the error for an unknown top-level key, with a suggestion if a similar option exists.
+fn unknown_option_error(name: &str) -> String {
     let options = agent_options();
     let names = options.iter().map(|option| option.name());
-    let near =
-        names.map(|known| (strsim::jaro(known, name), known)).max_by(|one, other| one.0.total_cmp(&other.0));
-    let elsewhere =
-        ELSEWHERE.iter().find(|(other, _)| *other == name.replace('-', "_")).map(|(_, known)| *known);
-    let meant = elsewhere.or_else(|| near.filter(|(likeness, _)| *likeness > 0.75).map(|(_, known)| known));
-    let tip = meant.map_or_else(String::new, |known| format!(" (did you mean {known}?)"));
+    let closest = names.map(|known| (strsim::jaro(known, name), known)).max_by(|a, b| a.0.total_cmp(&b.0));
+    let equivalent =
+        FOREIGN_NAMES.iter().find(|(other, _)| *other == name.replace('-', "_")).map(|(_, known)| *known);
+
+    let suggestion =
+        equivalent.or_else(|| closest.filter(|(similarity, _)| *similarity > 0.75).map(|(_, known)| known));
+    let tip = suggestion.map_or_else(String::new, |known| format!(" (did you mean {known}?)"));
     format!("unknown option {name}{tip}; `bruit config --example` lists all options")
 }
 
-/// The error for an option below the head of a table, which makes it a setting of that table, and for one that does not exist.
-fn misplaced(error: &str) -> Option<String> {
+/// Improves a "no setting" error if the key is an unknown option, or an option that was placed inside a
+/// table.
+fn explain_unknown_key(error: &str) -> Option<String> {
     let (_, rest) = error.split_once("there is no setting ")?;
     let setting = rest.split(';').next()?;
-    let Some((_, name)) = setting.rsplit_once('.') else { return Some(unknown(setting)) };
+    let Some((_, name)) = setting.rsplit_once('.') else { return Some(unknown_option_error(setting)) };
     let option = agent_options().into_iter().find(|option| option.is_called(name) || name == "cluster")?;
     let name = if name == "cluster" { name } else { option.name() };
     Some(format!(
@@ -170,7 +181,7 @@ fn misplaced(error: &str) -> Option<String> {
     ))
 }
 
-fn note_lines(table: &DeTable<'_>, prefix: &str, index: &LineIndex, lines: &mut Vec<(String, usize)>) {
+fn collect_lines(table: &DeTable<'_>, prefix: &str, index: &LineIndex, lines: &mut Vec<(String, usize)>) {
     for (key, value) in table {
         let name =
             if prefix.is_empty() { key.get_ref().to_string() } else { format!("{prefix}.{}", key.get_ref()) };
@@ -178,7 +189,7 @@ fn note_lines(table: &DeTable<'_>, prefix: &str, index: &LineIndex, lines: &mut 
         if let DeValue::Table(inner) = value.get_ref()
             && name.len() <= NAME_BYTES_MAX
         {
-            note_lines(inner, &name, index, lines);
+            collect_lines(inner, &name, index, lines);
         }
     }
 }

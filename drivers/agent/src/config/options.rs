@@ -1,4 +1,4 @@
-//! The options of `bruit agent`, as the definition of the command line has them. They can also stand in a file, and in variables.
+//! The options of `bruit agent`, taken from the clap definition so that files and variables can set them too.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "only some kinds of values can be read")]
 
@@ -10,16 +10,16 @@ use toml::de::{DeArray, DeTable, DeValue};
 
 use crate::cli::Cli;
 
-/// Options of the command itself. The name of the cluster is a setting as well, and read with the others.
-const NOT_IN_A_FILE: [&str; 4] = ["help", "version", "config", "cluster"];
+/// Options that are not read from a file. A file can contain `cluster`, but it is parsed as a setting.
+const NON_FILE_OPTIONS: [&str; 4] = ["help", "version", "config", "cluster"];
 
 /// An option of the agent.
 #[derive(Clone, Debug)]
 pub(crate) struct AgentOption(Arg);
 
-/// The options that can stand in a file, in the order of `--help`.
+/// Returns the options that a file can set, in the order of `--help`.
 pub(super) fn agent_options() -> Vec<AgentOption> {
-    options_of("agent").into_iter().filter(|option| !NOT_IN_A_FILE.contains(&option.name())).collect()
+    options_of("agent").into_iter().filter(|option| !NON_FILE_OPTIONS.contains(&option.name())).collect()
 }
 
 /// All options of a command, without those that clap adds.
@@ -29,7 +29,7 @@ pub(super) fn options_of(name: &str) -> Vec<AgentOption> {
     let command = command.find_subcommand(name).expect("the command exists");
     let named = command
         .get_arguments()
-        .filter(|arg| arg.get_long().is_some_and(|it| !["help", "version"].contains(&it)));
+        .filter(|arg| arg.get_long().is_some_and(|long| !["help", "version"].contains(&long)));
     named.cloned().map(AgentOption).collect()
 }
 
@@ -43,18 +43,19 @@ impl AgentOption {
         self.0.get_id().as_str()
     }
 
-    /// Whether the file means this option by a name: `peers-file`, or `peers_file` as settings are written.
+    /// Returns whether a key in a file refers to this option. Both `peers-file` and `peers_file` match.
     pub(super) fn is_called(&self, name: &str) -> bool {
         let name = name.replace('_', "-");
-        self.name() == name || self.0.get_all_aliases().is_some_and(|it| it.contains(&name.as_str()))
+        self.name() == name
+            || self.0.get_all_aliases().is_some_and(|aliases| aliases.contains(&name.as_str()))
     }
 
-    /// The variable of the environment that gives the option a value.
+    /// Returns the name of the environment variable that sets this option.
     pub(super) fn variable(&self) -> String {
         format!("BRUIT_{}", self.name().replace('-', "_").to_uppercase())
     }
 
-    /// Whether the option is given or not, and takes no value.
+    /// Returns whether the option is a flag without a value.
     pub(super) fn is_switch(&self) -> bool {
         !self.0.get_action().takes_values()
     }
@@ -67,13 +68,14 @@ impl AgentOption {
         matches!(self.0.get_value_hint(), ValueHint::AnyPath | ValueHint::FilePath | ValueHint::DirPath)
     }
 
-    /// What stands between the two parts of a value, if it has a name and a content.
+    /// Returns whether the option's values have the form `NAME=VALUE`.
     fn is_pair(&self) -> bool {
         self.0.get_value_names().is_some_and(|names| names.iter().any(|name| name.contains('=')))
     }
 
-    /// Whether one text can have several values: a tag can, and a command may have any sign in it.
-    fn is_divided(&self) -> bool {
+    /// Returns whether one string can hold several values. This is true for tags, but not for shell commands,
+    /// which may contain any character.
+    fn is_comma_separated(&self) -> bool {
         self.is_list()
             && self.0.get_value_names().is_some_and(|names| names.iter().any(|name| name == "KEY=VALUE"))
     }
@@ -82,8 +84,8 @@ impl AgentOption {
         self.is_list() || self.0.get_default_values().iter().any(|value| value.is_empty())
     }
 
-    /// The words that give the command line this value.
-    pub(super) fn words(&self, values: &[String]) -> Vec<String> {
+    /// Returns the command-line arguments that set this option to `values`.
+    pub(super) fn to_args(&self, values: &[String]) -> Vec<String> {
         if self.is_switch() {
             let is_on = values.iter().any(|value| value == "true");
             return if is_on { vec![format!("--{}", self.name())] } else { Vec::new() };
@@ -91,14 +93,14 @@ impl AgentOption {
         values.iter().map(|value| format!("--{}={value}", self.name())).collect()
     }
 
-    /// The help text, and the default if it is one that people would write.
+    /// Returns the help text and the default value, if any.
     pub(super) fn help(&self) -> (String, Option<String>) {
         let help = self.0.get_long_help().or_else(|| self.0.get_help());
         let default = self.0.get_default_values().first().map(|value| value.to_string_lossy().into_owned());
         (help.map(ToString::to_string).unwrap_or_default(), default)
     }
 
-    /// What stands in a file for a value that is not given by default.
+    /// Returns the placeholder that the example file shows for an option without a default.
     pub(super) fn placeholder(&self) -> String {
         if let Some(value) = self.0.get_possible_values().first() {
             return format!("\"{}\"", value.get_name());
@@ -106,6 +108,7 @@ impl AgentOption {
         if self.is_path() {
             return "\"/absolute/path\"".to_owned();
         }
+
         let name =
             self.0.get_value_names().and_then(|names| names.first()).map_or("VALUE", |name| name.as_str());
         match (self.is_switch(), self.is_list()) {
@@ -115,36 +118,42 @@ impl AgentOption {
         }
     }
 
-    /// Reads the value of a variable. An unset variable of a script or a container is often an empty one, and counts as not set.
+    /// Parses the value of an environment variable. An empty variable counts as unset, because scripts and
+    /// containers often pass unset variables that way.
     pub(super) fn of_variable(&self, text: &str) -> Result<Option<Vec<String>>, String> {
-        let wrong = |reason: String| format!("{}: {reason}", self.variable());
+        let with_variable = |reason: String| format!("{}: {reason}", self.variable());
         if text.trim().is_empty() {
             return Ok(None);
         }
+
         if self.is_switch() {
             return match text.trim().to_lowercase().as_str() {
                 "true" | "1" | "yes" | "on" => Ok(Some(vec!["true".to_owned()])),
                 "false" | "0" | "no" | "off" => Ok(None),
-                _ => Err(wrong(format!("{text:?} is neither true nor false"))),
+                _ => Err(with_variable(format!("{text:?} is neither true nor false"))),
             };
         }
-        let values = if self.is_divided() { pairs(text) } else { vec![text.to_owned()] };
+
+        let values = if self.is_comma_separated() { pairs(text) } else { vec![text.to_owned()] };
         let mut parser = Cli::command();
-        values.iter().try_for_each(|value| self.check(&mut parser, value)).map_err(wrong)?;
+        for value in &values {
+            self.check(&mut parser, value).map_err(with_variable)?;
+        }
         Ok(Some(values))
     }
 
-    /// Reads the value that a file has under this key, and checks it as the command line does.
+    /// Parses this option's value in a file, and validates it with the command-line parser.
     pub(super) fn values(&self, key: &str, value: &DeValue<'_>) -> Result<Vec<String>, String> {
         let values = match value {
             DeValue::Boolean(on) if self.is_switch() => return Ok(vec![on.to_string()]),
             _ if self.is_switch() => return Err(format!("{key} must be true or false, without quotes")),
-            DeValue::Array(array) if self.is_list() => self.of_array(key, array)?,
-            DeValue::Table(table) if self.is_pair() => self.of_table(key, table)?,
+            DeValue::Array(array) if self.is_list() => self.parse_array(key, array)?,
+            DeValue::Table(table) if self.is_pair() => self.parse_table(key, table)?,
             DeValue::Array(_) => return Err(format!("{key} takes one value, not a list")),
-            DeValue::String(text) if self.is_divided() => pairs(text),
+            DeValue::String(text) if self.is_comma_separated() => pairs(text),
             value => vec![scalar(key, value)?],
         };
+
         let mut parser = Cli::command();
         for value in &values {
             if value.trim().is_empty() && !self.may_be_empty() {
@@ -155,11 +164,12 @@ impl AgentOption {
             }
             self.check(&mut parser, value).map_err(|reason| format!("{key} is {value:?}: {reason}"))?;
         }
-        // An empty list is one that is given, as an empty text is on the command line.
+
+        // An empty list still counts as set, like an empty string on the command line.
         Ok(if values.is_empty() && !self.is_pair() { vec![String::new()] } else { values })
     }
 
-    fn of_array(&self, key: &str, array: &DeArray<'_>) -> Result<Vec<String>, String> {
+    fn parse_array(&self, key: &str, array: &DeArray<'_>) -> Result<Vec<String>, String> {
         let values: Result<Vec<_>, _> = array.iter().map(|value| scalar(key, value.get_ref())).collect();
         let values = values?;
         if values.iter().any(|value| value.trim().is_empty()) {
@@ -168,7 +178,7 @@ impl AgentOption {
         Ok(values)
     }
 
-    fn of_table(&self, key: &str, table: &DeTable<'_>) -> Result<Vec<String>, String> {
+    fn parse_table(&self, key: &str, table: &DeTable<'_>) -> Result<Vec<String>, String> {
         let pair = |(name, value): (&toml::Spanned<_>, &toml::Spanned<DeValue<'_>>)| {
             let name: &std::borrow::Cow<'_, str> = name.get_ref();
             if name.contains('=') {
@@ -179,15 +189,17 @@ impl AgentOption {
         table.iter().map(pair).collect()
     }
 
-    /// Checks a value as the command line does. Building the parser is slow, so a list shares one.
+    /// Validates a value with the command-line parser. The caller reuses `parser`, because building it is
+    /// slow.
     fn check(&self, parser: &mut clap::Command, value: &str) -> Result<(), String> {
-        let word = format!("--{}={value}", self.name());
-        let error = parser.try_get_matches_from_mut(["bruit", "agent", &word]).err();
+        let arg = format!("--{}={value}", self.name());
+        let error = parser.try_get_matches_from_mut(["bruit", "agent", &arg]).err();
         error.map_or(Ok(()), |error| Err(reason(&error)))
     }
 }
 
-/// Several pairs in one text. A comma divides two only if a name and a = follow, because a value may have commas.
+/// Splits a list of `KEY=VALUE` pairs. Values may contain commas, so a comma separates pairs only if the next
+/// part contains `=`.
 fn pairs(text: &str) -> Vec<String> {
     let mut pairs: Vec<String> = Vec::new();
     for part in text.split(',') {
@@ -199,7 +211,8 @@ fn pairs(text: &str) -> Vec<String> {
     pairs
 }
 
-/// One value as text. A number counts as the text that stands in the file only if that is how it would be printed.
+/// Converts a string or a decimal integer to text. Other values are rejected, because their text could differ
+/// from the spelling in the file.
 fn scalar(key: &str, value: &DeValue<'_>) -> Result<String, String> {
     match value {
         DeValue::String(text) => Ok(text.clone().into_owned()),
@@ -212,7 +225,7 @@ fn scalar(key: &str, value: &DeValue<'_>) -> Result<String, String> {
     }
 }
 
-/// Why clap refuses a value, in a few words.
+/// Returns the short reason why clap has rejected a value.
 fn reason(error: &clap::Error) -> String {
     if let Some(source) = error.source() {
         return source.to_string();
@@ -229,10 +242,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn several_tags_stand_in_one_variable_and_a_command_stays_whole() {
+    fn variable_is_split_at_commas_for_tags_but_not_for_commands() {
         let options = agent_options();
         let values = |name: &str, text: &str| {
-            let option = options.iter().find(|option| option.name() == name).expect("it exists");
+            let option = options.iter().find(|option| option.name() == name).expect("present");
             option.of_variable(text).expect("valid").expect("given")
         };
         assert_eq!(values("tag", "role=web, ports=80,443,rack=7"), ["role=web", "ports=80,443", "rack=7"]);

@@ -13,11 +13,11 @@ use crate::cli::Cli;
 use super::file::ConfigFile;
 use super::options::{AgentOption, options_of};
 
-/// The variables that give an agent its keys. They are read with the key file, and an empty one is an error there.
-const KEYS: [&str; 2] = ["BRUIT_KEYRING", "BRUIT_KEYRING_TEXT"];
+/// The variables for encryption keys. `key_source` reads them instead, and treats an empty value as an error.
+const KEY_VARIABLES: [&str; 2] = ["BRUIT_KEYRING", "BRUIT_KEYRING_TEXT"];
 
-/// What an estimate takes from the configuration of an agent, besides the settings.
-const OF_ESTIMATE: [&str; 2] = ["config", "preset"];
+/// The options that `bruit estimate` also reads from the environment and the configuration file.
+const ESTIMATE_OPTIONS: [&str; 2] = ["config", "preset"];
 
 /// Reads an environment variable.
 pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<OsString>;
@@ -42,9 +42,9 @@ pub(crate) struct ResolvedOptions {
 /// An error in parsing or resolving the command line.
 #[derive(Debug)]
 pub(crate) enum ArgsError {
-    /// It asks for help, or is wrong itself.
+    /// The command line is invalid, or requests help.
     Words(clap::Error),
-    /// A variable or the file is wrong.
+    /// An environment variable or the configuration file is invalid.
     Rest(Failure),
 }
 
@@ -60,49 +60,53 @@ impl From<Failure> for ArgsError {
     }
 }
 
-/// Reads a command line, and completes it by variables and by the file that it names.
+/// Parses a command line, and fills in unset options from the environment and the configuration file.
 pub(crate) fn read(
-    words: Vec<OsString>,
+    args: Vec<OsString>,
     variables: Variables<'_>,
 ) -> Result<(Cli, ResolvedOptions), ArgsError> {
-    let matches = Cli::command().try_get_matches_from(&words)?;
-    let Some((name @ ("agent" | "estimate"), typed)) = matches.subcommand() else {
+    let matches = Cli::command().try_get_matches_from(&args)?;
+    let Some((name @ ("agent" | "estimate"), flags)) = matches.subcommand() else {
         let mut cli = Cli::from_arg_matches(&matches)?;
         if cli.control.is_none() {
             cli.control = variables("BRUIT_CONTROL").filter(|path| !path.is_empty()).map(Into::into);
         }
         return Ok((cli, ResolvedOptions::default()));
     };
-    let config = typed.get_one::<std::path::PathBuf>("config").cloned();
+
+    let config = flags.get_one::<std::path::PathBuf>("config").cloned();
     let config = config.or_else(|| variables("BRUIT_CONFIG").filter(|path| !path.is_empty()).map(Into::into));
     let file = config.as_deref().map(ConfigFile::read).transpose()?;
 
-    let mut all = words;
+    // Values from other sources become additional arguments, so that clap parses all values in the same way.
+    let mut all_args = args;
     let mut values = BTreeMap::new();
     for option in options_of(name) {
-        if name == "estimate" && !OF_ESTIMATE.contains(&option.name()) {
+        if name == "estimate" && !ESTIMATE_OPTIONS.contains(&option.name()) {
             continue;
         }
-        if typed.value_source(option.id()) == Some(ValueSource::CommandLine) {
-            values.insert(option.name().to_owned(), (typed_values(typed, &option), Source::Flag));
-        } else if let Some((given, source)) = completed(&option, file.as_ref(), variables)? {
-            all.extend(option.words(&given).into_iter().map(OsString::from));
-            values.insert(option.name().to_owned(), (given, source));
+        if flags.value_source(option.id()) == Some(ValueSource::CommandLine) {
+            values.insert(option.name().to_owned(), (flag_values(flags, &option), Source::Flag));
+        } else if let Some((fallback, source)) = fallback_value(&option, file.as_ref(), variables)? {
+            all_args.extend(option.to_args(&fallback).into_iter().map(OsString::from));
+            values.insert(option.name().to_owned(), (fallback, source));
         }
     }
-    let cli = Cli::from_arg_matches(&Cli::command().try_get_matches_from(all)?)?;
+
+    let cli = Cli::from_arg_matches(&Cli::command().try_get_matches_from(all_args)?)?;
     Ok((cli, ResolvedOptions { file, values }))
 }
 
-/// The value of an option that the command line does not give.
-fn completed(
+/// Looks up an option in the environment, and then in the configuration file.
+fn fallback_value(
     option: &AgentOption,
     file: Option<&ConfigFile>,
     variables: Variables<'_>,
 ) -> Result<Option<(Vec<String>, Source)>, Failure> {
-    if option.name() == "keyring" && KEYS.iter().any(|name| variables(name).is_some()) {
+    if option.name() == "keyring" && KEY_VARIABLES.iter().any(|name| variables(name).is_some()) {
         return Ok(None);
     }
+
     if let Some(text) = variables(&option.variable()) {
         let text = text.into_string();
         let text = text.map_err(|_| Failure::Usage(format!("{} is not valid UTF-8", option.variable())))?;
@@ -110,31 +114,34 @@ fn completed(
             return Ok(Some((values, Source::Variable)));
         }
     }
-    let written = file.and_then(|file| file.options.get(option.name()));
-    Ok(written.map(|written| (written.values.clone(), Source::File(written.line))))
+
+    let file_option = file.and_then(|file| file.options.get(option.name()));
+    Ok(file_option.map(|file_option| (file_option.values.clone(), Source::File(file_option.line))))
 }
 
-fn typed_values(typed: &ArgMatches, option: &AgentOption) -> Vec<String> {
-    let raw = typed.get_raw(option.id()).into_iter().flatten();
+fn flag_values(flags: &ArgMatches, option: &AgentOption) -> Vec<String> {
+    let raw = flags.get_raw(option.id()).into_iter().flatten();
     let values: Vec<_> = raw.map(|value| value.to_string_lossy().into_owned()).collect();
     if option.is_switch() { vec!["true".to_owned()] } else { values }
 }
 
 impl ResolvedOptions {
-    /// An error that begins with an option, such as `--bind: ..`, with the variable or the place in the file that gave it.
+    /// Prefixes an error about an option, such as `--bind: ..`, with the variable or file line that set the
+    /// option.
     pub(crate) fn blame(&self, failure: Failure) -> Failure {
-        let place = |text: &str| {
-            let ends = |letter: char| letter != '-' && !letter.is_alphanumeric();
-            let name = text.strip_prefix("--")?.split(ends).next()?;
+        let location = |text: &str| {
+            let is_delimiter = |letter: char| letter != '-' && !letter.is_alphanumeric();
+            let name = text.strip_prefix("--")?.split(is_delimiter).next()?;
             match self.values.get(name)?.1 {
                 Source::Flag => None,
                 source @ Source::Variable => Some(format!("{}: ", self.source(name, source))),
                 Source::File(line) => Some(format!("{}: line {line}: ", self.file.as_ref()?.path.display())),
             }
         };
+
         match failure {
-            Failure::Usage(text) => Failure::Usage(place(&text).unwrap_or_default() + &text),
-            Failure::Refused(text) => Failure::Refused(place(&text).unwrap_or_default() + &text),
+            Failure::Usage(text) => Failure::Usage(location(&text).unwrap_or_default() + &text),
+            Failure::Refused(text) => Failure::Refused(location(&text).unwrap_or_default() + &text),
             failure @ (Failure::NoAgent(_) | Failure::Exit(..) | Failure::Told) => failure,
         }
     }
