@@ -1,5 +1,6 @@
-//! The protocol of the local socket: each request and each response is one line of JSON. A few requests have several
-//! responses. Ids, incarnations and tokens are texts, because many JSON readers round large numbers.
+//! The protocol of the control socket: each request and each response is one line of JSON. Some requests have
+//! several responses. Ids, incarnations and tokens are strings, because many JSON parsers round large
+//! numbers.
 //!
 //! The requests and responses in `docs/control-protocol.md` are stable.
 
@@ -60,19 +61,20 @@ use crate::protocol::warnings::WarningView;
 /// The revision of the stable subset. It increases when requests or request fields are added.
 pub(crate) const REVISION: u32 = 1;
 
-/// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each character.
+/// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each
+/// character.
 pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024;
 
 /// The refusal of a request that exceeds [`REQUEST_BYTES_MAX`].
 pub(crate) const REQUEST_TOO_LARGE: &str =
     "request too large: the control socket accepts at most 1 MiB per request";
 
-/// A change of the roster waits for so long until the last one has settled.
+/// How long a roster change waits for the previous change to be committed.
 pub(crate) const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 
 /// How long a member that leaves permanently waits for its vote to be removed.
 pub(crate) const GIVES_UP_WITHIN: Duration = Duration::from_secs(60);
-/// The longest time that a leave waits for acknowledgements.
+/// How long a leave waits for acknowledgements by default.
 pub(crate) const LEAVES_WITHIN: Duration = Duration::from_secs(5);
 
 /// A request to the agent.
@@ -93,9 +95,10 @@ pub(crate) enum Request {
     },
     PeersList {},
     Keyring {},
-    /// Who has lately sent what this agent cannot read.
+    /// Lists the recent senders of datagrams that were unencrypted or used an unknown key.
     Strangers {},
-    /// Makes a key that replaces the others. With `now` these end as soon as all live members have it.
+    /// Generates a key that replaces all others. With `now`, the old keys are retired as soon as all live
+    /// members have the new key.
     RotateKeys {
         now: bool,
         within_ms: u64,
@@ -107,20 +110,21 @@ pub(crate) enum Request {
     Stats {},
     Leave {
         within_ms: u64,
-        /// Whether the member gives up its vote first.
+        /// Whether to remove the member from the voters before it leaves.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         for_good: bool,
     },
     Why {
         member: String,
     },
-    /// Answered by `Sent`. With `report_ms`, `Majority` may follow, and `All` or `TimedOut` is the last.
+    /// Replies with `Sent`. With `report_ms`, an optional `Majority` follows, and finally `All` or
+    /// `TimedOut`.
     Broadcast {
         topic: String,
         payload: Bytes,
         report_ms: Option<u64>,
     },
-    /// Answered by `Listening`, then by every `Delivered`, `Lost` and `Missed`; `Ended` is the last.
+    /// Replies with `Listening`, then a stream of `Delivered`, `Lost` and `Missed`, and finally `Ended`.
     Listen {
         topic: Option<String>,
     },
@@ -130,19 +134,20 @@ pub(crate) enum Request {
     },
     Pending {},
     Top {},
-    /// Measures the round trip for the live table.
+    /// Measures a round-trip time for `bruit top`.
     TopPing {
         id: String,
     },
-    /// Answered by `Asked`, then by every `Answered`; `QueryEnded` is the last.
+    /// Replies with `Asked`, then one `Answered` per response, and finally `QueryEnded`.
     Query(AskView),
-    /// Like `Query`, for these members only. It is a separate request because an older agent would ignore a new
-    /// field of `Query`, and query all members.
+    /// Like `Query`, for these members only. It is a separate request because an older agent would ignore a
+    /// new field of `Query`, and query all members.
     QueryTo {
         members: Vec<String>,
         query: AskView,
     },
-    /// Answered by `Listening`, then by every `Queried`, which `Respond` answers; `Ended` is the last.
+    /// Replies with `Listening`, then a stream of `Queried`, and finally `Ended`. The client sends `Respond`
+    /// for each query.
     Queries {
         name: String,
     },
@@ -151,7 +156,7 @@ pub(crate) enum Request {
         reply: ReplyView,
     },
     Write(WriteView),
-    /// The latest value of a key, or that of one member.
+    /// Reads the newest value of a key in any member map, or its value in the map of `owner`.
     Get {
         key: String,
         owner: Option<String>,
@@ -164,7 +169,7 @@ pub(crate) enum Request {
         prefix: String,
     },
     Snapshot {},
-    /// Answered by `Listening`, then by every `Changed` and `MissedChanges`; `Ended` is the last.
+    /// Replies with `Listening`, then a stream of `Changed` and `MissedChanges`, and finally `Ended`.
     Watch {
         prefix: String,
         /// Whether `Initial` and the current values follow `Listening`.
@@ -175,7 +180,7 @@ pub(crate) enum Request {
     KvWrite {
         writes: Vec<WriteView>,
     },
-    /// Writes keys of a backup. Those with an `expect` are left out if they have a value.
+    /// Imports a batch of a backup. A put-if-absent write is skipped if its key has a value.
     KvImport {
         writes: Vec<WriteView>,
     },
@@ -185,7 +190,7 @@ pub(crate) enum Request {
     KvList {
         prefix: String,
     },
-    /// Answered by `Listening`, then by every `KvChanged` and `MissedChanges`; `Ended` is the last.
+    /// Replies with `Listening`, then a stream of `KvChanged` and `MissedChanges`, and finally `Ended`.
     KvWatch {
         prefix: String,
         /// Whether `Initial` and the current values follow `Listening`.
@@ -195,22 +200,22 @@ pub(crate) enum Request {
     Status {},
     Health {},
     Info {},
-    /// Answered by `Listening`, then by every `Line` that the agent prints.
+    /// Replies with `Listening`, and then with a `Line` for each log line.
     Monitor {},
-    /// The settings in force.
+    /// Lists the effective settings.
     Config {},
-    /// Reads the configuration again.
+    /// Reloads the configuration.
     Reload {},
     Domains {},
     Leader {},
-    /// The token, if this member leads.
+    /// Returns the fencing token, if this member is the leader.
     Token {},
     Elect {
         priority: Option<u32>,
     },
     Resign {},
-    /// Answered by any number of `LockWaits`, and then by `LockBusy`, or by `Locked` and every `LockHolds`. The
-    /// lock is held until `ReleaseLock` or `LockLost`.
+    /// Replies with any number of `LockWaits`, and then either with `LockBusy`, or with `Locked` and a stream
+    /// of `LockHolds`. The lock is held until `ReleaseLock` or `LockLost`.
     Lock(LockRequest),
     /// Accepts the grant that `Locked` has offered on this connection.
     AcceptLock {},
@@ -220,7 +225,7 @@ pub(crate) enum Request {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         unused: bool,
     },
-    /// The group of processes that must end with the lock of a caller; none if it has ended.
+    /// Registers the process group of the job under the grant `user`. `None` reports that the job has exited.
     GuardLock {
         user: u64,
         group: Option<i32>,
@@ -241,11 +246,11 @@ pub(crate) enum Request {
         domain: String,
         active: bool,
     },
-    /// The tags of a member, or of this one.
+    /// Lists a member's tags. The default is the local member.
     Tags {
         member: Option<String>,
     },
-    /// Sets these own tags, removes those with these keys, and keeps all others.
+    /// Sets and removes tags of the local member. Its other tags are kept.
     ChangeTags {
         set: BTreeMap<String, String>,
         unset: Vec<String>,
@@ -296,7 +301,7 @@ pub(crate) enum Reply {
         round_trip_us: u64,
     },
     Stats(StatsView),
-    /// `votes` says that the member still counts as a voter, and `vote` what that means.
+    /// `votes` is whether the member is still a voter, and `vote` explains that to the user.
     Left {
         acknowledged: bool,
         alone: bool,
@@ -306,7 +311,7 @@ pub(crate) enum Reply {
         vote: Option<String>,
     },
     Why(WhyView),
-    /// `alone` says that there was no other member to send it to.
+    /// `alone` is set if there was no other member to receive the broadcast.
     Sent {
         id: String,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -339,7 +344,7 @@ pub(crate) enum Reply {
     QueryEnded(EndView),
     Queried(QueriedView),
     Pending(Vec<LevelView>),
-    /// `shown` is the value that is read from now on, if it is that of another member.
+    /// `shown` is another member's value, if reads return that value after a delete.
     Written {
         version: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -350,14 +355,14 @@ pub(crate) enum Reply {
     Keys(Vec<String>),
     Snapshot(SnapshotView),
     Changed(ValueView),
-    /// `replaced` of the keys had a value at this agent, and `without` members do not support the KV store.
+    /// `replaced` counts the keys that had a local value, and `without` the members that have no KV support.
     KvWritten {
         version: String,
         replaced: usize,
         #[serde(default, skip_serializing_if = "is_zero")]
         without: usize,
     },
-    /// `kept` of the keys had a value, and were not written.
+    /// `kept` counts the keys that were skipped because they already had a value.
     KvImported {
         kept: usize,
     },
@@ -368,8 +373,8 @@ pub(crate) enum Reply {
     Initial {
         values: usize,
     },
-    /// A watcher was so slow that not all changes are known any more. So many present values follow, and replace all that it has read
-    /// before.
+    /// The watcher has lagged, and changes were dropped. This many current values follow, and replace the
+    /// watcher's state.
     MissedChanges {
         values: usize,
     },
@@ -391,8 +396,9 @@ pub(crate) enum Reply {
         text: String,
     },
     Locked(LockedView),
-    /// The lock is held for `left_ms`, unless this comes again. `deadline_ms` is the same moment, counted from
-    /// `AcceptLock` on a clock that counts suspend, so it is also valid for a client that reads it late.
+    /// The lock expires in `left_ms` unless it is confirmed again. `deadline_ms` is the same instant,
+    /// measured from `AcceptLock` on a clock that includes suspend, so it stays correct if the client reads
+    /// it late.
     LockHolds {
         left_ms: u64,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -405,11 +411,11 @@ pub(crate) enum Reply {
     Shards(Vec<ShardSetView>),
     ShardOwner(ShardOwnerView),
     Roster(RosterFile),
-    /// `absent` are the names of nodes that are no members.
+    /// `absent` lists the roster's nodes that have never been seen as members.
     Adopted {
         roster: String,
         absent: Vec<String>,
-        /// How many members hold it, and how many there are, if it has not reached a majority in time.
+        /// The number of members with the new roster, and the total. Set only if no majority had it in time.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         held_by: Option<(usize, usize)>,
     },
@@ -427,7 +433,7 @@ pub(crate) struct PeerView {
     pub(crate) peer: String,
     pub(crate) from: String,
     pub(crate) addrs: Vec<SocketAddr>,
-    /// Whether all addresses are of the family that this agent is not bound to.
+    /// Whether all addresses belong to an IP family that the agent's socket cannot reach.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unreachable: bool,
     /// The ids of the members that have responded at these addresses. An older agent omits the field.
@@ -441,16 +447,16 @@ pub(crate) struct StatsView {
     pub(crate) name: String,
     pub(crate) id: String,
     pub(crate) cluster: String,
-    /// Numbers that only rise.
+    /// Metrics that only increase.
     pub(crate) counters: Vec<NumberView>,
-    /// Numbers that rise and fall.
+    /// Metrics that can increase and decrease.
     pub(crate) gauges: Vec<NumberView>,
-    /// What an operator should look at.
+    /// The active health warnings.
     #[serde(default)]
     pub(crate) concerns: Vec<WarningView>,
 }
 
-/// One number with its meaning.
+/// A metric with its help text.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct NumberView {
     pub(crate) name: String,
@@ -464,7 +470,7 @@ impl NumberView {
     }
 }
 
-/// The reason why this node holds a member Down.
+/// The reason why this node considers a member down.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct WhyView {
     pub(crate) member: String,
@@ -494,5 +500,5 @@ impl WhyView {
     }
 }
 
-/// An agent that has just started waits for so long until it knows all keys.
+/// How long a KV request waits for the initial KV sync.
 pub(crate) const COMPLETE_WITHIN: Duration = Duration::from_secs(20);

@@ -1,4 +1,4 @@
-//! The leader, as the command line shows it.
+//! The response of `bruit leader`.
 
 use std::net::SocketAddr;
 
@@ -12,13 +12,14 @@ use crate::protocol::warnings::nobody_stands;
 /// The leader, for display.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct LeaderView {
-    /// The name of the leader; none if nobody leads.
+    /// The leader's name, or `None` if there is no leader.
     leader: Option<String>,
     id: Option<String>,
     addr: Option<SocketAddr>,
-    /// A text, because many JSON readers round a number of this size: a rounded token may be equal to that of the next leader.
+    /// The fencing token. It is a string because many JSON parsers round large numbers, which could make the
+    /// tokens of two leaders equal.
     token: Option<String>,
-    /// Why nobody leads.
+    /// The reason why there is no leader.
     reason: Option<String>,
 }
 
@@ -30,13 +31,15 @@ impl LeaderView {
         } else {
             node.election().token(now).map(|token| (node.id(), node.addr(), token))
         };
-        // A lease may have ended since the node handled its latest event.
-        let is_over = matches!(leadership, Leadership::Leading { .. });
-        let reason = if is_over { Leadership::Vacant } else { leadership };
+
+        // The lease may have expired since the node handled its latest event.
+        let has_expired = matches!(leadership, Leadership::Leading { .. });
+        let reason = if has_expired { Leadership::Vacant } else { leadership };
         let no_voters = leadership == Leadership::NoQuorum && node.quorum().roster().is_none();
         let hint =
             if no_voters { "; set the voters with `bruit roster set`".to_owned() } else { String::new() };
-        let hint = nobody_stands(node).map_or(hint, |why| format!("; {why}"));
+        let hint = nobody_stands(node).map_or(hint, |warning| format!("; {warning}"));
+
         Self {
             leader: leader.map(|(id, ..)| node_label(node, id)),
             id: leader.map(|(id, ..)| id.to_string()),

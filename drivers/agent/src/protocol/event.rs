@@ -1,11 +1,11 @@
-//! An event that the agent remembers.
+//! An entry in the agent's list of recent events.
 
 use serde::{Deserialize, Serialize};
 
-/// An event, as the agent has printed it.
+/// A logged event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EventView {
-    /// Milliseconds since 1970.
+    /// Unix time in milliseconds.
     pub(crate) time_ms: u64,
     pub(crate) event: String,
     pub(crate) text: String,

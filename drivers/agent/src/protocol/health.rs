@@ -1,13 +1,13 @@
-//! Whether a member is healthy. It is the one judgement behind `bruit health` and everything else that watches an agent.
+//! The health check that `bruit health` and all other monitoring interfaces share.
 //!
-//! [`HealthView::of`] returns `healthy`, and a `reason` in words in both cases. A member is healthy if all of this holds:
+//! [`HealthView::of`] always includes a human-readable reason. A member is healthy if all of these hold:
 //!
-//! - It runs, and has joined, or has nobody to join through and begins a cluster.
-//! - It hears another member, or knows none but such that have left.
+//! - It is running, and has either joined a cluster or started a new cluster without seeds.
+//! - It receives traffic from another member, unless all other known members have left.
 //! - It is in the quorum, if there is a roster.
 //! - It has completed the initial KV sync.
 //!
-//! The judgement is [`Node::readiness`]; this file has the words.
+//! [`Node::readiness`] makes the decision. This module only provides the messages.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::base::duration::{millis, span};
 use crate::protocol::probation;
 use crate::protocol::warnings::WarningView;
 
-/// Whether a member is healthy, and why. What an operator should look at all the same stands behind the reason.
+/// Whether a member is healthy, and why. Any health warnings are appended to the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HealthView {
     pub(crate) healthy: bool,
@@ -26,17 +26,18 @@ pub(crate) struct HealthView {
 }
 
 impl HealthView {
-    /// Judges the member of this node at a time by its clock.
+    /// Evaluates the local member's health. `now` is the time on the node's clock.
     pub(crate) fn of(node: &Node, now: Time) -> Self {
         let on_probation: String =
-            probation::sentences(node, now).iter().map(|told| format!("; {told}")).collect();
+            probation::sentences(node, now).iter().map(|note| format!("; {note}")).collect();
+
         let reason = match node.readiness(now) {
-            Readiness::Ready => return Self { healthy: true, reason: well(node) + &on_probation },
+            Readiness::Ready => return Self { healthy: true, reason: healthy_reason(node) + &on_probation },
             Readiness::NotStarted => {
                 "not joined yet: the agent's log lists the seeds being contacted".to_owned()
             }
             Readiness::NotUp(reason) => format!("{reason}{on_probation}"),
-            Readiness::Isolated { silence } => isolated(node, silence),
+            Readiness::Isolated { silence } => isolated_reason(node, silence),
             Readiness::Unanswered => {
                 "this member receives traffic, but few members respond to it: its outgoing datagrams may \
                  be lost"
@@ -55,47 +56,52 @@ impl HealthView {
         Self { healthy: false, reason }
     }
 
-    /// The same with further sentences.
-    pub(crate) fn with(mut self, concerns: &[WarningView]) -> Self {
-        concerns.iter().for_each(|concern| self.reason += &format!("; {}", concern.text));
+    /// Appends health warnings to the reason.
+    pub(crate) fn with(mut self, warnings: &[WarningView]) -> Self {
+        for warning in warnings {
+            self.reason += &format!("; {}", warning.text);
+        }
         self
     }
 
-    /// The line for people.
+    /// Formats the result as one human-readable line.
     pub(crate) fn text(&self) -> String {
         format!("{}: {}\n", if self.healthy { "healthy" } else { "not healthy" }, self.reason)
     }
 }
 
-/// What a healthy member sees.
-fn well(node: &Node) -> String {
-    let (all, suspected) = node.live_members().fold((0, 0), |(all, suspected), member| {
-        (all + 1, suspected + usize::from(member.state == MemberState::Suspect))
+/// Summarises a healthy member's view of the cluster.
+fn healthy_reason(node: &Node) -> String {
+    let (total, suspected) = node.live_members().fold((0, 0), |(total, suspected), member| {
+        (total + 1, suspected + usize::from(member.state == MemberState::Suspect))
     });
-    let members = match (all, suspected) {
+    let members = match (total, suspected) {
         (0 | 1, _) => "this is the only member".to_owned(),
-        (all, 0) => format!("{all} members are alive"),
-        (all, suspected) => {
-            format!("{} of {all} members are alive, {suspected} suspected", all - suspected)
+        (total, 0) => format!("{total} members are alive"),
+        (total, suspected) => {
+            format!("{} of {total} members are alive, {suspected} suspected", total - suspected)
         }
     };
+
     let quorum = node.quorum();
     let votes = quorum.roster().map_or_else(String::new, |_| format!("; {}", quorum.reason()));
     members + &votes
 }
 
-/// Why a member counts as isolated: there are others, and none of them was heard for this time.
-fn isolated(node: &Node, silence: Option<Duration>) -> String {
-    let others = || node.members().filter(|it| it.id != node.id() && it.state != MemberState::Left);
-    let since = silence.map_or_else(String::new, |it| format!(" for {}", span(millis(it))));
-    let gone = if others().all(|member| member.state == MemberState::Down) {
+/// Returns the message for a member that has received nothing from its peers for `silence`.
+fn isolated_reason(node: &Node, silence: Option<Duration>) -> String {
+    let others =
+        || node.members().filter(|member| member.id != node.id() && member.state != MemberState::Left);
+    let since = silence.map_or_else(String::new, |silence| format!(" for {}", span(millis(silence))));
+    let remedy = if others().all(|member| member.state == MemberState::Down) {
         "; only if all other members are permanently lost, remove them with `bruit force-leave NAME --yes`"
     } else {
         ""
     };
-    let whom = if others().count() == 1 { "the other member" } else { "any other member" };
+
+    let peers = if others().count() == 1 { "the other member" } else { "any other member" };
     format!(
-        "isolated: nothing received from {whom}{since}; check for crashed members or a network \
-         partition{gone}"
+        "isolated: nothing received from {peers}{since}; check for crashed members or a network \
+         partition{remedy}"
     )
 }

@@ -1,4 +1,4 @@
-//! `bruit info`: an agent and its member at a glance.
+//! `bruit info`: a summary of an agent and its member.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,14 +19,14 @@ pub(crate) struct InfoView {
     name: String,
     id: String,
     cluster: String,
-    /// The version of the agent. That of the command that asks may be another one.
+    /// The agent's version, which may differ from the client's.
     version: String,
-    /// The address that the others send to.
+    /// The advertised address.
     addr: SocketAddr,
     zone: String,
     tags: BTreeMap<String, String>,
     up_ms: u64,
-    /// How many members there are in each state. Those on probation are counted apart.
+    /// The number of members in each state. Members on probation are counted separately.
     members: BTreeMap<String, usize>,
     pub(crate) health: HealthView,
     leader: LeaderView,
@@ -40,6 +40,7 @@ impl InfoView {
         for member in node.members() {
             *members.entry(state_of(node, &member).replace(' ', "_")).or_default() += 1;
         }
+
         Self {
             name: me.as_ref().map(|me| me.name.clone().into_owned()).unwrap_or_default(),
             id: node.id().to_string(),
@@ -61,6 +62,7 @@ impl InfoView {
         let counts = states
             .iter()
             .filter_map(|state| Some(format!("{} {}", self.members.get(*state)?, state.replace('_', " "))));
+
         let rows = [
             ("member", format!("{} ({})", harmless(&self.name), self.id)),
             ("cluster", harmless(&self.cluster)),
@@ -74,7 +76,8 @@ impl InfoView {
             ("leader", self.leader.text().trim_end().to_owned()),
             ("encrypted", if self.encrypted { "yes" } else { "no" }.to_owned()),
         ];
-        let shown = rows.iter().filter(|(_, value)| !value.is_empty());
-        shown.map(|(what, value)| format!("{what:<12} {value}\n")).collect()
+
+        let non_empty = rows.iter().filter(|(_, value)| !value.is_empty());
+        non_empty.map(|(label, value)| format!("{label:<12} {value}\n")).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Which member has which key, for `bruit keyring`.
+//! The distribution of encryption keys among the members, for `bruit keyring`.
 
 use bruit_udp::core::{KeyId, MemberState, Node};
 use serde::{Deserialize, Serialize};
@@ -7,38 +7,40 @@ use crate::base::label::node_label;
 use crate::base::table::table;
 use crate::protocol::probation::state_of;
 
-/// A key, or `unsealed` for datagrams that are not encrypted, and the members that read it.
+/// An encryption key and the members that have it. The key `unsealed` stands for unencrypted traffic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KeyView {
     pub(crate) key: String,
-    /// Whether this agent reads it.
+    /// Whether this agent has the key.
     pub(crate) held: bool,
-    /// How many members read it, of all that have not left.
+    /// The number of members that have the key, excluding members that have left.
     pub(crate) members: usize,
-    /// The members that do not. One that is not alive has its state behind the name.
+    /// The names of the members without the key. The state is appended for members that are not alive.
     pub(crate) lacking: Vec<String>,
 }
 
 impl KeyView {
-    /// Every key that a member reads; those of this agent come first.
+    /// Returns the keys of all members, starting with this agent's keys.
     pub(crate) fn all(node: &Node) -> Vec<Self> {
         let members: Vec<_> = node.members().filter(|member| member.state != MemberState::Left).collect();
-        let reads = |id, key| node.key_ids(id).is_some_and(|keys| keys.contains(key));
+        let has_key = |id, key| node.key_ids(id).is_some_and(|keys| keys.contains(key));
         let ids = |id| node.key_ids(id).into_iter().flat_map(|keys| keys.iter().collect::<Vec<_>>());
+
         let mut keys: Vec<KeyId> = Vec::new();
         for key in ids(node.id()).chain(members.iter().flat_map(|member| ids(member.id))) {
             if !keys.contains(&key) {
                 keys.push(key);
             }
         }
+
         let view = |key: KeyId| {
-            let lacking = members.iter().filter(|member| !reads(member.id, key)).map(|member| {
+            let lacking = members.iter().filter(|member| !has_key(member.id, key)).map(|member| {
                 let label = node_label(node, member.id);
                 let is_alive = member.state == MemberState::Alive;
                 if is_alive { label } else { format!("{label} ({})", state_of(node, member)) }
             });
             let lacking: Vec<_> = lacking.collect();
-            let held = reads(node.id(), key);
+            let held = has_key(node.id(), key);
             Self { key: key.to_string(), held, members: members.len() - lacking.len(), lacking }
         };
         keys.into_iter().map(view).collect()
@@ -54,9 +56,10 @@ impl KeyView {
             if !held {
                 notes.push("not in this agent's keyring".to_owned());
             }
-            let is_last_step =
+
+            let can_require_encryption =
                 key == "unsealed" && keys.iter().any(|key| key.key != "unsealed" && key.lacking.is_empty());
-            if is_last_step {
+            if can_require_encryption {
                 notes.push("all members have a key: delete this line from the key files".to_owned());
             }
             [key.clone(), format!("{members} of {}", members + lacking.len()), notes.join("; ")]
@@ -75,12 +78,13 @@ mod tests {
     }
 
     #[test]
-    fn the_table_says_when_the_last_step_to_an_encrypted_group_may_come() {
+    fn table_suggests_removing_unsealed_once_all_members_have_a_key() {
         let text = KeyView::table(&[view("81aa03ff", 2, &["web-7 (down)"]), view("unsealed", 3, &[])]);
         assert_eq!(
             text,
             "KEY       MEMBERS  NOTE\n81aa03ff  2 of 3   missing on: web-7 (down)\nunsealed  3 of 3\n"
         );
+
         let text = KeyView::table(&[view("81aa03ff", 3, &[]), view("unsealed", 3, &[])]);
         assert!(
             text.ends_with(

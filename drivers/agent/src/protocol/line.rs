@@ -8,18 +8,18 @@ use tracing::field::{Field, Visit};
 
 use crate::base::label::harmless;
 
-/// A line of an agent.
+/// A log line, as it is printed and sent to `bruit monitor`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LineView {
     pub(crate) time_ms: u64,
-    /// The time by the clock of the node.
+    /// The time on the node's clock.
     pub(crate) at_ms: u64,
     pub(crate) level: String,
     pub(crate) agent: String,
     pub(crate) event: String,
-    /// What happened, for people.
+    /// The human-readable message.
     pub(crate) text: String,
-    /// The same for programs.
+    /// The machine-readable details.
     pub(crate) fields: Map<String, Value>,
 }
 

@@ -6,7 +6,8 @@ use crate::base::duration::span;
 use crate::base::label::{harmless, label};
 use crate::base::table::table;
 
-/// A request for a lock. Agents of release 0.1.1 reject the optional fields, so those are omitted when unused.
+/// A request for a lock. Agents of release 0.1.1 reject the optional fields, so those are omitted when
+/// unused.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LockRequest {
@@ -29,14 +30,14 @@ pub(crate) struct LockRequest {
     pub(crate) inside: Vec<String>,
 }
 
-/// A lock that a caller has got.
+/// A lock that was granted to the client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LockedView {
     pub(crate) lock: String,
     pub(crate) token: String,
-    /// By this number the agent knows the command that runs meanwhile.
+    /// The grant id, with which the client can register its job's process group.
     pub(crate) user: u64,
-    /// After the loss of the lock the command has so long to end.
+    /// The time from the loss of the lock until the job must be killed.
     pub(crate) ends_ms: u64,
 }
 
@@ -46,9 +47,9 @@ pub(crate) struct LockView {
     pub(crate) lock: String,
     pub(crate) id: String,
     pub(crate) name: String,
-    /// The token of the holder; none if the member waits.
+    /// The holder's fencing token, or `None` for a waiter.
     pub(crate) token: Option<String>,
-    /// How long ago its program asked for the lock.
+    /// The age of the lock request.
     pub(crate) asked_ms: u64,
 }
 
@@ -56,22 +57,24 @@ pub(crate) struct LockView {
 pub(crate) fn locks_text(locks: &[LockView]) -> String {
     let mut rows: Vec<[String; 5]> = Vec::new();
     for view in locks {
-        let (name, member) = (harmless(&view.lock), label(&view.name, &view.id));
-        let asked = span(view.asked_ms);
+        let name = harmless(&view.lock);
+        let member = label(&view.name, &view.id);
+        let age = span(view.asked_ms);
         match rows.last_mut().filter(|row| row[0] == name) {
             Some(row) if view.token.is_none() => {
-                let before = if row[4].is_empty() { "" } else { ", " };
-                row[4] += &format!("{before}{member} ({asked})");
+                let separator = if row[4].is_empty() { "" } else { ", " };
+                row[4] += &format!("{separator}{member} ({age})");
             }
             _ => {
                 let none = || "-".to_owned();
                 rows.push(match &view.token {
-                    Some(token) => [name, member, asked, token.clone(), String::new()],
-                    None => [name, none(), none(), none(), format!("{member} ({asked})")],
+                    Some(token) => [name, member, age, token.clone(), String::new()],
+                    None => [name, none(), none(), none(), format!("{member} ({age})")],
                 });
             }
         }
     }
+
     if rows.is_empty() {
         "no locks are held\n".to_owned()
     } else {
@@ -84,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_lock_has_one_line_with_its_holder_and_those_that_wait() {
+    fn table_has_one_row_per_lock_with_holder_and_waiters() {
         let view = |lock: &str, name: &str, token: Option<&str>| LockView {
             lock: lock.to_owned(),
             id: "n1".to_owned(),
@@ -98,6 +101,7 @@ mod tests {
             view("a", "six", None),
             view("b", "", None),
         ];
+
         let text = locks_text(&locks);
         assert_eq!(
             text.lines()

@@ -1,4 +1,4 @@
-//! Values, writes and snapshots of the store and of the cluster's keys, for display and for the local socket.
+//! Values, writes and snapshots of member maps and the KV store, for display and for the control socket.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,18 +21,18 @@ use crate::protocol::refusal::Refusal;
 /// One value of a member's map, for display.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ValueView {
-    /// The member that has written it.
+    /// The id of the member that wrote the value.
     pub(crate) owner: String,
     pub(crate) name: String,
     pub(crate) state: String,
-    /// Whether it is alive, and still shown as down.
+    /// Whether the owner is alive, but still reported as down because of flap damping.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) on_probation: bool,
     pub(crate) key: String,
     /// `None` if the member has no value.
     pub(crate) value: Option<Bytes>,
     pub(crate) version: String,
-    /// For how many milliseconds it is still valid, if it ends.
+    /// The remaining TTL in milliseconds, if the value expires.
     pub(crate) life_ms: Option<u64>,
 }
 
@@ -41,6 +41,7 @@ impl ValueView {
         let member = node.member(owner);
         let (name, state) = member
             .map_or((String::new(), MemberState::Left), |member| (member.name.into_owned(), member.state));
+
         Self {
             owner: owner.to_string(),
             name,
@@ -53,25 +54,25 @@ impl ValueView {
         }
     }
 
-    /// A line for people.
+    /// Formats the value as one human-readable line.
     pub(crate) fn line(&self) -> String {
         let value = self.value.as_ref().map_or_else(|| "(deleted)".to_owned(), shortened);
         format!("{}  {}  {value}", harmless(&self.key), label(&self.name, &self.owner))
     }
 }
 
-/// The table of what several members have for a key.
+/// Formats each member's value for one key as a table.
 pub(crate) fn values_text(values: &[ValueView]) -> String {
     let row = |value: &ValueView| {
         let bytes = value.value.as_ref().map_or_else(String::new, shortened);
-        let life = value.life_ms.map_or_else(String::new, span);
+        let ttl = value.life_ms.map_or_else(String::new, span);
         let state = if value.on_probation { ON_PROBATION } else { &value.state };
-        [label(&value.name, &value.owner), state.to_owned(), bytes, life, value.version.clone()]
+        [label(&value.name, &value.owner), state.to_owned(), bytes, ttl, value.version.clone()]
     };
     table(["MEMBER", "STATE", "VALUE", "EXPIRES IN", "VERSION"], &values.iter().map(row).collect::<Vec<_>>())
 }
 
-/// A write of one key, as a caller asks for it.
+/// A client's request to write one key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WriteView {
@@ -81,14 +82,15 @@ pub(crate) struct WriteView {
     pub(crate) ttl_ms: Option<u64>,
     /// The version that the key must have; empty if it must have no value.
     pub(crate) expect: Option<String>,
-    /// Whether to skip the write if it changes nothing. Omitted if false, because older agents reject the field.
+    /// Whether to skip the write if it changes nothing. Omitted if false, because older agents reject the
+    /// field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) if_changed: bool,
 }
 
 impl WriteView {
     pub(crate) fn write(self) -> Result<Write, Refusal> {
-        // The client probably wants to renew the key, and would delete it.
+        // The client probably intends to renew the key, but a write without a value would delete it.
         if self.value.is_none() && self.ttl_ms.is_some() {
             return Err(Refusal::invalid(format!(
                 "ttl_ms without a value for {}: send the value again to renew the key, or omit ttl_ms to \
@@ -112,18 +114,18 @@ impl WriteView {
     }
 }
 
-/// Maps by the names of their owners.
+/// Member maps, keyed by the owner's name.
 pub(crate) type SnapshotView = BTreeMap<String, BTreeMap<String, Bytes>>;
 
 /// A KV entry, for display and for backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KvView {
     pub(crate) key: String,
-    /// `None` if the key was deleted, or its value has ended.
+    /// `None` if the key was deleted or has expired.
     pub(crate) value: Option<Bytes>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) version: String,
-    /// For how many milliseconds it is still valid, if it ends.
+    /// The remaining TTL in milliseconds, if the value expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) life_ms: Option<u64>,
 }
@@ -144,7 +146,7 @@ impl KvView {
         value.as_ref().map_or_else(deleted, Self::of)
     }
 
-    /// A line for people.
+    /// Formats the entry as one human-readable line.
     pub(crate) fn line(&self) -> String {
         let value = self.value.as_ref().map_or_else(|| "(deleted)".to_owned(), shortened);
         format!("{}  {value}", harmless(&self.key))
@@ -160,7 +162,7 @@ pub(crate) fn entries_text(entries: &[KvView]) -> String {
     table(["KEY", "VALUE", "EXPIRES IN"], &entries.iter().map(row).collect::<Vec<_>>())
 }
 
-/// What a watch sends first.
+/// The starting point of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WatchStart {
     /// The next change.

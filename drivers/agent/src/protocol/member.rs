@@ -1,4 +1,4 @@
-//! A member, as replies show it.
+//! The representation of a member in replies.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,22 +22,23 @@ pub(crate) struct MemberView {
     pub(crate) meta: String,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) boot: String,
-    /// The least and the greatest version of the protocol that it speaks; none in the answer of an agent of 0.1.0.
+    /// The range of protocol versions that the member supports. Agents of release 0.1.0 omit the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) protocol: Option<(u8, u8)>,
     /// True for the agent's own member.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) oneself: bool,
-    /// Milliseconds since its latest datagram; none if there was no datagram.
+    /// Milliseconds since the member's latest datagram, if any was received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) heard_ms_ago: Option<u64>,
-    /// Milliseconds since it failed or left.
+    /// Milliseconds since the member failed or left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) gone_ms_ago: Option<u64>,
-    /// How this agent reaches it, if it is alive and another member.
+    /// The route to the member. Set only for live peers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) route: Option<RouteView>,
-    /// The id of the key under which this agent sends to it, or `unsealed`. There is none if this agent has no keys.
+    /// The id of the key that encrypts traffic to the member, or `unsealed`. `None` if this agent has no
+    /// keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) key: Option<String>,
 }
@@ -46,11 +47,11 @@ pub(crate) struct MemberView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum RouteView {
-    /// At the address in its record.
+    /// At the member's advertised address.
     Direct,
     /// At another address.
     At(SocketAddr),
-    /// Not known yet: it has answered no probe so far.
+    /// Unknown, because the member has not responded to a probe yet.
     Untried,
     /// Through other members only.
     ThroughOthers,
@@ -92,13 +93,15 @@ impl MemberView {
     pub(crate) fn seen_by(node: &Node, member: &Member<'_>, now: Time) -> Self {
         let oneself = member.id == node.id();
         let is_live = matches!(member.state, MemberState::Alive | MemberState::Suspect);
-        let heard = node.last_heard(member.id).filter(|_| !oneself);
+        let is_live_peer = is_live && !oneself;
+        let heard = if oneself { None } else { node.last_heard(member.id) };
+
         Self {
             oneself,
             heard_ms_ago: heard.map(|at| millis(now.since(at))),
             gone_ms_ago: node.gone_for(member.id).map(millis),
-            route: RouteView::of(member.route).filter(|_| !oneself && is_live),
-            key: node.key_with(member.id).filter(|_| !oneself && is_live).map(|key| key.to_string()),
+            route: if is_live_peer { RouteView::of(member.route) } else { None },
+            key: if is_live_peer { node.key_with(member.id).map(|key| key.to_string()) } else { None },
             ..Self::of(member)
         }
     }

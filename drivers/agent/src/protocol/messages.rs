@@ -1,4 +1,4 @@
-//! Broadcasts, lost broadcasts and the levels of the broadcast's queues, for display.
+//! Broadcasts, lost broadcasts and the usage of the broadcast queues, for display.
 
 use bruit_udp::core::{MessageId, Node, NodeId, limits};
 use serde::{Deserialize, Serialize};
@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 use crate::base::bytes::{Bytes, shown};
 use crate::base::label::label;
 
-/// The most characters of a payload in a line for people.
-const SHOWN_MAX: usize = 100;
+/// The maximum number of payload characters in human-readable output.
+const PAYLOAD_CHARS_MAX: usize = 100;
 
-/// The bytes for a line of text, cut if they are long.
+/// Formats a payload as one line, and truncates it if it is long.
 pub(crate) fn shortened(payload: &Bytes) -> String {
     let shown = payload.shown();
-    match shown.char_indices().nth(SHOWN_MAX) {
+    match shown.char_indices().nth(PAYLOAD_CHARS_MAX) {
         Some((end, _)) => format!("{} …", &shown[..end]),
         None => shown,
     }
@@ -22,7 +22,7 @@ pub(crate) fn shortened(payload: &Bytes) -> String {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct MessageView {
     pub(crate) id: String,
-    /// The member that sent it.
+    /// The sender's id.
     pub(crate) origin: String,
     pub(crate) name: String,
     pub(crate) topic: String,
@@ -64,7 +64,7 @@ impl LostView {
         Self { origin: origin.to_string(), name, epoch: epoch.to_string(), first, last }
     }
 
-    /// A line for people.
+    /// Formats the range as one human-readable line.
     pub(crate) fn line(&self) -> String {
         let Self { origin, name, first, last, .. } = self;
         let from = label(name, origin);
@@ -76,7 +76,7 @@ impl LostView {
     }
 }
 
-/// A number that has a limit, for display.
+/// The usage of a queue or cache, and its limit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct LevelView {
     pub(crate) name: String,
@@ -86,9 +86,11 @@ pub(crate) struct LevelView {
     pub(crate) help: String,
 }
 
-/// The present sizes of the broadcast's queues and caches.
+/// Returns the current sizes of the broadcast queues and caches.
 pub(crate) fn levels(node: &Node) -> Vec<LevelView> {
-    let (pending, usage, settings) = (node.pending(), node.usage(), &node.config().broadcast);
+    let pending = node.pending();
+    let usage = node.usage();
+    let settings = &node.config().broadcast;
     let level = |name: &str, value: usize, max: Option<u64>, help: &str| LevelView {
         name: format!("broadcasts_{name}"),
         value: value as u64,
@@ -96,6 +98,7 @@ pub(crate) fn levels(node: &Node) -> Vec<LevelView> {
         help: help.to_owned(),
     };
     let bytes = |max: u32| Some(u64::from(max));
+
     vec![
         level("pending", pending.messages, None, "Local broadcasts waiting to be sent."),
         level(
@@ -134,8 +137,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_payload_is_cut() {
+    fn long_payload_is_truncated() {
         let long = shortened(&Bytes::of(&[b'x'; 200]));
-        assert_eq!(long.chars().count(), SHOWN_MAX + 2);
+        assert_eq!(long.chars().count(), PAYLOAD_CHARS_MAX + 2);
     }
 }

@@ -1,23 +1,25 @@
-//! The text format of Prometheus, version 0.0.4. Names of counters end in `_total`, and label values are escaped.
+//! The text format of Prometheus, version 0.0.4. Names of counters end in `_total`, and label values are
+//! escaped.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use crate::protocol::{NumberView, StatsView};
 
-/// Who says which member a number belongs to.
+/// The source of the labels that identify the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Labels {
-    /// The labels `cluster` and `node` of each number.
+    /// The agent adds the labels `cluster` and `node` to each metric.
     Own,
-    /// The scraper, by the labels of its targets.
+    /// The scraper adds its own target labels.
     Scraper,
 }
 
 /// The counters and gauges in the text format of Prometheus.
-pub(crate) fn render(stats: &StatsView, whose: Labels) -> String {
+pub(crate) fn render(stats: &StatsView, label_source: Labels) -> String {
     let member = format!("cluster=\"{}\",node=\"{}\"", escaped(&stats.cluster), escaped(&stats.name));
-    let labels = if whose == Labels::Own { member.as_str() } else { "" };
+    let labels = if label_source == Labels::Own { member.as_str() } else { "" };
+
     let mut text = String::new();
     let mut push = |name: &str, kind: &str, help: &str, values: &[(String, u64)]| {
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
@@ -28,6 +30,7 @@ pub(crate) fn render(stats: &StatsView, whose: Labels) -> String {
         }
         printed.expect("printing into a string cannot fail");
     };
+
     for NumberView { name, value, help } in &stats.counters {
         push(&format!("{name}_total"), "counter", help, &[(labels.to_owned(), *value)]);
     }
@@ -60,7 +63,7 @@ mod tests {
     use crate::protocol::warnings::{WarningView, congestion_of};
 
     #[test]
-    fn a_congested_peer_is_named_in_a_label() {
+    fn congested_peer_is_named_in_a_label() {
         let stats = StatsView {
             name: "web-1".to_owned(),
             id: "n1".to_owned(),
@@ -76,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_and_gauges_have_the_labels_of_the_member_unless_the_scraper_has_them() {
+    fn metrics_have_member_labels_unless_disabled() {
         let stats = StatsView {
             name: "a\"b".to_owned(),
             id: "n1".to_owned(),
@@ -85,7 +88,8 @@ mod tests {
             gauges: vec![NumberView::new("health", 1, "One when well.")],
             concerns: vec![WarningView::new("disk", "it is full".to_owned())],
         };
-        let own = render(&stats, Labels::Own);
+
+        let labelled = render(&stats, Labels::Own);
         let member = "cluster=\"docs\",node=\"a\\\"b\"";
         let expected = format!(
             "# HELP bruit_probes_total Probes started.\n# TYPE bruit_probes_total counter\n\
@@ -93,12 +97,13 @@ mod tests {
             # HELP bruit_health One when well.\n# TYPE bruit_health gauge\n\
             bruit_health{{{member}}} 1\n"
         );
-        assert!(own.starts_with(&expected), "{own}");
-        assert!(own.ends_with(&format!("\nbruit_concern{{{member},kind=\"disk\"}} 1\n")), "{own}");
-        let of_scraper = render(&stats, Labels::Scraper);
+        assert!(labelled.starts_with(&expected), "{labelled}");
+        assert!(labelled.ends_with(&format!("\nbruit_concern{{{member},kind=\"disk\"}} 1\n")), "{labelled}");
+
+        let unlabelled = render(&stats, Labels::Scraper);
         assert!(
-            of_scraper.contains("\nbruit_probes_total 3\n") && of_scraper.contains("\nbruit_info{cluster=")
+            unlabelled.contains("\nbruit_probes_total 3\n") && unlabelled.contains("\nbruit_info{cluster=")
         );
-        assert!(of_scraper.ends_with("\nbruit_concern{kind=\"disk\"} 1\n"), "{of_scraper}");
+        assert!(unlabelled.ends_with("\nbruit_concern{kind=\"disk\"} 1\n"), "{unlabelled}");
     }
 }

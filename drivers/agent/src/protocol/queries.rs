@@ -10,15 +10,15 @@ use crate::base::bytes::Bytes;
 use crate::base::label::quoted;
 use crate::base::label::{harmless, label};
 
-/// The most names in a line for people.
+/// The maximum number of member names in each list of the summary.
 const NAMES_MAX: usize = 8;
 
-/// What a member answers to a query. It has neither an answer nor a failure if nobody answers this query there.
+/// A member's response to a query. Both fields are `None` if the member has no handler.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReplyView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) answer: Option<Bytes>,
-    /// Why the command has failed.
+    /// The reason why the handler failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) failed: Option<String>,
 }
@@ -43,7 +43,7 @@ impl ReplyView {
     }
 }
 
-/// The reply of a member whose command has failed. A long reason is cut.
+/// Returns the response for a failed handler. A long reason is truncated.
 pub(crate) fn failed(mut reason: String) -> core::Reply {
     while reason.len() > QUERY_BYTES_MAX {
         reason.pop();
@@ -51,7 +51,7 @@ pub(crate) fn failed(mut reason: String) -> core::Reply {
     core::Reply::Failed(reason)
 }
 
-/// What is asked, and whom.
+/// A query, and the filters that select its recipients.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AskView {
     pub(crate) name: String,
@@ -61,18 +61,18 @@ pub(crate) struct AskView {
     pub(crate) within_ms: u64,
 }
 
-/// A query that waits for the answer of this member.
+/// An incoming query that awaits this member's response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct QueriedView {
     pub(crate) id: String,
     pub(crate) name: String,
-    /// The member that asks.
+    /// The member that sent the query.
     pub(crate) from: String,
     pub(crate) payload: Bytes,
     pub(crate) within_ms: u64,
 }
 
-/// The answer of one member.
+/// A response, and the member that sent it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AnsweredView {
     pub(crate) member: String,
@@ -82,72 +82,75 @@ pub(crate) struct AnsweredView {
 }
 
 impl AnsweredView {
-    /// The answer behind the name of its member. Further lines are indented.
+    /// Formats the response after the member's name. A multi-line response is indented.
     pub(crate) fn text(&self) -> String {
         let name = label(&self.member, &self.id);
         if let Some(reason) = &self.reply.failed {
             return format!("{name}: the handler failed ({})\n", harmless(reason));
         }
+
         let Some(answer) = &self.reply.answer else { return String::new() };
         let bytes = answer.to_vec().unwrap_or_default();
         let Ok(text) = str::from_utf8(&bytes) else { return format!("{name}: {}\n", answer.shown()) };
         if !text.trim_end().contains('\n') {
             return format!("{name}: {}\n", harmless(text.trim_end()));
         }
+
         let lines =
             text.trim_end().lines().map(|line| format!("  {}\n", harmless(&line.replace('\t', "    "))));
         format!("{name}:\n{}", lines.collect::<String>())
     }
 }
 
-/// How a query has ended.
+/// The summary of a completed query.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EndView {
     /// The number of members that have answered.
     pub(crate) answered: usize,
-    /// The members where nobody answers this query.
+    /// The members that have no handler for the query.
     pub(crate) without: Vec<String>,
-    /// The members whose command for this query has failed.
+    /// The members whose handler failed.
     #[serde(default)]
     pub(crate) failed: Vec<String>,
-    /// The members that have said nothing in time.
+    /// The members that did not respond in time.
     pub(crate) silent: Vec<String>,
-    /// The members that cannot answer, because they are of an earlier version.
+    /// The members whose release does not support the query.
     pub(crate) unable: Vec<String>,
 }
 
 impl EndView {
-    /// One line for people.
+    /// Formats the summary as one human-readable line.
     pub(crate) fn text(&self, name: &str, feature: &str) -> String {
         let Self { answered, without, failed, silent, unable } = self;
-        let all = answered + without.len() + failed.len() + silent.len() + unable.len();
-        let mut text = match (all, answered) {
+        let total = answered + without.len() + failed.len() + silent.len() + unable.len();
+        let mut text = match (total, answered) {
             (0, _) => return "no member matches the filter, so none was queried".to_owned(),
-            (_, 0) if without.len() == all => {
+            (_, 0) if without.len() == total => {
                 return format!(
                     "no member has a handler for the query {}; see `bruit agent --on-query` and `bruit \
                      answer`",
                     quoted(name)
                 );
             }
-            _ => format!("{answered} of {all} members responded"),
+            _ => format!("{answered} of {total} members responded"),
         };
-        for (what, names) in [
+
+        for (category, names) in [
             ("failed", failed),
             ("no handler", without),
             ("timed out", silent),
             (&format!("older version without {feature}"), unable),
         ] {
             if !names.is_empty() {
-                text += &format!("; {what}: {}", some(names));
+                text += &format!("; {category}: {}", abbreviate_names(names));
             }
         }
         text
     }
 }
 
-/// The first of these names, and how many more there are.
-pub(crate) fn some(names: &[String]) -> String {
+/// Joins up to [`NAMES_MAX`] names, and appends the number of omitted names.
+pub(crate) fn abbreviate_names(names: &[String]) -> String {
     let shown: Vec<_> = names.iter().take(NAMES_MAX).map(|name| harmless(name)).collect();
     match names.len().saturating_sub(NAMES_MAX) {
         0 => shown.join(", "),

@@ -1,4 +1,4 @@
-//! The standing and the domains of the roster, for display and for the local socket.
+//! The quorum state and the roster's domains, for display and for the control socket.
 
 use std::collections::BTreeMap;
 
@@ -14,24 +14,24 @@ use crate::protocol::probation;
 use crate::protocol::probation::ON_PROBATION;
 use crate::protocol::warnings::{NO_VOTERS_YET, WarningView};
 
-/// The standing of the agent's member, and the nodes of the roster.
+/// The local member's quorum state, and the nodes of the roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StatusView {
     standing: QuorumState,
     reason: String,
-    /// For how many milliseconds it has had this standing; none without a roster.
+    /// Milliseconds since the quorum state last changed; `None` without a roster.
     for_ms: Option<u64>,
-    /// The milliseconds until a lost quorum counts as gone.
+    /// Milliseconds until a suspected loss of quorum becomes `NotInQuorum`.
     left_ms: Option<u64>,
     roster: String,
     nodes: Vec<NodeView>,
     /// A sentence about each member on probation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     on_probation: Vec<String>,
-    /// What to do about voters that have left.
+    /// A hint about voters that have left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     advice: Option<String>,
-    /// What an operator should look at besides.
+    /// The active health warnings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     concerns: Vec<String>,
 }
@@ -41,10 +41,10 @@ struct NodeView {
     name: String,
     id: String,
     status: NodeStatus,
-    /// Whether it is down because it has left.
+    /// Whether the node is down because it has left.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     left: bool,
-    /// Whether it is alive, and shown as down because it came and went.
+    /// Whether the node is alive, but still reported as down because of flap damping.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     on_probation: bool,
     voter: bool,
@@ -67,7 +67,8 @@ impl StatusView {
             active: is_active(&listed.seat.domain),
         });
         let mut nodes: Vec<NodeView> = nodes.collect();
-        nodes.sort_by(|one, other| one.name.cmp(&other.name));
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+
         Self {
             standing: quorum.quorum_state(),
             reason: quorum.reason().to_string(),
@@ -81,7 +82,7 @@ impl StatusView {
         }
     }
 
-    /// The same with what an operator should look at.
+    /// Adds the health warnings.
     pub(crate) fn with(mut self, concerns: Vec<WarningView>) -> Self {
         self.concerns = concerns.into_iter().map(|concern| concern.text).collect();
         self
@@ -105,6 +106,7 @@ impl StatusView {
         } else {
             format!("{}{since}: {}{left}\n", self.standing, self.reason)
         };
+
         if !self.nodes.is_empty() {
             let row = |node: &NodeView| {
                 let vote = if node.voter { "yes" } else { "no" };
@@ -121,8 +123,9 @@ impl StatusView {
                 &self.nodes.iter().map(row).collect::<Vec<_>>(),
             );
         }
-        for told in self.on_probation.iter().chain(&self.advice).chain(&self.concerns) {
-            text += &format!("{told}\n");
+
+        for note in self.on_probation.iter().chain(&self.advice).chain(&self.concerns) {
+            text += &format!("{note}\n");
         }
         text
     }
@@ -140,16 +143,19 @@ pub(crate) struct DomainView {
 }
 
 impl DomainView {
-    /// The domains of the roster, by name. Nodes without one are in the domain with an empty name.
+    /// Returns the roster's domains, sorted by name. Nodes without a domain are grouped under the empty name.
     pub(crate) fn all(node: &Node) -> Vec<Self> {
         let quorum = node.quorum();
         let Some(roster) = quorum.roster() else { return Vec::new() };
+
         let mut domains: BTreeMap<String, Self> = BTreeMap::new();
         for listed in quorum.nodes() {
             let name = &listed.seat.domain;
             let new = || Self { name: name.clone(), active: roster.is_active(name), ..Self::default() };
             let domain = domains.entry(name.clone()).or_insert_with(new);
-            let (votes, is_up) = (listed.seat.voter, listed.status == NodeStatus::Up);
+
+            let votes = listed.seat.voter;
+            let is_up = listed.status == NodeStatus::Up;
             domain.nodes += 1;
             domain.nodes_up += usize::from(is_up);
             domain.voters += usize::from(votes);

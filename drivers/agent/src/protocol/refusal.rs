@@ -1,4 +1,4 @@
-//! Refused requests: a text for people, and a code for applications.
+//! Refused requests: a message for users, and a code for applications.
 
 use std::io;
 

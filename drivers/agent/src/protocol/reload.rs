@@ -1,15 +1,15 @@
-//! What a reload has changed.
+//! The response of `bruit reload`.
 
 use serde::{Deserialize, Serialize};
 
 use crate::base::label::harmless;
 
-/// What a reload has done.
+/// The result of a configuration reload.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ReloadView {
-    /// The names of the changed settings that are in force.
+    /// The names of the changed settings that have taken effect.
     pub(crate) applied: Vec<String>,
-    /// The names of those that need a restart.
+    /// The names of the changed settings that need a restart.
     pub(crate) restart: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What a rotation of the key has done.
+//! The response of `bruit keyring rotate`.
 
 use bruit_udp::Retire;
 use bruit_udp::core::wire::KeyIds;
@@ -8,36 +8,37 @@ use serde::{Deserialize, Serialize};
 use crate::base::duration::{millis, span};
 use crate::base::label::node_label;
 
-/// A new key, and how far it has come.
+/// A new encryption key, and the progress of its distribution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RotatedView {
     pub(crate) key: String,
     pub(crate) replaces: Vec<String>,
-    /// How many live members there are.
+    /// The number of live members.
     pub(crate) members: usize,
-    /// The live members that lack the key.
+    /// The live members that do not have the key yet.
     pub(crate) lacking: Vec<String>,
-    /// The members that lack it and are down.
+    /// The down members that do not have the key.
     pub(crate) away: Vec<String>,
-    /// For how long the replaced keys are read, if they do not end at once.
+    /// How long the old keys are still accepted. `None` with `--now`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replaced_for_ms: Option<u64>,
-    /// Whether this member has ended the replaced keys.
+    /// Whether this member has retired the old keys.
     pub(crate) ended: bool,
 }
 
 impl RotatedView {
     pub(crate) fn of(node: &Node, key: KeyId, replaces: &KeyIds, retire: Retire) -> Self {
-        let lacks = |id| !node.key_ids(id).is_some_and(|reads| reads.contains(key));
-        // A member on probation is shown as down, and takes the key as every live one.
+        let is_missing_key = |id| !node.key_ids(id).is_some_and(|keys| keys.contains(key));
+        // A member on probation is reported as down, but receives the key like any live member.
         let is_live = |member: &Member<'_>| member.state.is_live() || node.probation(member.id).is_some();
         let lacking = |live: bool| {
             let members = node.members().filter(move |member| {
-                member.state != MemberState::Left && is_live(member) == live && lacks(member.id)
+                member.state != MemberState::Left && is_live(member) == live && is_missing_key(member.id)
             });
             members.map(|member| node_label(node, member.id)).collect()
         };
-        let reads = |id: KeyId| node.keyring().is_some_and(|keyring| keyring.ids().any(|held| held == id));
+        let has_key = |id: KeyId| node.keyring().is_some_and(|keyring| keyring.ids().any(|held| held == id));
+
         Self {
             key: key.to_string(),
             replaces: replaces.iter().map(|id| id.to_string()).collect(),
@@ -45,7 +46,7 @@ impl RotatedView {
             lacking: lacking(true),
             away: lacking(false),
             replaced_for_ms: (retire == Retire::Later).then(|| millis(node.config().membership.forget_after)),
-            ended: !replaces.iter().any(reads),
+            ended: !replaces.iter().any(has_key),
         }
     }
 
@@ -54,6 +55,7 @@ impl RotatedView {
         let replaces = replaces.join(", ");
         let mut text = format!("generated {key}, which replaces {replaces}\n");
         text += &format!("{} of {members} live members have it", members - lacking.len());
+
         match replaced_for_ms {
             _ if !lacking.is_empty() => text += &format!("; missing on: {}\n", lacking.join(", ")),
             None if *ended => text += ", and the old keys are retired\n",
@@ -66,11 +68,13 @@ impl RotatedView {
                 );
             }
         }
-        let must_copy = replaced_for_ms.is_none();
-        for name in away.iter().filter(|_| must_copy) {
-            text += &format!(
-                "{name} is down and is missing the new key: copy the key file to it before restarting it\n"
-            );
+
+        if replaced_for_ms.is_none() {
+            for name in away {
+                text += &format!(
+                    "{name} is down and is missing the new key: copy the key file to it before restarting it\n"
+                );
+            }
         }
         text
     }

@@ -47,21 +47,30 @@ pub(crate) fn read(node: &Node, name: Option<&str>, key: Option<&str>) -> Result
     let mut sets = Vec::new();
     for name in name.map_or_else(|| node.shard_set_names(), |name| vec![name]) {
         let all = node.shard_participants(name);
-        let decider = decider(&all).ok_or_else(|| {
+        let count_authority = count_authority(&all).ok_or_else(|| {
             format!(
                 "unknown shard set {}: no member has it open; `bruit shards` lists the sets",
                 quoted(name)
             )
         })?;
-        let serving = || all.iter().filter(|it| it.count == decider.count);
-        if let Some(shard) = key.map(|key| decider.shard_of(key)) {
-            let owner = serving().filter(|it| it.owned.contains(&shard)).max_by_key(|it| it.state.is_live());
+
+        let serving = || all.iter().filter(|participant| participant.count == count_authority.count);
+        if let Some(shard) = key.map(|key| count_authority.shard_of(key)) {
+            let owner = serving()
+                .filter(|participant| participant.owned.contains(&shard))
+                .max_by_key(|participant| participant.state.is_live());
             return Ok(Reply::ShardOwner(ShardOwnerView { shard, owner: owner.map(view) }));
         }
-        let unowned = unowned(&all, decider.count);
+
+        let unowned = unowned(&all, count_authority.count);
         let mut participants: Vec<_> = all.iter().map(view).collect();
         participants.sort_by(|a, b| a.name.cmp(&b.name));
-        sets.push(ShardSetView { name: name.to_owned(), count: decider.count, unowned, participants });
+        sets.push(ShardSetView {
+            name: name.to_owned(),
+            count: count_authority.count,
+            unowned,
+            participants,
+        });
     }
     Ok(Reply::Shards(sets))
 }
@@ -69,19 +78,23 @@ pub(crate) fn read(node: &Node, name: Option<&str>, key: Option<&str>) -> Result
 /// Counts the shards without a live owner, in all sets.
 pub(crate) fn count_unowned(node: &Node) -> usize {
     let sets = node.shard_set_names().into_iter().map(|name| node.shard_participants(name));
-    sets.filter_map(|all| Some(unowned(&all, decider(&all)?.count).len())).sum()
+    sets.filter_map(|all| Some(unowned(&all, count_authority(&all)?.count).len())).sum()
 }
 
 fn unowned(participants: &[Participant], count: u16) -> Vec<u16> {
-    let serving = participants.iter().filter(|it| it.count == count && it.state.is_live());
-    let owned: BTreeSet<_> = serving.flat_map(|it| &it.owned).collect();
+    let serving =
+        participants.iter().filter(|participant| participant.count == count && participant.state.is_live());
+    let owned: BTreeSet<_> = serving.flat_map(|participant| &participant.owned).collect();
     (0..count).filter(|shard| !owned.contains(shard)).collect()
 }
 
-/// The participant whose count is in use: the owner of the lowest shard, or the first one with a weight.
-fn decider(participants: &[Participant]) -> Option<&Participant> {
-    let lowest = |it: &Participant| it.owned.first().copied().unwrap_or(u16::MAX);
-    participants.iter().min_by_key(|it| (!it.state.is_live(), lowest(it), it.weight == 0))
+/// Returns the participant whose shard count applies: the owner of the lowest shard, or else the first
+/// participant with a non-zero weight.
+fn count_authority(participants: &[Participant]) -> Option<&Participant> {
+    let lowest = |participant: &Participant| participant.owned.first().copied().unwrap_or(u16::MAX);
+    participants.iter().min_by_key(|participant| {
+        (!participant.state.is_live(), lowest(participant), participant.weight == 0)
+    })
 }
 
 impl ParticipantView {
@@ -118,7 +131,7 @@ impl ParticipantView {
 /// The text of `bruit shards`: a heading and a table for each set.
 pub(crate) fn shards_text(sets: &[ShardSetView]) -> String {
     let text = |ShardSetView { name, count, unowned, participants }: &ShardSetView| {
-        let rows: Vec<_> = participants.iter().map(|it| it.row(*count)).collect();
+        let rows: Vec<_> = participants.iter().map(|participant| participant.row(*count)).collect();
         let table = table(["MEMBER", "STATE", "WEIGHT", "SHARDS", "SHARE", "NOTE"], &rows);
         let owners = match unowned.len() {
             0 => "all owned".to_owned(),
@@ -152,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_member_has_no_share() {
+    fn failed_member_has_no_share() {
         let failed = ParticipantView {
             id: "n1".to_owned(),
             name: "a".to_owned(),

@@ -1,4 +1,4 @@
-//! What the live table shows.
+//! The response that `bruit top` polls.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,14 @@ use crate::protocol::event::EventView;
 use crate::protocol::health::HealthView;
 use crate::protocol::probation::ListedView;
 
-/// All that the table shows.
+/// All data on the screen of `bruit top`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct TopView {
     /// The name of the agent's own member.
     pub(crate) name: String,
     pub(crate) cluster: String,
     pub(crate) health: HealthView,
-    /// The name of the leader, if somebody leads.
+    /// The leader's name, if there is a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<String>,
     pub(crate) members: Vec<ListedView>,

@@ -11,25 +11,26 @@ use crate::base::table::table;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StrangerView {
     pub(crate) addr: SocketAddr,
-    /// The id of its key, or `unsealed` if it does not encrypt.
+    /// The id of the sender's key, or `unsealed` for unencrypted datagrams.
     pub(crate) key: String,
-    /// The member that it says it is.
+    /// The member id that the sender claims.
     pub(crate) id: String,
     pub(crate) name: String,
-    /// Milliseconds since the last notice about it.
+    /// Milliseconds since the latest notice about the sender.
     pub(crate) noticed_ms_ago: u64,
 }
 
-/// The table behind that of the keys; empty if there is nobody.
-pub(crate) fn strangers_text(strangers: &[StrangerView]) -> String {
-    if strangers.is_empty() {
+/// Formats the second table of `bruit keyring`. Returns an empty string if there are no unknown senders.
+pub(crate) fn strangers_text(senders: &[StrangerView]) -> String {
+    if senders.is_empty() {
         return String::new();
     }
-    let row = |one: &StrangerView| {
-        let ago = format!("{} ago", span(one.noticed_ms_ago));
-        [one.addr.to_string(), one.key.clone(), ago, one.name.clone()]
+
+    let row = |sender: &StrangerView| {
+        let ago = format!("{} ago", span(sender.noticed_ms_ago));
+        [sender.addr.to_string(), sender.key.clone(), ago, sender.name.clone()]
     };
-    let rows: Vec<_> = strangers.iter().map(row).collect();
+    let rows: Vec<_> = senders.iter().map(row).collect();
     format!(
         "\nignored senders (unknown key or unencrypted):\n{}",
         table(["SENDER", "KEY", "NOTICED", "AS MEMBER"], &rows)

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use crate::base::duration::{millis, span};
 use crate::base::label::{harmless, node_label};
 
-/// A clock that is further ahead than this is named.
-const AHEAD: Duration = Duration::from_secs(60);
-/// The most congested peers that the text of a warning names.
+/// A member's wall clock causes a warning if it is ahead by more than this.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
+/// The maximum number of congested peers that a warning's message names.
 const NAMED_PEERS_MAX: usize = 3;
 
 /// The start of the warning that no majority of `--voters` is alive before the first roster. `bruit status
@@ -25,7 +25,7 @@ pub(crate) const NO_VOTERS_YET: &str = "there are no voters yet";
 /// One health warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WarningView {
-    /// What it is about in a word, such as `disk`. Alerts may name it.
+    /// The category, such as `disk`. Alert rules may depend on it.
     pub(crate) kind: String,
     pub(crate) text: String,
     /// The names of all congested peers, in a warning of the kind `congestion`.
@@ -39,12 +39,12 @@ impl WarningView {
     }
 }
 
-/// What this member sees by itself.
+/// Returns the warnings about missing election candidates and clock skew.
 pub(crate) fn of(node: &Node) -> Vec<WarningView> {
     let latest = node.live_members().max_by_key(|member| member.incarnation.epoch).map(|member| member.id);
-    let nobody = nobody_stands(node).map(|text| WarningView::new("leader", text));
+    let no_candidates = nobody_stands(node).map(|text| WarningView::new("leader", text));
     let clock = latest.and_then(|id| clock_ahead(node, id)).map(|text| WarningView::new("clock", text));
-    nobody.into_iter().chain(clock).collect()
+    no_candidates.into_iter().chain(clock).collect()
 }
 
 /// The warning that this member's confirmed writes exist nowhere else.
@@ -77,38 +77,41 @@ pub(super) fn congestion_of(mut peers: Vec<(String, Duration)>) -> Option<Warnin
     Some(WarningView { peers, ..WarningView::new("congestion", text) })
 }
 
-/// What keeps the voters of `--voters` from being those of the cluster.
+/// Returns a warning if `--voters` cannot create the roster yet, or differs from the existing roster.
 pub(crate) fn voters(node: &Node, names: &[String]) -> Option<WarningView> {
     if names.is_empty() {
         return None;
     }
+
     let quorum = node.quorum();
     let text = match quorum.first_roster(names) {
         FirstRoster::Waits(missing) => {
-            let own = node.me().map(|me| me.name.into_owned()).unwrap_or_default();
-            let other = if own.is_empty() || names.contains(&own) {
+            let local_name = node.me().map(|me| me.name.into_owned()).unwrap_or_default();
+            let hint = if local_name.is_empty() || names.contains(&local_name) {
                 String::new()
             } else {
-                format!("; this member, {}, is not in --voters: check --name", harmless(&own))
+                format!("; this member, {}, is not in --voters: check --name", harmless(&local_name))
             };
             let missing = harmless(&missing.join(", "));
-            format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{other}")
+            format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{hint}")
         }
         FirstRoster::Exists if quorum.roster().is_none() => {
             "waiting for another member's roster, which may be stale: run `bruit status` on the other members"
                 .to_owned()
         }
         FirstRoster::Exists => {
-            let held = quorum.nodes().filter(|node| node.seat.voter).map(|node| node.seat.name.as_str());
-            let held: BTreeSet<_> = held.collect();
-            let is_same = held == names.iter().map(String::as_str).collect();
+            let roster_voters =
+                quorum.nodes().filter(|node| node.seat.voter).map(|node| node.seat.name.as_str());
+            let roster_voters: BTreeSet<_> = roster_voters.collect();
+            let is_same = roster_voters == names.iter().map(String::as_str).collect();
             if is_same {
                 return None;
             }
-            let held: Vec<_> = held.into_iter().map(harmless).collect();
+
+            let roster_voters: Vec<_> = roster_voters.into_iter().map(harmless).collect();
             format!(
                 "--voters differs from the roster, which takes precedence; the voters are {}",
-                held.join(", ")
+                roster_voters.join(", ")
             )
         }
         FirstRoster::Own(_) | FirstRoster::Other(_) | _ => return None,
@@ -116,22 +119,25 @@ pub(crate) fn voters(node: &Node, names: &[String]) -> Option<WarningView> {
     Some(WarningView::new("voters", text))
 }
 
-/// Nobody leads because all that could have resigned.
+/// Returns a warning if there is no leader because all candidates have resigned.
 pub(crate) fn nobody_stands(node: &Node) -> Option<String> {
     let is_vacant = matches!(node.election().leadership(), Leadership::Vacant);
-    let elects = node.config().election.mode != ElectionMode::Off;
-    let runs = node.phase() == Phase::Running;
-    (runs && elects && is_vacant && !node.election().has_candidate()).then(|| {
+    let has_elections = node.config().election.mode != ElectionMode::Off;
+    let is_running = node.phase() == Phase::Running;
+    (is_running && has_elections && is_vacant && !node.election().has_candidate()).then(|| {
         "no election candidates: all members have resigned; run `bruit elect` on one of them".to_owned()
     })
 }
 
-/// Whether a member has started in the future by the clock of this machine. The epoch of a process is the time of its start.
+/// Returns a warning if a member's epoch, which is its start time, lies in the future on the local wall
+/// clock.
 pub(crate) fn clock_ahead(node: &Node, id: NodeId) -> Option<String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
     let Member { incarnation, .. } = node.member(id)?;
-    let ahead = Duration::from_nanos(incarnation.epoch).checked_sub(now).filter(|ahead| *ahead > AHEAD)?;
-    let (name, ahead) = (node_label(node, id), span(millis(ahead)));
+    let ahead =
+        Duration::from_nanos(incarnation.epoch).checked_sub(now).filter(|ahead| *ahead > CLOCK_SKEW_MAX)?;
+    let name = node_label(node, id);
+    let ahead = span(millis(ahead));
     Some(format!(
         "clock skew: the wall clock of {name} is {ahead} ahead of this host's; check both clocks, unless \
          that clock has already been corrected"
@@ -143,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_warning_names_the_peers_that_have_been_congested_longest() {
+    fn congestion_warning_names_the_longest_congested_peers() {
         let peers = (5..10).map(|secs| (format!("web-{secs}"), Duration::from_secs(secs)));
         let warning = congestion_of(peers.collect()).expect("peers are congested");
 
@@ -153,9 +159,9 @@ mod tests {
     }
 
     #[test]
-    fn other_warnings_have_the_json_of_earlier_releases() {
+    fn warning_without_peers_keeps_its_released_json_format() {
         let json = r#"{"kind":"disk","text":"full"}"#;
         let warning: WarningView = serde_json::from_str(json).expect("`peers` is optional");
-        assert_eq!(serde_json::to_string(&warning).expect("it is plain data"), json);
+        assert_eq!(serde_json::to_string(&warning).expect("plain data"), json);
     }
 }
