@@ -1,4 +1,4 @@
-//! The running agent, and what it answers.
+//! The running agent and its request handlers.
 
 pub(crate) mod agent;
 pub(crate) mod backlog;

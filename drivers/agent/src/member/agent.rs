@@ -1,4 +1,4 @@
-//! The running member: it prints its notices, answers over its local socket, and leaves when it is asked to end.
+//! The agent's lifecycle: it starts the member, logs its notices, serves the control socket and shuts down.
 
 use std::net::SocketAddr;
 use std::panic::{self, AssertUnwindSafe};
@@ -37,25 +37,25 @@ use crate::member::metrics::EventCounters;
 use crate::member::own_tags::{OwnTags, Tags};
 use crate::member::plan::Plan;
 use crate::member::recent::Recent;
-use crate::member::signals::{End, Signals, leaving};
+use crate::member::signals::{End, Signals, signal_line};
 use crate::member::unknown_senders::UnknownSenders;
 use crate::member::unsaved::UnsavedKeys;
 use crate::member::{dev, hooks, http, log, service};
 use crate::protocol::locks::LockRequest;
 use crate::protocol::{Reply, Request, Response};
 
-/// The longest time that Ctrl-C waits for the other members to acknowledge the leave.
-const LEAVE_WITHIN: Duration = Duration::from_secs(5);
-/// The longest time that the agent waits at its end for the last lines to be printed.
-const PRINT_WITHIN: Duration = Duration::from_secs(1);
-/// The most traced datagrams that wait to be printed.
+/// How long a leave after a signal waits for acknowledgements from other members.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the agent waits at shutdown for the remaining log lines to be written.
+const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The capacity of the queue of traced datagrams.
 const TRACE_LINES_MAX: usize = 1_024;
-/// The usual port. Docker Swarm uses it, too.
-const USUAL_PORT: u16 = 7_946;
-const PANICKED: &str =
+/// The default port. Docker Swarm uses the same port.
+const DEFAULT_PORT: u16 = 7_946;
+const PANIC_MESSAGE: &str =
     "internal error: this member panicked and has stopped; restart it, and report the panic message as a bug";
 
-/// Runs a member until a signal, `bruit leave`, or the node's own stop.
+/// Runs a member until a signal arrives, `bruit leave` completes, or the node stops itself.
 pub(crate) fn run(
     args: &AgentArgs,
     given: &ResolvedOptions,
@@ -67,7 +67,8 @@ pub(crate) fn run(
 
 /// Turns a panic of this thread into a failure, so that the exit code is the same for every thread.
 fn fail_on_panic(run: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
-    panic::catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err(Failure::Refused(PANICKED.to_owned())))
+    panic::catch_unwind(AssertUnwindSafe(run))
+        .unwrap_or_else(|_| Err(Failure::Refused(PANIC_MESSAGE.to_owned())))
 }
 
 fn run_member(
@@ -79,6 +80,7 @@ fn run_member(
     let plan = Plan::of(args, given)?;
     log::start(args.log_level, json);
     let Plan { config, multicast, identity, seeds, .. } = plan.clone();
+
     // With the random cluster name, every killed agent would leave another socket file behind.
     let cluster = if args.dev { dev::NAME } else { &config.cluster };
     let group = SocketGroup::resolve(args.control_group.as_deref(), control.as_deref())?;
@@ -90,50 +92,64 @@ fn run_member(
     }
     let http = args.hooks.http.map(http::bind).transpose()?;
     let signals = Signals::register(given.file.is_some()).map_err(Failure::refused)?;
-    let (tags, trouble) = OwnTags::at_start(args.state.as_deref(), args.tag.iter().cloned().collect());
+
+    let (tags, tags_warning) = OwnTags::at_start(args.state.as_deref(), args.tag.iter().cloned().collect());
     let started = start(args, &plan, tags.tags(), keys.clone());
     let (bruit, notices) = started.map_err(|failure| given.blame(failure))?;
+
     let printer = Printer { name: identity.name.clone() };
-    listening(&bruit, &control, &printer);
-    first_lines(args, &plan, &bruit, &printer, trouble.or_else(|| tags.keep().err()));
+    log_listening(&bruit, &control, &printer);
+    log_startup_notes(args, &plan, &bruit, &printer, tags_warning.or_else(|| tags.persist().err()));
+
     let status = format!("member {} of {}", identity.name, config.cluster);
     let mut contacts = seeds;
     contacts.extend(multicast.map(|(group, _)| group.to_string()));
     trace(&bruit, &args.trace, printer.clone()).map_err(Failure::refused)?;
-    let (ends, ended) = channel();
+
+    let (shutdown_tx, shutdown_rx) = channel();
     let hub = Arc::new(Hub::default());
     let counters = EventCounters::start(&hub).map_err(Failure::refused)?;
-    let taken = format!("another process is using {}; {}", identity.label(), identity.origin());
-    let chosen = vec![
+    let name_conflict = format!("another process is using {}; {}", identity.label(), identity.origin());
+    let defaults = vec![
         ("bind", bruit.local_addr().to_string()),
         ("name", identity.name.clone()),
         ("control", control.path().display().to_string()),
         ("preset", plan.preset.clone()),
     ];
-    let running = Arc::new(LiveConfig::new(given, &plan, tags, chosen));
+    let live_config = Arc::new(LiveConfig::new(given, &plan, tags, defaults));
+
     let keys = keys.map(|(_, from)| from);
     let has_disk = args.state.is_some() && !config.store.persist_after.is_zero();
     let settings = (identity, args.config.preset, config, keys);
-    let (answered, recent) = (Arc::new(Answered::default()), Arc::new(Recent::default()));
-    let shown: (&Hub, _) = (&hub, Arc::clone(&recent));
-    let printed =
-        print_notices(bruit.clone(), shown, printer.clone(), settings, has_disk).map_err(Failure::refused)?;
+    let responders = Arc::new(Answered::default());
+    let recent = Arc::new(Recent::default());
+    let sinks: (&Hub, _) = (&hub, Arc::clone(&recent));
+    let log_done =
+        log_notices(bruit.clone(), sinks, printer.clone(), settings, has_disk).map_err(Failure::refused)?;
+
     let unsaved = UnsavedKeys::watch(&hub, printer.clone());
-    let ran = hooks::start(&args.hooks, &bruit, &hub, &answered, &printer, (control.path(), &recent))
-        .map_err(Failure::refused)?;
+    let hooks_done =
+        hooks::start(&args.hooks, &bruit, &hub, &responders, &printer, (control.path(), &recent))
+            .map_err(Failure::refused)?;
     command::keep_reaping().map_err(Failure::refused)?;
-    let strangers = Arc::new(UnknownSenders::default());
+
+    let unknown_senders = Arc::new(UnknownSenders::default());
     let locks =
         Locks::start(bruit.clone(), plan.voters.clone(), printer.clone()).map_err(Failure::refused)?;
-    pass_notices(
+
+    // The readers above must subscribe to the hub before this point, or they would miss the first notices.
+    forward_notices(
         bruit.clone(),
         notices,
-        (Arc::clone(&hub), Arc::clone(&strangers), Arc::clone(&locks)),
-        ends.clone(),
-        taken,
+        (Arc::clone(&hub), Arc::clone(&unknown_senders), Arc::clone(&locks)),
+        shutdown_tx.clone(),
+        name_conflict,
     )
     .map_err(Failure::refused)?;
-    signals.watch(ends.clone(), reloader(&bruit, &running, printer.clone())).map_err(Failure::refused)?;
+    signals
+        .watch(shutdown_tx.clone(), reloader(&bruit, &live_config, printer.clone()))
+        .map_err(Failure::refused)?;
+
     bruit.join(&contacts).map_err(|error| {
         let usage = matches!(error, JoinError::BadSeed(_));
         if usage { Failure::Usage(format!("--join: {error}")) } else { Failure::refused(error) }
@@ -141,36 +157,39 @@ fn run_member(
     if args.dev {
         dev::await_leadership(&bruit);
     }
-    // Who asks sooner waits until there is something to ask.
+
+    // Clients that have connected earlier wait in the listen backlog until this point.
     let answerer = RequestHandler {
         bruit: bruit.clone(),
-        given: Mutex::new(Vec::new()),
+        seeds: Mutex::new(Vec::new()),
         hub,
-        answered,
+        responders,
         recent,
         counters,
-        strangers,
-        running,
+        unknown_senders,
+        live_config,
         locks: Arc::clone(&locks),
         voters: plan.voters,
     };
-    let answerer = serve(&control, answerer, &contacts, ends).map_err(Failure::refused)?;
+    let answerer = serve(&control, answerer, &contacts, shutdown_tx).map_err(Failure::refused)?;
     if let Some(listener) = http {
         http::serve(listener, answerer).map_err(Failure::refused)?;
     }
     service::ready(&status);
-    let result = end(&bruit, &ended, &locks, printer).and_then(|()| unsaved.check(&bruit));
-    // The threads close these channels when they have ended.
-    let _ = ran.recv_timeout(LAST_WITHIN + PRINT_WITHIN);
+
+    let result = await_shutdown(&bruit, &shutdown_rx, &locks, printer).and_then(|()| unsaved.check(&bruit));
+    // The hook threads and the log thread close these channels when they exit.
+    let _ = hooks_done.recv_timeout(LAST_WITHIN + LOG_FLUSH_TIMEOUT);
     command::end_all();
-    let _ = printed.recv_timeout(PRINT_WITHIN);
+    let _ = log_done.recv_timeout(LOG_FLUSH_TIMEOUT);
     result
 }
 
-/// What SIGHUP does if it does not end the agent: it reads the configuration again, and prints what came of it.
-fn reloader(bruit: &Bruit, running: &Arc<LiveConfig>, printer: Printer) -> impl Fn() + Send + use<> {
-    let (bruit, running) = (bruit.clone(), Arc::clone(running));
-    move || printer.print(&reload_line(&running.reload(&bruit)), bruit.clock().now())
+/// Returns the SIGHUP handler, which reloads the configuration and logs the result.
+fn reloader(bruit: &Bruit, live_config: &Arc<LiveConfig>, printer: Printer) -> impl Fn() + Send + use<> {
+    let bruit = bruit.clone();
+    let live_config = Arc::clone(live_config);
+    move || printer.print(&reload_line(&live_config.reload(&bruit)), bruit.clock().now())
 }
 
 fn start(
@@ -185,6 +204,7 @@ fn start(
         .zone(shortened(&args.zone, ZONE_BYTES_MAX))
         .meta(args.meta.as_bytes())
         .gso(!args.no_gso);
+
     if let Some(id) = args.id {
         builder = builder.id(NodeId(id));
     }
@@ -209,6 +229,7 @@ fn start(
     if let Some(file) = &args.peers_file {
         builder = builder.peers_file(file);
     }
+
     match keys {
         Some((Keys::File(path), _)) => builder = builder.keyring(path),
         Some((Keys::Given(keyring), _)) => builder = builder.keys(keyring),
@@ -217,26 +238,27 @@ fn start(
     if let Some((group, interface)) = multicast {
         builder = builder.multicast(group, interface);
     }
+
     let group = multicast.map(|(group, _)| group);
     let started = match full_address(&bind, group) {
         Some(addr) => builder.start(addr),
-        None => builder.start_on_port(USUAL_PORT),
+        None => builder.start_on_port(DEFAULT_PORT),
     };
     started.map_err(|error| start_failure(&error, args))
 }
 
-/// The address to bind; `None` for the usual port on all addresses of both families. Members of an IPv4 group
-/// have IPv4 addresses, and so has one that is given a port without a host.
+/// Returns the address to bind, or `None` for the default port on all IPv4 and IPv6 addresses. An IPv4
+/// multicast group, or a port without a host, selects the IPv4 wildcard address.
 pub(crate) fn full_address(bind: &str, group: Option<SocketAddr>) -> Option<String> {
     match bind {
-        "" => group.filter(SocketAddr::is_ipv4).map(|_| format!("0.0.0.0:{USUAL_PORT}")),
+        "" => group.filter(SocketAddr::is_ipv4).map(|_| format!("0.0.0.0:{DEFAULT_PORT}")),
         port if port.starts_with(':') && !port.starts_with("::") => Some(format!("0.0.0.0{port}")),
         bind => Some(bind.to_owned()),
     }
 }
 
-/// Why the member did not start, with the options that this is about.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the others are about no option")]
+/// Converts a start-up error into a failure that names the relevant options.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other errors concern no option")]
 pub(crate) fn start_failure(error: &StartError, args: &AgentArgs) -> Failure {
     let text = in_full(error);
     match error {
@@ -247,7 +269,7 @@ pub(crate) fn start_failure(error: &StartError, args: &AgentArgs) -> Failure {
             None => format!("{text}; wait until the network is up, or select an interface with --interface"),
         }),
         StartError::Bind { addr, source } if source.kind() == io::ErrorKind::AddrInUse => {
-            let swarm = if addr.port() == USUAL_PORT {
+            let swarm = if addr.port() == DEFAULT_PORT {
                 ", possibly by Docker Swarm, which uses this port"
             } else {
                 ""
@@ -284,14 +306,21 @@ fn is_transient(error: &io::Error) -> bool {
     !matches!(error.kind(), InvalidInput | IsADirectory | NotADirectory | PermissionDenied)
 }
 
-/// Prints what an operator should know about this start.
-fn first_lines(args: &AgentArgs, plan: &Plan, bruit: &Bruit, printer: &Printer, trouble: Option<String>) {
-    let tell = |level, event, text: String| {
+/// Logs start-up notes and warnings about the configuration.
+fn log_startup_notes(
+    args: &AgentArgs,
+    plan: &Plan,
+    bruit: &Bruit,
+    printer: &Printer,
+    tags_warning: Option<String>,
+) {
+    let log_line = |level, event, text: String| {
         let line = Line::new(event, text.clone(), json!({ "text": text })).at(level);
         printer.print(&line, bruit.clock().now());
     };
+
     if let Some(text) = plan.identity.taken_over(args) {
-        tell(Level::INFO, "named", text);
+        log_line(Level::INFO, "named", text);
     }
     if args.dev {
         let cluster = &plan.config.cluster;
@@ -299,27 +328,29 @@ fn first_lines(args: &AgentArgs, plan: &Plan, bruit: &Bruit, printer: &Printer, 
         let fields = json!({ "text": text, "cluster": cluster });
         printer.print(&Line::new("dev", text, fields), bruit.clock().now());
     }
+
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in config::unknown_variables(variables) {
-        tell(
+        log_line(
             Level::WARN,
             "trouble",
             format!("the environment variable {name} has no effect: it matches no option"),
         );
     }
-    if let Some(trouble) = trouble {
-        tell(Level::WARN, "trouble", trouble);
+    if let Some(tags_warning) = tags_warning {
+        log_line(Level::WARN, "trouble", tags_warning);
     }
     if !args.join.is_empty() && plan.seeds.is_empty() {
         let text = "--join is empty: this member contacts no seeds, and starts a new cluster unless another \
              member joins through it";
-        tell(Level::WARN, "no-seed", text.to_owned());
+        log_line(Level::WARN, "no-seed", text.to_owned());
     }
 }
 
-fn listening(bruit: &Bruit, control: &Control, printer: &Printer) {
-    let (id, addr, epoch) =
-        (bruit.id().to_string(), bruit.local_addr(), bruit.read(|node| node.incarnation().epoch));
+fn log_listening(bruit: &Bruit, control: &Control, printer: &Printer) {
+    let id = bruit.id().to_string();
+    let addr = bruit.local_addr();
+    let epoch = bruit.read(|node| node.incarnation().epoch);
     let socket = control.path().display().to_string();
     let text = format!("on {addr}, control socket {socket}");
     let name = &printer.name;
@@ -328,13 +359,14 @@ fn listening(bruit: &Bruit, control: &Control, printer: &Printer) {
     printer.print(&Line::new("listening", text, fields), bruit.clock().now());
 }
 
-/// Prints traced datagrams on a thread of their own, because tracing runs on the node's thread, and output that is read
-/// slowly must not delay the node. Datagrams that cannot be printed in time are left out.
-fn trace(bruit: &Bruit, words: &[Kinds], printer: Printer) -> io::Result<()> {
-    let kinds: Vec<_> = words.iter().flat_map(|word| word.0.iter().copied()).collect();
+/// Logs traced datagrams on a separate thread, so that slow output cannot delay the node's thread. Datagrams
+/// are omitted from the trace while the queue is full.
+fn trace(bruit: &Bruit, selections: &[Kinds], printer: Printer) -> io::Result<()> {
+    let kinds: Vec<_> = selections.iter().flat_map(|selection| selection.0.iter().copied()).collect();
     if kinds.is_empty() {
         return Ok(());
     }
+
     let (sender, lines) = sync_channel(TRACE_LINES_MAX);
     let print = move || {
         for (at, text) in lines {
@@ -347,17 +379,17 @@ fn trace(bruit: &Bruit, words: &[Kinds], printer: Printer) -> io::Result<()> {
     Ok(())
 }
 
-/// Prints the notices on a thread of its own, so that output that is read slowly does not delay other readers.
-fn print_notices(
+/// Logs notices on a separate thread, so that slow output does not delay the hub's other readers.
+fn log_notices(
     bruit: Bruit,
     (hub, recent): (&Hub, Arc<Recent>),
     printer: Printer,
     (identity, preset, config, keys): (Identity, Preset, Config, Option<String>),
     has_disk: bool,
 ) -> io::Result<Receiver<()>> {
-    let (printing, printed) = channel();
-    // What changes in the store is for `bruit watch` and `bruit kv watch`, and responses and lists for who has asked.
-    let is_news = move |notice: &DriverNotice| match notice.node() {
+    let (log_guard, log_done) = channel();
+    // Store changes, query responses and lock lists go only to the clients that requested them.
+    let is_logged = move |notice: &DriverNotice| match notice.node() {
         Some(
             Notice::StoreChanged
             | Notice::KvChanged
@@ -365,72 +397,74 @@ fn print_notices(
             | Notice::QueryEnded { .. }
             | Notice::LockList { .. },
         ) => false,
-        // What is on the disk comes back with it.
+        // Keys on disk are restored at the next start, so they are not at risk.
         Some(Notice::KvNotHandedOver { .. }) => !has_disk,
         _ => true,
     };
-    let notices = hub.read(is_news);
+    let notices = hub.read(is_logged);
+
     let print = move || {
-        let _printing = printing;
-        let member = |id| bruit.read(|node| seen(node, id));
-        let known = Known { identity, id: bruit.id(), preset, config, keys, member };
+        let _log_guard = log_guard;
+        let member = |id| bruit.read(|node| member_details(node, id));
+        let context = Known { identity, id: bruit.id(), preset, config, keys, member };
         for notice in notices {
             if recent.is_quiet(&notice) {
                 continue;
             }
-            let line = line(&notice, &known);
-            recent.note(&notice, &line);
+            let line = line(&notice, &context);
+            recent.record(&notice, &line);
             printer.print(&line, bruit.clock().now());
         }
     };
     thread::Builder::new().name("bruit-print".to_owned()).spawn(print)?;
-    Ok(printed)
+    Ok(log_done)
 }
 
-fn seen(node: &Node, id: NodeId) -> Seen {
+fn member_details(node: &Node, id: NodeId) -> Seen {
     let member = node.member(id);
     let addr = member.as_ref().map(|member| member.addr);
     let name = member.map(|member| member.name.into_owned()).unwrap_or_default();
     Seen { name, addr, has_left: has_left(node, id), votes: votes(node, id) }
 }
 
-/// Passes the notices on to the hub, and ends the agent at a notice that says so. `taken` is the reason if another process has the name.
-fn pass_notices(
+/// Forwards notices to the hub, and requests a shutdown after a fatal notice. `name_conflict` is the error
+/// message for a name that another process uses.
+fn forward_notices(
     bruit: Bruit,
     notices: Notices,
-    (hub, strangers, locks): (Arc<Hub>, Arc<UnknownSenders>, Arc<Locks>),
-    ends: Sender<End>,
-    taken: String,
+    (hub, unknown_senders, locks): (Arc<Hub>, Arc<UnknownSenders>, Arc<Locks>),
+    shutdown_tx: Sender<End>,
+    name_conflict: String,
 ) -> io::Result<()> {
-    let pass = move || {
+    let forward = move || {
         let mut departed = false;
         for notice in notices {
             departed |= matches!(notice, DriverNotice::Node(Notice::Departed { .. }));
             locks.on_notice(&notice);
-            strangers.note(&notice);
-            hub.pass(&notice);
-            if let Some(end) = end_of(&notice, &taken) {
-                let _ = ends.send(end);
+            unknown_senders.record(&notice);
+            hub.forward(&notice);
+            if let Some(reason) = shutdown_reason(&notice, &name_conflict) {
+                let _ = shutdown_tx.send(reason);
             }
         }
         hub.end();
 
         if bruit.has_panicked() {
-            let _ = ends.send(End::Stopped(PANICKED.to_owned()));
+            let _ = shutdown_tx.send(End::Stopped(PANIC_MESSAGE.to_owned()));
         } else if !departed {
-            // After a leave, the thread that asked for it decides how the agent ends.
-            let _ = ends.send(End::Stopped("this member has stopped".to_owned()));
+            // After a leave, the thread that requested the leave triggers the shutdown.
+            let _ = shutdown_tx.send(End::Stopped("this member has stopped".to_owned()));
         }
     };
-    thread::Builder::new().name("bruit-notices".to_owned()).spawn(pass).map(drop)
+    thread::Builder::new().name("bruit-notices".to_owned()).spawn(forward).map(drop)
 }
 
-/// The end that a notice means for the agent.
-fn end_of(notice: &DriverNotice, taken: &str) -> Option<End> {
+/// Returns the shutdown reason if a notice is fatal.
+fn shutdown_reason(notice: &DriverNotice, name_conflict: &str) -> Option<End> {
     match notice {
         DriverNotice::Node(Notice::Removed) => Some(End::Stopped(REMOVED.to_owned())),
         DriverNotice::Node(Notice::IdentityConflict { stopped: true, .. } | Notice::NameTaken { .. }) => {
-            Some(End::Stopped(taken.to_owned()))
+            Some(End::Stopped(name_conflict.to_owned()))
         }
         DriverNotice::Node(_) | DriverNotice::Trouble(_) | DriverNotice::Lagged { .. } => None,
     }
@@ -440,28 +474,28 @@ fn serve(
     control: &Control,
     answerer: RequestHandler,
     seeds: &[String],
-    ends: Sender<End>,
+    shutdown_tx: Sender<End>,
 ) -> io::Result<Arc<RequestHandler>> {
     let answerer = Arc::new(answerer);
-    answerer.note(seeds.to_vec());
-    control.serve(Requests { answerer: Arc::clone(&answerer), ends })?;
+    answerer.record_seeds(seeds.to_vec());
+    control.serve(RequestRouter { answerer: Arc::clone(&answerer), shutdown_tx })?;
     Ok(answerer)
 }
 
 /// Routes the requests of the control socket, and ends the agent after it has answered `bruit leave`.
-struct Requests {
+struct RequestRouter {
     answerer: Arc<RequestHandler>,
-    ends: Sender<End>,
+    shutdown_tx: Sender<End>,
 }
 
-impl Handler for Requests {
+impl Handler for RequestRouter {
     fn answer(&self, request: Request, caller: &Caller<'_>) -> Response {
         self.answerer.answer(request, caller)
     }
 
     fn written(&self, response: &Response) {
         if matches!(response, Response::Ok(Reply::Left { .. })) {
-            let _ = self.ends.send(End::Left);
+            let _ = self.shutdown_tx.send(End::Left);
         }
     }
 
@@ -470,39 +504,44 @@ impl Handler for Requests {
     }
 }
 
-/// Prints which signal has come, on a thread of its own, so that output that is read slowly does not delay the leave. The channel is
-/// closed when it is printed.
-fn print_signal(signal: i32, bruit: &Bruit, printer: Printer) -> Receiver<()> {
-    let (printing, printed) = channel();
+/// Logs a received signal on a separate thread, so that slow output does not delay the leave. The returned
+/// channel closes once the line is written.
+fn log_signal(signal: i32, bruit: &Bruit, printer: Printer) -> Receiver<()> {
+    let (log_guard, log_done) = channel();
     let at = bruit.clock().now();
     let print = move || {
-        let _printing: Sender<()> = printing;
-        printer.print(&leaving(signal), at);
+        let _log_guard: Sender<()> = log_guard;
+        printer.print(&signal_line(signal), at);
     };
-    // A member leaves without the line, too.
+    // If the thread cannot start, the member leaves without logging the signal.
     let _ = thread::Builder::new().name("bruit-signal".to_owned()).spawn(print);
-    printed
+    log_done
 }
 
-/// Waits for a reason to end, and ends the node accordingly.
-fn end(bruit: &Bruit, ended: &Receiver<End>, locks: &Locks, printer: Printer) -> Result<(), Failure> {
-    let end = ended.recv();
+/// Waits for a shutdown request, and then stops the node.
+fn await_shutdown(
+    bruit: &Bruit,
+    shutdown_rx: &Receiver<End>,
+    locks: &Locks,
+    printer: Printer,
+) -> Result<(), Failure> {
+    let reason = shutdown_rx.recv();
     service::stopping();
-    fail_on_panic(|| shut_down(end.ok(), bruit, locks, printer))?;
+    fail_on_panic(|| shut_down(reason.ok(), bruit, locks, printer))?;
 
     // Another thread may have panicked during the leave.
-    if bruit.has_panicked() { Err(Failure::Refused(PANICKED.to_owned())) } else { Ok(()) }
+    if bruit.has_panicked() { Err(Failure::Refused(PANIC_MESSAGE.to_owned())) } else { Ok(()) }
 }
 
-fn shut_down(end: Option<End>, bruit: &Bruit, locks: &Locks, printer: Printer) -> Result<(), Failure> {
-    match end {
+fn shut_down(reason: Option<End>, bruit: &Bruit, locks: &Locks, printer: Printer) -> Result<(), Failure> {
+    match reason {
         Some(End::Signal(signal)) => {
-            let printed = print_signal(signal, bruit, printer);
+            let log_done = log_signal(signal, bruit, printer);
             locks.stop_jobs();
-            // It is refused if the node is leaving already or has stopped, and is not needed then.
-            let _ = bruit.leave(LEAVE_WITHIN);
+            // The leave is rejected only if it is unnecessary: the node is already leaving or has stopped.
+            let _ = bruit.leave(LEAVE_TIMEOUT);
             bruit.stop();
-            let _ = printed.recv_timeout(PRINT_WITHIN);
+            let _ = log_done.recv_timeout(LOG_FLUSH_TIMEOUT);
             Ok(())
         }
         Some(End::Left) => {
@@ -526,10 +565,10 @@ mod tests {
     use super::*;
     use crate::cli::{Cli, CliCommand};
 
-    /// What an agent with these arguments says of an error at its start.
+    /// Returns the message that an agent with these arguments prints for a start-up error.
     fn failure(args: &[&str], error: &StartError) -> String {
         let cli = Cli::parse_from([&["bruit", "agent"], args].concat());
-        let CliCommand::Agent(args) = cli.does else { panic!("it is the agent") };
+        let CliCommand::Agent(args) = cli.does else { panic!("expected the agent command") };
         start_failure(error, &args).to_string()
     }
 
@@ -539,43 +578,47 @@ mod tests {
             Builder::new("one", Config::local("test")).start("127.0.0.1:0").expect("bound");
         let printer = Printer { name: "one".to_owned() };
         let locks = Locks::start(bruit.clone(), Vec::new(), printer.clone()).expect("a thread");
-        let (ends, ended) = channel();
+        let (shutdown_tx, shutdown_rx) = channel();
         let readers = (Arc::default(), Arc::default(), Arc::clone(&locks));
-        pass_notices(bruit.clone(), notices, readers, ends.clone(), String::new()).expect("a thread");
+        forward_notices(bruit.clone(), notices, readers, shutdown_tx.clone(), String::new())
+            .expect("a thread");
 
         bruit.inject_panic(|event| matches!(event, Event::Command(_)));
-        provoke(&bruit, &ends);
-        let failure = end(&bruit, &ended, &locks, printer).expect_err("a panic is a failure");
+        provoke(&bruit, &shutdown_tx);
+        let failure =
+            await_shutdown(&bruit, &shutdown_rx, &locks, printer).expect_err("a panic is a failure");
         (failure.code(), failure.to_string())
     }
 
     #[test]
-    fn a_panic_of_the_core_makes_the_agent_exit_with_1() {
+    fn core_panic_makes_the_agent_exit_with_1() {
         let request = |bruit: &Bruit| {
             thread::scope(|scope| assert!(scope.spawn(|| bruit.command(Command::Stand)).join().is_err()));
         };
-        let terminate =
-            |ends: &Sender<End>| ends.send(End::Signal(signal_hook::consts::SIGTERM)).expect("sent");
-        let expected = (1, PANICKED.to_owned());
+        let terminate = |shutdown_tx: &Sender<End>| {
+            shutdown_tx.send(End::Signal(signal_hook::consts::SIGTERM)).expect("sent")
+        };
+        let expected = (1, PANIC_MESSAGE.to_owned());
 
         assert_eq!(exit_after_panic(|bruit, _| request(bruit)), expected);
-        assert_eq!(exit_after_panic(|_, ends| terminate(ends)), expected, "the leave panics");
-        let during_leave = exit_after_panic(|bruit, ends| {
-            terminate(ends);
+        assert_eq!(exit_after_panic(|_, shutdown_tx| terminate(shutdown_tx)), expected, "the leave panics");
+        let during_leave = exit_after_panic(|bruit, shutdown_tx| {
+            terminate(shutdown_tx);
             request(bruit);
         });
         assert_eq!(during_leave, expected);
     }
 
     #[test]
-    fn an_address_without_a_host_is_every_address() {
+    fn bind_address_without_a_host_is_the_wildcard() {
         let full = |bind| full_address(bind, None);
         let given = [":7001", "::1", "[::]:7001", "10.0.0.1:0"];
         assert_eq!(
             given.map(full),
-            ["0.0.0.0:7001", "::1", "[::]:7001", "10.0.0.1:0"].map(|it| Some(it.to_owned()))
+            ["0.0.0.0:7001", "::1", "[::]:7001", "10.0.0.1:0"].map(|addr| Some(addr.to_owned()))
         );
         assert_eq!(full(""), None, "both families");
+
         let group = |text: &str| full_address("", Some(text.parse().expect("an address")));
         assert_eq!(
             (group("239.1.2.3:7000"), group("[ff02::1]:7000")),
@@ -584,7 +627,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_start_names_the_option() {
+    fn start_error_names_the_relevant_option() {
         let bind = |port, kind: io::ErrorKind| StartError::Bind {
             addr: SocketAddr::from(([10, 0, 0, 1], port)),
             source: kind.into(),
@@ -610,9 +653,9 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_dns_lookup_is_not_a_usage_error() {
+    fn failed_dns_lookup_is_not_a_usage_error() {
         let CliCommand::Agent(args) = Cli::parse_from(["bruit", "agent"]).does else {
-            panic!("it is the agent")
+            panic!("expected the agent command")
         };
         let code = |source| {
             start_failure(&StartError::Address { addr: "web-1:7946".to_owned(), source }, &args).code()

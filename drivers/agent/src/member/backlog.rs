@@ -1,4 +1,4 @@
-//! The events that wait for a command of `--on-event`. Changes of members and of the leader come before broadcasts.
+//! The event queue of an `--on-event` handler. Membership and leader changes take priority over broadcasts.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 use bruit_driver::{NOTICES_BYTES_MAX, NOTICES_MAX};
 use bruit_udp::core::Notice;
 
-/// While events are lost again and again, their number is told so often.
-const TELL_EVERY: Duration = Duration::from_secs(60);
+/// The interval at which dropped events are reported during a sustained overload.
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// An event, and when it has come.
+/// An event and its arrival time.
 #[derive(Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct QueuedEvent {
     pub(crate) notice: Notice<'static>,
-    /// Milliseconds since 1970.
+    /// Unix time in milliseconds.
     pub(crate) time_ms: u64,
 }
 
-impl Waiting {
+impl QueuedEvent {
     fn bytes(&self) -> usize {
         if let Notice::Delivered { topic, payload, .. } = &self.notice {
             topic.len() + payload.len()
@@ -28,16 +28,16 @@ impl Waiting {
     }
 }
 
-/// What the command does next.
+/// The next task of the handler thread.
 #[derive(Debug)]
-pub(crate) enum Next {
-    Run(Box<Waiting>),
-    /// So many events were lost since this was told last.
-    Tell(u64),
-    End,
+pub(crate) enum Task {
+    Run(Box<QueuedEvent>),
+    /// Report that this many events were dropped since the previous report.
+    ReportDropped(u64),
+    Stop,
 }
 
-/// The events of one command. One thread adds them, and another one runs the command.
+/// The event queue of one handler. One thread adds events, and another thread runs the handler.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     queues: Mutex<Queues>,
@@ -46,18 +46,18 @@ pub(crate) struct Backlog {
 
 #[derive(Debug, Default)]
 struct Queues {
-    members: VecDeque<Waiting>,
-    broadcasts: VecDeque<Waiting>,
-    /// The bytes of the broadcasts.
+    members: VecDeque<QueuedEvent>,
+    broadcasts: VecDeque<QueuedEvent>,
+    /// The total size of the queued broadcasts.
     bytes: usize,
     lost: u64,
-    told: Option<Instant>,
+    reported_at: Option<Instant>,
     is_running: bool,
-    has_ended: bool,
+    is_closed: bool,
 }
 
 impl Queues {
-    fn add(&mut self, event: Waiting) {
+    fn add(&mut self, event: QueuedEvent) {
         if !matches!(event.notice, Notice::Delivered { .. }) {
             if self.members.len() >= NOTICES_MAX {
                 self.members.pop_front();
@@ -65,17 +65,19 @@ impl Queues {
             }
             return self.members.push_back(event);
         }
+
         let bytes = event.bytes();
         while self.broadcasts.len() >= NOTICES_MAX || self.bytes + bytes > NOTICES_BYTES_MAX {
             let Some(oldest) = self.broadcasts.pop_front() else { break };
             self.bytes -= oldest.bytes();
             self.lost += 1;
         }
+
         self.bytes += bytes;
         self.broadcasts.push_back(event);
     }
 
-    fn take(&mut self) -> Option<Waiting> {
+    fn take(&mut self) -> Option<QueuedEvent> {
         self.members.pop_front().or_else(|| {
             let event = self.broadcasts.pop_front()?;
             self.bytes -= event.bytes();
@@ -87,13 +89,14 @@ impl Queues {
         self.members.is_empty() && self.broadcasts.is_empty()
     }
 
-    /// The number of lost events, if it is time to tell it.
+    /// Returns and resets the number of dropped events, if a report is due.
     fn take_lost(&mut self) -> Option<u64> {
-        let is_time = self.is_empty() || self.told.is_none_or(|told| told.elapsed() >= TELL_EVERY);
-        if self.lost == 0 || !is_time {
+        let is_due = self.is_empty()
+            || self.reported_at.is_none_or(|reported_at| reported_at.elapsed() >= REPORT_INTERVAL);
+        if self.lost == 0 || !is_due {
             return None;
         }
-        self.told = Some(Instant::now());
+        self.reported_at = Some(Instant::now());
         Some(std::mem::take(&mut self.lost))
     }
 }
@@ -103,50 +106,52 @@ impl Backlog {
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds an event. If there is no room, the oldest one of its kind is lost.
-    pub(crate) fn add(&self, event: Waiting) {
+    /// Adds an event. If its queue is full, the oldest events in that queue are dropped.
+    pub(crate) fn add(&self, event: QueuedEvent) {
         self.lock().add(event);
         self.changed.notify_all();
     }
 
-    /// Counts events that were lost before they came here.
-    pub(crate) fn lose(&self, count: u64) {
+    /// Counts events that were dropped before they reached this queue.
+    pub(crate) fn record_dropped(&self, count: u64) {
         self.lock().lost += count;
         self.changed.notify_all();
     }
 
-    /// Waits for what the command does next. The former event is done.
-    pub(crate) fn next(&self) -> Next {
+    /// Marks the previous task as complete, and waits for the next task.
+    pub(crate) fn next(&self) -> Task {
         let mut queues = self.lock();
         queues.is_running = false;
         self.changed.notify_all();
+
         loop {
             if let Some(lost) = queues.take_lost() {
                 queues.is_running = true;
-                return Next::Tell(lost);
+                return Task::ReportDropped(lost);
             }
             if let Some(event) = queues.take() {
                 queues.is_running = true;
-                return Next::Run(Box::new(event));
+                return Task::Run(Box::new(event));
             }
-            if queues.has_ended {
-                return Next::End;
+            if queues.is_closed {
+                return Task::Stop;
             }
             queues = self.changed.wait(queues).unwrap_or_else(PoisonError::into_inner);
         }
     }
 
-    /// Waits for at most `within` until the command has run for all events. Returns how many are dropped then, and how many were lost
-    /// before and not told yet.
-    pub(crate) fn end(&self, within: Duration) -> (u64, u64) {
+    /// Waits up to `within` for the queue to drain, and then closes it. Returns the number of events
+    /// discarded now, and the number of earlier drops that were not yet reported.
+    pub(crate) fn close(&self, within: Duration) -> (u64, u64) {
         let is_busy = |queues: &mut Queues| queues.is_running || !queues.is_empty();
         let waited = self.changed.wait_timeout_while(self.lock(), within, is_busy);
         let mut queues = waited.unwrap_or_else(PoisonError::into_inner).0;
+
         let mut dropped = 0;
         while queues.take().is_some() {
             dropped += 1;
         }
-        queues.has_ended = true;
+        queues.is_closed = true;
         self.changed.notify_all();
         (dropped, std::mem::take(&mut queues.lost))
     }
@@ -158,29 +163,29 @@ mod tests {
 
     use super::*;
 
-    fn broadcast(seq: u64, len: usize) -> Waiting {
+    fn broadcast(seq: u64, len: usize) -> QueuedEvent {
         let id = MessageId { origin: NodeId(1), epoch: 1, seq };
         let notice = Notice::Delivered { id, topic: "".into(), payload: vec![0; len].into(), hops: 0 };
-        Waiting { notice, time_ms: seq }
+        QueuedEvent { notice, time_ms: seq }
     }
 
-    fn change(time_ms: u64) -> Waiting {
+    fn change(time_ms: u64) -> QueuedEvent {
         let boot = Boot::new(NodeId(1), "one", "127.0.0.1:1".parse().expect("an address"), 1, [1; 32]);
         let mut node = Node::new(boot, Config::local("test"), Time::ZERO).expect("valid");
         node.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
-        let member = node.me().expect("it runs").into_owned();
-        Waiting { notice: Notice::Member { change: MemberChange::Down, member }, time_ms }
+        let member = node.me().expect("the node has started").into_owned();
+        QueuedEvent { notice: Notice::Member { change: MemberChange::Down, member }, time_ms }
     }
 
     fn run(backlog: &Backlog) -> u64 {
         match backlog.next() {
-            Next::Run(event) => event.time_ms,
-            other @ (Next::Tell(_) | Next::End) => panic!("{other:?}"),
+            Task::Run(event) => event.time_ms,
+            other @ (Task::ReportDropped(_) | Task::Stop) => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn changes_of_members_overtake_broadcasts() {
+    fn member_changes_take_priority_over_broadcasts() {
         let backlog = Backlog::default();
         for event in [broadcast(1, 0), broadcast(2, 0), change(3), change(4)] {
             backlog.add(event);
@@ -189,16 +194,23 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_counted_and_told_once() {
+    fn overflow_drops_the_oldest_events_and_is_reported_once() {
         let backlog = Backlog::default();
-        (0..NOTICES_MAX as u64 + 3).for_each(|seq| backlog.add(broadcast(seq, 0)));
-        backlog.lose(2);
-        assert!(matches!(backlog.next(), Next::Tell(5)));
+        for seq in 0..NOTICES_MAX as u64 + 3 {
+            backlog.add(broadcast(seq, 0));
+        }
+        backlog.record_dropped(2);
+        assert!(matches!(backlog.next(), Task::ReportDropped(5)));
         assert_eq!(run(&backlog), 3, "the oldest are lost");
+
         backlog.add(broadcast(9_999, NOTICES_BYTES_MAX));
         assert_eq!(run(&backlog), 4, "an empty message takes no room");
         backlog.add(broadcast(10_000, 1));
-        assert_eq!(backlog.end(Duration::ZERO), (1, NOTICES_MAX as u64 - 1), "they are told at the end");
-        assert!(matches!(backlog.next(), Next::End));
+        assert_eq!(
+            backlog.close(Duration::ZERO),
+            (1, NOTICES_MAX as u64 - 1),
+            "drops are reported at shutdown"
+        );
+        assert!(matches!(backlog.next(), Task::Stop));
     }
 }

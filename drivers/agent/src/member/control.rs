@@ -33,7 +33,7 @@ pub(crate) trait Handler: Send + Sync + 'static {
     /// Returns the last response to a request, and may send others before it.
     fn answer(&self, request: Request, caller: &Caller<'_>) -> Response;
 
-    /// Called once the last response was sent, or could not be.
+    /// Called after the attempt to send the final response, even if that attempt failed.
     fn written(&self, response: &Response);
 
     /// Takes over a connection for as long as it waits for a lock or holds it.
@@ -48,8 +48,8 @@ pub(crate) struct Control {
 }
 
 impl Control {
-    /// Binds the socket with mode 0600. Call it before threads are started, because it changes the mask of file modes
-    /// of the whole process for a moment.
+    /// Binds the socket with mode 0600. Must be called before any thread starts, because it briefly changes
+    /// the process-wide umask.
     pub(crate) fn bind(path: PathBuf) -> Result<Self, Failure> {
         paths::must_fit(&path)?;
         if UnixStream::connect(&path).is_ok() {
@@ -58,10 +58,12 @@ impl Control {
                 "an agent is already listening at {path}; choose a different path with --control"
             )));
         }
+
         remove_stale(&path)?;
-        let before = rustix::process::umask(Mode::from_raw_mode(0o177));
+        let previous_umask = rustix::process::umask(Mode::from_raw_mode(0o177));
         let bound = UnixListener::bind(&path);
-        rustix::process::umask(before);
+        rustix::process::umask(previous_umask);
+
         match bound {
             Ok(listener) => Ok(Self { listener, path }),
             Err(error) => {
@@ -77,7 +79,7 @@ impl Control {
         &self.path
     }
 
-    /// Answers callers on threads of their own, until the process ends.
+    /// Serves each connection on its own thread, until the process exits.
     pub(crate) fn serve(&self, handler: impl Handler) -> io::Result<()> {
         let listener = self.listener.try_clone()?;
         let server = Arc::new(Server { handler, capacity: Capacity::default() });
@@ -85,7 +87,7 @@ impl Control {
             for stream in listener.incoming() {
                 match stream {
                     Ok(stream) => server.admit(stream),
-                    // Most likely there are no file descriptors left. That passes when callers go.
+                    // The process is probably out of file descriptors, which are freed as clients disconnect.
                     Err(_) => thread::sleep(Duration::from_millis(100)),
                 }
             }
@@ -104,7 +106,7 @@ impl Drop for Control {
 fn remove_stale(path: &Path) -> Result<(), Failure> {
     use std::os::unix::fs::FileTypeExt;
     match fs::symlink_metadata(path) {
-        Ok(about) if about.file_type().is_socket() => fs::remove_file(path)
+        Ok(metadata) if metadata.file_type().is_socket() => fs::remove_file(path)
             .map_err(|error| Failure::Refused(format!("cannot replace {}: {error}", path.display()))),
         Ok(_) => Err(Failure::Refused(format!("{} exists and is not a socket", path.display()))),
         Err(_) => Ok(()),
@@ -133,7 +135,7 @@ impl<H: Handler> Server<H> {
         let server = Arc::clone(self);
         let serve = move || {
             if let Ok(connection) = receiver.recv() {
-                let _ = server.converse(Caller::new(connection, &server.capacity));
+                let _ = server.serve_connection(Caller::new(connection, &server.capacity));
                 server.capacity.remove_connection();
             }
         };
@@ -150,7 +152,7 @@ impl<H: Handler> Server<H> {
         }
     }
 
-    fn converse(self: &Arc<Self>, caller: Caller<'_>) -> io::Result<()> {
+    fn serve_connection(self: &Arc<Self>, caller: Caller<'_>) -> io::Result<()> {
         caller.set_timeouts()?;
 
         while let Some(line) = caller.next_request()? {

@@ -17,10 +17,10 @@ use crate::config::ResolvedOptions;
 /// The default member name, and the start of the cluster name.
 pub(super) const NAME: &str = "dev";
 
-/// The longest time for which requests wait for the first election, which takes milliseconds.
-const LEADS_WITHIN: Duration = Duration::from_secs(1);
+/// The maximum time that requests are delayed for the first election, which normally takes milliseconds.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// It is chosen once, so that a reload finds no change. The operating system seeds `RandomState`.
+/// The cluster name. It is generated once, so that a reload sees no change. The OS seeds `RandomState`.
 static CLUSTER: LazyLock<String> =
     LazyLock::new(|| format!("{NAME}-{:016x}", RandomState::new().hash_one(())));
 
@@ -38,6 +38,7 @@ pub(super) fn config_args(args: &AgentArgs, given: &ResolvedOptions) -> Result<C
         ("--voters", !args.voters.is_empty()),
         ("--elect bully", args.elect == Some(Elect::Bully)),
     ];
+
     match conflicts.into_iter().find(|(_, is_given)| *is_given) {
         Some((option, _)) => Err(conflict(option)),
         None => Ok(ConfigArgs { cluster: Some(CLUSTER.clone()), preset: args.config.preset, config: None }),
@@ -52,21 +53,24 @@ pub(super) fn conflict(option: &str) -> Failure {
 }
 
 /// Returns the loopback address to bind.
-pub(super) fn bind(given: &str) -> Result<String, Failure> {
-    let addr =
-        if given.is_empty() { "127.0.0.1:0".to_owned() } else { given.replace("localhost:", "127.0.0.1:") };
+pub(super) fn bind(requested: &str) -> Result<String, Failure> {
+    let addr = if requested.is_empty() {
+        "127.0.0.1:0".to_owned()
+    } else {
+        requested.replace("localhost:", "127.0.0.1:")
+    };
     if addr.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback()) {
         return Ok(addr);
     }
     Err(Failure::Usage(format!(
-        "--bind is {given:?}, but --dev needs a loopback address with a port, such as 127.0.0.1:7946"
+        "--bind is {requested:?}, but --dev needs a loopback address with a port, such as 127.0.0.1:7946"
     )))
 }
 
 /// Waits until this member leads, so that even the first `bruit lock --try` succeeds.
 pub(super) fn await_leadership(bruit: &Bruit) {
     let started = Instant::now();
-    while bruit.token().is_none() && started.elapsed() < LEADS_WITHIN {
+    while bruit.token().is_none() && started.elapsed() < ELECTION_TIMEOUT {
         thread::sleep(Duration::from_millis(2));
     }
 }

@@ -10,8 +10,8 @@ use crate::base::label::{harmless, node_label};
 use crate::base::seats::{has_left, is_live, seat_label};
 use crate::protocol::probation::PROBATION;
 
-/// Why a command was refused.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the others name no member")]
+/// Explains why a command was rejected.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other rejections name no member")]
 pub(crate) fn in_words(node: &Node, rejected: &Rejected) -> String {
     let name = |id: &NodeId| node_label(node, *id);
     match rejected {
@@ -41,7 +41,7 @@ pub(crate) fn in_words(node: &Node, rejected: &Rejected) -> String {
     }
 }
 
-/// Why a change of the roster was refused.
+/// Explains why a roster change was rejected.
 pub(crate) fn of_roster(node: &Node, change: &RosterChange, rejected: &Rejected) -> String {
     let new = if let RosterChange::Replace(roster) = change { Some(roster) } else { None };
     match (rejected, new) {
@@ -76,7 +76,7 @@ fn voters(roster: &Roster) -> impl Iterator<Item = (&NodeId, &Seat)> {
     roster.nodes.iter().filter(|(_, seat)| seat.voter)
 }
 
-/// Who leads, or why nobody does.
+/// Describes the current leader, or states that there is none.
 pub(crate) fn leader(node: &Node) -> String {
     match node.election().leadership() {
         Leadership::Following { leader, addr, .. } => {
@@ -103,6 +103,7 @@ fn not_leader(node: &Node) -> String {
 pub(crate) fn missing_voters(node: &Node) -> Vec<String> {
     let missing = node.quorum().nodes().filter(|listed| listed.seat.voter && listed.status != NodeStatus::Up);
     let label = |name: &str, status: &str| format!("{} ({status})", harmless(name));
+
     let mut missing: Vec<_> = missing
         .map(|listed| {
             let status = match has_left(node, listed.id) {

@@ -42,30 +42,31 @@ use crate::protocol::{
     warnings,
 };
 
-/// A change of the roster is answered once all members hold it, or after this time.
-const SPREADS_WITHIN: Duration = Duration::from_secs(5);
-/// The time between two attempts to change the roster, and between two looks at how far it has spread.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The maximum time that the response to a roster change waits for replication to all members.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval for retrying a roster change, and for polling its replication.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Handles the requests for one member.
 #[derive(Debug)]
 pub(crate) struct RequestHandler {
     pub(crate) bruit: Bruit,
-    /// The seeds that were given, for `peers list`.
-    pub(crate) given: Mutex<Vec<String>>,
+    /// The seeds from the command line and from requests, for `bruit peers list`.
+    pub(crate) seeds: Mutex<Vec<String>>,
     pub(crate) hub: Arc<Hub>,
-    pub(crate) running: Arc<LiveConfig>,
-    pub(crate) answered: Arc<Answered>,
+    pub(crate) live_config: Arc<LiveConfig>,
+    pub(crate) responders: Arc<Answered>,
     pub(crate) recent: Arc<Recent>,
     pub(crate) counters: Arc<EventCounters>,
-    pub(crate) strangers: Arc<UnknownSenders>,
+    pub(crate) unknown_senders: Arc<UnknownSenders>,
     pub(crate) locks: Arc<Locks>,
     /// The voters of `--voters`.
     pub(crate) voters: Vec<String>,
 }
 
 impl RequestHandler {
-    /// Returns the last response to a request. Responses before it are sent to the caller here.
+    /// Handles a request, and returns its final response. Intermediate responses are sent directly to
+    /// `caller`.
     pub(crate) fn answer(&self, request: Request, caller: &Caller<'_>) -> Response {
         match self.reply(request, caller) {
             Ok(reply) => Response::Ok(reply),
@@ -83,19 +84,19 @@ impl RequestHandler {
             Request::Members {} => Ok(Reply::Members(self.listed())),
             Request::Join { seeds } => {
                 bruit.join(&seeds).map_err(|error| in_full(&error))?;
-                self.note(seeds);
+                self.record_seeds(seeds);
                 Ok(Reply::Done {})
             }
             Request::PeersAdd { addr } => {
                 self.command(Command::AddPeer(addr))?;
-                self.note(vec![addr.to_string()]);
+                self.record_seeds(vec![addr.to_string()]);
                 Ok(Reply::Done {})
             }
             Request::ForceLeave { member } => self.command(Command::RemovePeer(self.find(&member)?)),
             Request::PeersList {} => Ok(Reply::Peers(self.peers())),
             Request::Ping { member, addr } => self.ping(&member, addr),
             Request::Keyring {} => Ok(Reply::Keyring(bruit.read(KeyView::all))),
-            Request::Strangers {} => Ok(Reply::Strangers(bruit.read(|node| self.strangers.all(node)))),
+            Request::Strangers {} => Ok(Reply::Strangers(bruit.read(|node| self.unknown_senders.all(node)))),
             Request::RotateKeys { now, within_ms } => {
                 let retire = if now { Retire::Soon } else { Retire::Later };
                 Ok(Reply::Rotated(rotation::rotate(bruit, retire, Duration::from_millis(within_ms))?))
@@ -119,7 +120,7 @@ impl RequestHandler {
             }
             Request::TopPing { id } => self.quiet_ping(&id),
             Request::Top {} => Ok(Reply::Top(Box::new(self.top()))),
-            Request::Query(ask) => self.ask_members(None, ask, caller),
+            Request::Query(query) => self.ask_members(None, query, caller),
             Request::QueryTo { members, query } => self.ask_members(Some(&members), query, caller),
             Request::Queries { name } => self.queries(&name, caller),
             Request::Respond { query, reply } => self.respond(&query, reply),
@@ -137,8 +138,8 @@ impl RequestHandler {
                 Ok(Reply::Info(Box::new(info)))
             }
             Request::Monitor {} => self.monitor(caller),
-            Request::Config {} => Ok(Reply::Config(self.running.settings(bruit))),
-            Request::Reload {} => Ok(Reply::Reloaded(self.running.reload(bruit)?)),
+            Request::Config {} => Ok(Reply::Config(self.live_config.settings(bruit))),
+            Request::Reload {} => Ok(Reply::Reloaded(self.live_config.reload(bruit)?)),
             Request::Health {} => Ok(Reply::Health(self.health())),
             Request::Domains {} => Ok(Reply::Domains(bruit.read(DomainView::all))),
             Request::Lock(_) => unreachable!("the server passes these connections to the locks"),
@@ -165,16 +166,17 @@ impl RequestHandler {
             }
             Request::Leader {} => Ok(Reply::Leader(self.leader())),
             Request::Token {} => {
-                let nobody = || format!("this member is not the leader; {}", bruit.read(errors::leader));
-                let token = bruit.token().ok_or_else(nobody)?;
+                let not_leader = || format!("this member is not the leader; {}", bruit.read(errors::leader));
+                let token = bruit.token().ok_or_else(not_leader)?;
                 Ok(Reply::Token { token: token.to_string() })
             }
-            Request::Elect { .. } | Request::Resign {} if self.takes_no_part() => {
+            Request::Elect { .. } | Request::Resign {} if self.is_election_disabled() => {
                 Err("leader election is disabled on this agent; start it with --elect".into())
             }
             Request::Elect { priority } => {
-                let priority = priority.map(|priority| self.command(Command::SetPriority(priority)));
-                priority.transpose()?;
+                if let Some(priority) = priority {
+                    self.command(Command::SetPriority(priority))?;
+                }
                 self.command(Command::Stand)
             }
             Request::Resign {} => self.command(Command::Resign),
@@ -208,16 +210,17 @@ impl RequestHandler {
     fn leave(&self, within: Duration) -> Result<Reply, Rejected> {
         self.locks.stop_jobs();
         let alone = self.is_alone();
-        let (votes, vote) = self.bruit.read(|node| (votes(node, node.id()), vote::kept(node)));
+        let (votes, vote) = self.bruit.read(|node| (votes(node, node.id()), vote::describe_kept(node)));
         let acknowledged = self.bruit.leave(within).inspect_err(|_| self.locks.resume())?;
         Ok(Reply::Left { acknowledged, alone, votes, vote })
     }
 
     fn leave_permanently(&self, within: Duration) -> Result<Reply, Rejected> {
-        let (alone, voted) = (self.is_alone(), self.bruit.read(|node| votes(node, node.id())));
+        let alone = self.is_alone();
+        let was_voter = self.bruit.read(|node| votes(node, node.id()));
         self.locks.stop_jobs();
         let left = self.bruit.leave_permanently(within).inspect_err(|_| self.locks.resume())?;
-        let vote = voted.then(|| self.bruit.read(|node| vote::given_up(node, left)));
+        let vote = was_voter.then(|| self.bruit.read(|node| vote::describe_removal(node, left)));
         Ok(Reply::Left { acknowledged: left.acknowledged, alone, votes: left.votes, vote })
     }
 
@@ -225,49 +228,50 @@ impl RequestHandler {
         self.bruit.live_members().len() <= 1
     }
 
-    fn takes_no_part(&self) -> bool {
+    fn is_election_disabled(&self) -> bool {
         self.bruit.read(|node| node.config().election.mode == ElectionMode::Off)
     }
 
-    /// Changes the roster, with leases once the last change has settled. A new leader lets one settle with the first change it is
-    /// asked for.
+    /// Changes the roster. With leases, retries until the previous change is committed. A new leader starts
+    /// to commit the previous change when it first receives such a request.
     fn change_roster(&self, change: RosterChange) -> Result<Reply, Refusal> {
-        let until = Instant::now() + SETTLES_WITHIN;
+        let deadline = Instant::now() + SETTLES_WITHIN;
         let version = loop {
             match self.bruit.change_roster(change.clone()) {
-                Err(Rejected::RosterUnsettled) if Instant::now() < until => thread::sleep(PAUSE),
+                Err(Rejected::RosterUnsettled) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
                 Err(rejected) => {
                     return Err(self.bruit.read(|node| errors::of_roster(node, &change, &rejected)).into());
                 }
                 Ok(version) => break version,
             }
         };
+
         let is_absent = |listed: &Listed<&Seat>| listed.status == NodeStatus::NeverSeen;
         let absent = self.bruit.read(|node| {
             node.quorum().nodes().filter(is_absent).map(|listed| listed.seat.name.clone()).collect()
         });
-        Ok(Reply::Adopted { roster: version.to_string(), absent, held_by: self.spread() })
+        Ok(Reply::Adopted { roster: version.to_string(), absent, held_by: self.await_roster_replication() })
     }
 
-    /// Waits until all members hold the roster: a change that only this one holds is lost if it stops now. Returns how many hold it if that
-    /// is no majority in time.
-    fn spread(&self) -> Option<(usize, usize)> {
-        let until = Instant::now() + SPREADS_WITHIN;
+    /// Waits until all members have the roster, because an unreplicated change is lost if this member stops.
+    /// If no majority has it in time, returns the number of members that do, and the total.
+    fn await_roster_replication(&self) -> Option<(usize, usize)> {
+        let deadline = Instant::now() + REPLICATION_TIMEOUT;
         loop {
             let (held, members) = self.bruit.read(|node| node.quorum().holders());
-            if held >= members || Instant::now() >= until {
+            if held >= members || Instant::now() >= deadline {
                 return (held <= members / 2).then_some((held, members));
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Remembers seeds for `peers list`.
-    pub(crate) fn note(&self, seeds: Vec<String>) {
-        let mut given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn record_seeds(&self, seeds: Vec<String>) {
+        let mut configured = self.seeds.lock().unwrap_or_else(PoisonError::into_inner);
         for seed in seeds {
-            if !given.contains(&seed) {
-                given.push(seed);
+            if !configured.contains(&seed) {
+                configured.push(seed);
             }
         }
     }
@@ -281,18 +285,21 @@ impl RequestHandler {
         self.bruit.read(|node| HealthView::of(node, self.bruit.clock().now())).with(&self.concerns())
     }
 
-    /// What an operator should look at: what the member sees, and the troubles of the last minutes.
+    /// Returns the health warnings: the node's current conditions, and recent non-fatal errors.
     fn concerns(&self) -> Vec<WarningView> {
         let mut concerns = self.bruit.read(warnings::of);
         let now = self.bruit.clock().now();
         concerns.extend(self.bruit.read(|node| warnings::replication(node, now)));
         concerns.extend(self.bruit.read(|node| warnings::congestion(node, now)));
         concerns.extend(self.bruit.read(|node| warnings::voters(node, &self.voters)));
+
         concerns.extend(self.recent.troubles());
         if let Readiness::Unstored(slot) = self.bruit.read(|node| node.readiness(now)) {
             concerns.extend(self.recent.overdue_write(slot));
         }
-        concerns.extend(self.recent.write_failure().filter(|_| !self.bruit.unwritten_slots().is_empty()));
+        if !self.bruit.unwritten_slots().is_empty() {
+            concerns.extend(self.recent.write_failure());
+        }
         concerns
     }
 
@@ -300,16 +307,18 @@ impl RequestHandler {
         self.bruit.read(|node| LeaderView::of(node, self.bruit.clock().now()))
     }
 
-    /// Pings a member, without a line of the agent.
+    /// Pings a member without logging the result.
     fn quiet_ping(&self, id: &str) -> Result<Reply, Refusal> {
         let id = self.find(id)?;
         let member = self.bruit.member(id).ok_or_else(|| format!("{id} is not a known member"))?;
+
         self.recent.begin_ping(id);
-        let answered = self.bruit.ping(id, member.addr).map_err(|rejected| {
+        let response = self.bruit.ping(id, member.addr).map_err(|rejected| {
             self.recent.end_ping(id);
             self.refused(&rejected)
         })?;
-        let round_trip = answered.ok_or_else(|| format!("{id} did not respond"))?;
+
+        let round_trip = response.ok_or_else(|| format!("{id} did not respond"))?;
         let round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
         Ok(Reply::Pong { member: id.to_string(), addr: member.addr, round_trip_us })
     }
@@ -322,6 +331,7 @@ impl RequestHandler {
             }
             matches!(leadership, Leadership::Leading { .. }).then(|| node_label(node, node.id()))
         };
+
         TopView {
             name: self.name_of(self.bruit.id()),
             cluster: self.bruit.read(|node| node.config().cluster.clone()),
@@ -338,11 +348,11 @@ impl RequestHandler {
         let view =
             |node: &Node| node.members().map(|member| MemberView::seen_by(node, &member, now)).collect();
         let mut members: Vec<MemberView> = self.bruit.read(view);
-        members.sort_by(|one, other| (&one.name, &one.id).cmp(&(&other.name, &other.id)));
+        members.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         members
     }
 
-    /// The members, each with its probation.
+    /// Returns the members, each with its remaining flap damping time.
     pub(crate) fn listed(&self) -> Vec<ListedView> {
         let now = self.bruit.clock().now();
         let on_probation: BTreeMap<String, u64> = self.bruit.read(|node| {
@@ -350,6 +360,7 @@ impl RequestHandler {
             let left = node.members().filter_map(|member| left(member.id));
             left.map(|(id, left)| (id.to_string(), left)).collect()
         });
+
         let listed = |member: MemberView| {
             let probation_ms = on_probation.get(&member.id).copied();
             ListedView { member, probation_ms }
@@ -365,27 +376,29 @@ impl RequestHandler {
 
     /// Changes some of this member's tags. Callers are serialised, so that none undoes another's change.
     fn change_tags(&self, set: BTreeMap<String, String>, unset: &[String]) -> Result<Reply, Refusal> {
-        let mut now = self.running.lock();
+        let mut state = self.live_config.lock();
         let me = self.bruit.me().ok_or("this member has not started yet")?;
         let mut tags = me.tags.to_map();
         if let Some(key) = unset.iter().find(|key| !tags.contains_key(*key)) {
             return Err(format!("this member has no tag {}", quoted(key)).into());
         }
+
         tags.retain(|key, _| !unset.contains(key));
         tags.extend(set);
-        let tags = now.tags.with_tags(tags);
-        match now.set_tags(tags, &self.bruit).map_err(|rejected| self.refused(&rejected))? {
+        let tags = state.tags.with_tags(tags);
+        match state.set_tags(tags, &self.bruit).map_err(|rejected| self.refused(&rejected))? {
             None => Ok(Reply::Done {}),
-            Some(trouble) => Err(format!("the tags were set, but {trouble}").into()),
+            Some(warning) => Err(format!("the tags were set, but {warning}").into()),
         }
     }
 
-    /// The seeds that were given, then the names and the peers file with the addresses found.
+    /// Lists the literal seeds, followed by the DNS names and the peers file with their resolved addresses.
     fn peers(&self) -> Vec<PeerView> {
         let sources = self.bruit.sources();
-        let given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
+        let configured = self.seeds.lock().unwrap_or_else(PoisonError::into_inner);
         let local = self.bruit.local_addr();
-        let reaches = |addr: &SocketAddr| {
+
+        let is_reachable = |addr: &SocketAddr| {
             addr.is_ipv4() == local.is_ipv4() || local.is_ipv6() && local.ip().is_unspecified()
         };
         let responders: Vec<_> = self.bruit.read(|node| node.seed_members().collect());
@@ -395,20 +408,22 @@ impl RequestHandler {
         let view = |peer: &String, from: &str, addrs: Vec<SocketAddr>| PeerView {
             peer: peer.clone(),
             from: from.to_owned(),
-            unreachable: !addrs.is_empty() && !addrs.iter().any(reaches),
+            unreachable: !addrs.is_empty() && !addrs.iter().any(is_reachable),
             members: Some(members(&addrs)),
             addrs,
         };
-        let only_given = given.iter().filter(|seed| sources.iter().all(|source| source.text != **seed));
-        let seeds = only_given.map(|seed| view(seed, "given", seed.parse().into_iter().collect()));
+
+        let literal = configured.iter().filter(|seed| sources.iter().all(|source| source.text != **seed));
+        let seeds = literal.map(|seed| view(seed, "given", seed.parse().into_iter().collect()));
         let sourced = sources.iter().map(|source| {
-            let from = if given.contains(&source.text) { "given" } else { "peers file" };
+            let from = if configured.contains(&source.text) { "given" } else { "peers file" };
             view(&source.text, from, source.addrs.clone())
         });
         seeds.chain(sourced).collect()
     }
 
-    /// Finds a member by its name, or takes any id such as `n42` or `42`.
+    /// Resolves a member name, or parses an id such as `n42` or `42`. The id need not belong to a known
+    /// member.
     pub(crate) fn find(&self, text: &str) -> Result<NodeId, Refusal> {
         let named = self.bruit.read(|node| node.member_by_name(text).map(|member| member.id));
         let number = || text.strip_prefix('n').unwrap_or(text).parse().ok().map(NodeId);
@@ -428,6 +443,7 @@ impl RequestHandler {
         let addr = addr
             .or(known.map(|(addr, _)| addr))
             .ok_or_else(|| format!("{label} is not a known member; pass its address as well"))?;
+
         match self.bruit.ping(id, addr).map_err(|rejected| self.refused(&rejected))? {
             Some(round_trip) => {
                 let round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
@@ -470,6 +486,7 @@ impl RequestHandler {
         let id = self.find(member)?;
         let now = self.bruit.clock().now();
         let concerns = if id == self.bruit.id() { self.concerns() } else { Vec::new() };
+
         self.bruit.read(|node| match node.why_down(id) {
             Some(obituary) => Ok(Reply::Why(WhyView::of(node, id, obituary, now))),
             None => {
@@ -477,14 +494,16 @@ impl RequestHandler {
                 if let Some(left) = probation::left_ms(node, id, now) {
                     return Err(format!("{label} is on probation: {}", probation::meaning(left)).into());
                 }
-                let others = warnings::clock_ahead(node, id).filter(|_| id != node.id());
-                let told = concerns.into_iter().map(|concern| concern.text).chain(others);
-                let told: String = told.map(|text| format!("; {text}")).collect();
+
+                let clock_skew = if id == node.id() { None } else { warnings::clock_ahead(node, id) };
+                let notes = concerns.into_iter().map(|concern| concern.text).chain(clock_skew);
+                let notes: String = notes.map(|text| format!("; {text}")).collect();
+
                 let text = match node.member(id).map(|member| member.state) {
                     Some(MemberState::Down) => {
                         format!("{label} is down, but the reason is no longer recorded")
                     }
-                    Some(state) => format!("{label} is not down: its state is {}{told}", state_name(state)),
+                    Some(state) => format!("{label} is not down: its state is {}{notes}", state_name(state)),
                     None => format!("{label} is not a known member"),
                 };
                 Err(text.into())

@@ -1,4 +1,5 @@
-//! Runs the commands of `--on-query` and `--on-event`, and says that there is no answer to the other queries.
+//! Runs the handlers of `--on-query` and `--on-event`, and sends an empty response to queries without a
+//! handler.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use crate::base::command::{Run, command_answer};
 use crate::base::duration::millis;
 use crate::base::label::quoted;
 use crate::cli::HookArgs;
-use crate::member::backlog::{Backlog, Next, Waiting};
+use crate::member::backlog::{Backlog, QueuedEvent, Task};
 use crate::member::hub::Hub;
 use crate::member::log::Printer;
 use crate::member::log_line::Line;
@@ -29,82 +30,84 @@ use crate::protocol::member::MemberView;
 use crate::protocol::queries::failed;
 use crate::protocol::warnings::WarningView;
 
-/// The most queries that commands answer at one time.
+/// The maximum number of concurrent query handlers.
 const QUERIES_MAX: usize = 16;
-static ANSWERED: AtomicUsize = AtomicUsize::new(0);
-/// The time for the command of an event. Events that come meanwhile wait.
-const EVENT_WITHIN: Duration = Duration::from_secs(30);
-/// The time for the last events when the agent ends.
+static RUNNING_QUERIES: AtomicUsize = AtomicUsize::new(0);
+/// The timeout of an event handler. Later events are queued while the handler runs.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the agent waits at shutdown for queued events to be handled.
 pub(crate) const LAST_WITHIN: Duration = Duration::from_secs(1);
 
-/// The names of the queries that callers of `bruit answer` answer, with the number of these callers.
+/// The number of connected `bruit answer` clients for each query name.
 #[derive(Debug, Default)]
 pub(crate) struct Answered(Mutex<BTreeMap<String, usize>>);
 
 impl Answered {
-    fn change(&self, name: &str, by: impl FnOnce(&mut usize)) {
+    fn change(&self, name: &str, update: impl FnOnce(&mut usize)) {
         let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        by(names.entry(name.to_owned()).or_default());
+        update(names.entry(name.to_owned()).or_default());
         names.retain(|_, callers| *callers > 0);
     }
 
-    /// Notes a caller that answers the queries of this name until the returned value is dropped.
-    pub(crate) fn enter(self: &Arc<Self>, name: &str) -> Answers {
+    /// Registers a client as a responder for this query name, until the returned guard is dropped.
+    pub(crate) fn register(self: &Arc<Self>, name: &str) -> ResponderGuard {
         self.change(name, |callers| *callers += 1);
-        Answers { all: Arc::clone(self), name: name.to_owned() }
+        ResponderGuard { registry: Arc::clone(self), name: name.to_owned() }
     }
 
-    fn has(&self, name: &str) -> bool {
+    fn contains(&self, name: &str) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(name)
     }
 }
 
-/// A caller that answers the queries of one name.
+/// A guard that keeps a client registered as a responder.
 #[derive(Debug)]
-pub(crate) struct Answers {
-    all: Arc<Answered>,
+pub(crate) struct ResponderGuard {
+    registry: Arc<Answered>,
     name: String,
 }
 
-impl Drop for Answers {
+impl Drop for ResponderGuard {
     fn drop(&mut self) {
-        self.all.change(&self.name, |callers| *callers -= 1);
+        self.registry.change(&self.name, |callers| *callers -= 1);
     }
 }
 
-/// Starts a thread for the queries, and two for each command of events. The returned channel is closed when the commands have run for
-/// the last events, or these are dropped.
+/// Starts one thread for queries, and two threads for each event handler. The returned channel closes at
+/// shutdown, once all events have been handled or dropped.
 pub(crate) fn start(
     args: &HookArgs,
     bruit: &Bruit,
     hub: &Hub,
-    answered: &Arc<Answered>,
+    responders: &Arc<Answered>,
     printer: &Printer,
     (control, recent): (&Path, &Arc<Recent>),
 ) -> io::Result<Receiver<()>> {
-    // A command may run elsewhere.
+    // The path must be absolute, because a handler may change its working directory.
     let control = std::path::absolute(control)?;
     let hooks = Hooks { bruit: bruit.clone(), printer: printer.clone(), recent: Arc::clone(recent), control };
+
     let commands: BTreeMap<String, String> = args.on_query.iter().cloned().collect();
     let is_query = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Query { .. }));
-    let (queries, answered) = (hub.read(is_query), Arc::clone(answered));
-    let of_queries = hooks.clone();
+    let queries = hub.read(is_query);
+    let responders = Arc::clone(responders);
+    let query_hooks = hooks.clone();
     let answer = move || {
         for notice in queries {
             let Some(Notice::Query { id, name, payload, within }) = notice.node() else { continue };
-            // A caller reads the same notice, and answers.
-            if answered.has(name) {
+            // A `bruit answer` client receives the same notice, and responds instead.
+            if responders.contains(name) {
                 continue;
             }
             match commands.get(&**name) {
-                Some(command) => of_queries.on_query(*id, name, command, payload, *within),
-                None => drop(of_queries.bruit.respond(*id, None)),
+                Some(command) => query_hooks.on_query(*id, name, command, payload, *within),
+                None => drop(query_hooks.bruit.respond(*id, None)),
             }
         }
     };
     thread::Builder::new().name("bruit-queries".to_owned()).spawn(answer)?;
 
-    let (running, ended) = channel();
+    let (running, done) = channel();
     for command in args.on_event.clone() {
         let is_event = |notice: &DriverNotice| {
             matches!(
@@ -113,21 +116,21 @@ pub(crate) fn start(
             )
         };
         let events = hub.read(is_event);
-        hooks.run_for(command, events, running.clone())?;
+        hooks.spawn_event_handler(command, events, running.clone())?;
     }
-    Ok(ended)
+    Ok(done)
 }
 
 fn now_ms() -> u64 {
     millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
-/// What the command of an event reads of a member.
+/// The JSON input of an event handler for a membership change.
 #[derive(Debug, Serialize)]
-struct ChangedView {
+struct MemberEventView {
     #[serde(flatten)]
     member: MemberView,
-    /// When it has changed, in milliseconds since 1970.
+    /// The Unix time of the change, in milliseconds.
     time_ms: u64,
 }
 
@@ -141,42 +144,50 @@ struct Hooks {
 }
 
 impl Hooks {
-    /// Runs the command of a query on a thread of its own, and answers with what it prints.
+    /// Runs a query handler on a new thread, and responds with its output.
     fn on_query(&self, id: MessageId, name: &str, command: &str, payload: &[u8], within: Duration) {
-        let (hooks, name, command, payload) =
-            (self.clone(), name.to_owned(), command.to_owned(), payload.to_vec());
-        let Some(place) = QueryPermit::take() else {
+        let hooks = self.clone();
+        let name = name.to_owned();
+        let command = command.to_owned();
+        let payload = payload.to_vec();
+
+        let Some(permit) = QueryPermit::take() else {
             let reason = format!("too many query handlers: {QUERIES_MAX} are already running");
-            self.tell("--on-query", &format!("{name}={command}"), &reason);
+            self.report_failure("--on-query", &format!("{name}={command}"), &reason);
             let _ = self.bruit.respond(id, failed(reason));
             return;
         };
+
         let run = move || {
-            let _place = place;
+            let _permit = permit;
             let from = name_of(&hooks.bruit, id.origin);
             let answer = command_answer(&command, &name, &from, &payload, within, Some(&hooks.control));
-            if let Err(broken) = &answer {
-                hooks.tell("--on-query", &format!("{name}={command}"), &broken.to_string());
+            if let Err(error) = &answer {
+                hooks.report_failure("--on-query", &format!("{name}={command}"), &error.to_string());
             }
-            // It is refused if the asker does not wait any more.
-            let _ = hooks.bruit.respond(id, answer.map_or_else(|broken| failed(broken.reason), Reply::This));
+            // The response is rejected if the query has timed out.
+            let _ = hooks.bruit.respond(id, answer.map_or_else(|error| failed(error.reason), Reply::This));
         };
+
         if let Err(error) = thread::Builder::new().name("bruit-query".to_owned()).spawn(run) {
-            self.tell("--on-query", "", &error.to_string());
+            self.report_failure("--on-query", "", &error.to_string());
             let _ = self.bruit.respond(id, failed("cannot start the command".to_owned()));
         }
     }
 
-    /// Runs a command for each event. Events wait elsewhere than in the queue of the node, which knows neither their time nor an order.
-    fn run_for(&self, command: String, events: Notices, running: Sender<()>) -> io::Result<()> {
+    /// Starts the threads of one event handler. Events move from the notice queue to a [`Backlog`], which
+    /// adds timestamps and priorities.
+    fn spawn_event_handler(&self, command: String, events: Notices, running: Sender<()>) -> io::Result<()> {
         let backlog = Arc::new(Backlog::default());
-        let (hooks, waiting, named) = (self.clone(), Arc::clone(&backlog), command.clone());
+        let hooks = self.clone();
+        let queue = Arc::clone(&backlog);
+        let handler = command.clone();
         let run = move || {
             loop {
-                match waiting.next() {
-                    Next::Run(event) => hooks.on_event(&named, &event),
-                    Next::Tell(lost) => hooks.tell_lost(&named, lost),
-                    Next::End => return,
+                match queue.next() {
+                    Task::Run(event) => hooks.on_event(&handler, &event),
+                    Task::ReportDropped(lost) => hooks.report_dropped(&handler, lost),
+                    Task::Stop => return,
                 }
             }
         };
@@ -187,39 +198,42 @@ impl Hooks {
             let _running = running;
             for notice in events {
                 match notice {
-                    DriverNotice::Node(notice) => backlog.add(Waiting { notice, time_ms: now_ms() }),
-                    DriverNotice::Lagged { missed } => backlog.lose(missed),
+                    DriverNotice::Node(notice) => backlog.add(QueuedEvent { notice, time_ms: now_ms() }),
+                    DriverNotice::Lagged { missed } => backlog.record_dropped(missed),
                     DriverNotice::Trouble(_) => {}
                 }
             }
-            let (dropped, lost) = backlog.end(LAST_WITHIN);
+
+            let (dropped, lost) = backlog.close(LAST_WITHIN);
             if lost > 0 {
-                hooks.tell_lost(&command, lost);
+                hooks.report_dropped(&command, lost);
             }
             if dropped > 0 {
                 let text = format!("events dropped at shutdown because the handler was busy: {dropped}");
-                hooks.tell("--on-event", &command, &text);
+                hooks.report_failure("--on-event", &command, &text);
             }
         };
         thread::Builder::new().name("bruit-backlog".to_owned()).spawn(add).map(drop)
     }
 
-    fn tell_lost(&self, command: &str, lost: u64) {
+    fn report_dropped(&self, command: &str, lost: u64) {
         let text = format!("dropped {lost} events because the handler is too slow");
-        self.tell("--on-event", command, &text);
+        self.report_failure("--on-event", command, &text);
     }
 
-    fn on_event(&self, command: &str, event: &Waiting) {
-        let Waiting { notice, time_ms } = event;
+    fn on_event(&self, command: &str, event: &QueuedEvent) {
+        let QueuedEvent { notice, time_ms } = event;
         let mut env = vec![("BRUIT_AGENT", self.printer.name.clone()), ("BRUIT_TIME", time_ms.to_string())];
         let mut input = Vec::new();
+
         if let Notice::Member { change, member } = notice {
             let view = MemberView::of(member);
             env.push(("BRUIT_EVENT", change_name(*change).to_owned()));
             env.push(("BRUIT_MEMBER", view.name.clone()));
             env.push(("BRUIT_ADDR", view.addr.to_string()));
             env.push(("BRUIT_ZONE", view.zone.clone()));
-            input = serde_json::to_vec(&ChangedView { member: view, time_ms: *time_ms }).unwrap_or_default();
+            input =
+                serde_json::to_vec(&MemberEventView { member: view, time_ms: *time_ms }).unwrap_or_default();
             input.push(b'\n');
         } else if let Notice::Delivered { id, topic, payload, .. } = notice {
             env.push(("BRUIT_EVENT", "delivered".to_owned()));
@@ -240,16 +254,18 @@ impl Hooks {
             env.push(("BRUIT_LEADER", leader));
             env.push(("BRUIT_TOKEN", token));
         }
+
         let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let (control, within) = (Some(&*self.control), EVENT_WITHIN);
+        let control = Some(&*self.control);
+        let within = EVENT_TIMEOUT;
         let run = Run { command, env: &env, control, input: &input, within, output_max: usize::MAX };
-        if let Err(broken) = run.output() {
-            self.tell("--on-event", command, &broken.to_string());
+        if let Err(error) = run.output() {
+            self.report_failure("--on-event", command, &error.to_string());
         }
     }
 
-    /// Says that a command has failed, in a line and as a concern.
-    fn tell(&self, option: &str, command: &str, reason: &str) {
+    /// Reports a handler failure in the log and as a health warning.
+    fn report_failure(&self, option: &str, command: &str, reason: &str) {
         let text = format!("{option} {}: {reason}", quoted(command));
         self.recent.worry(WarningView::new("command", text.clone()));
         let fields = json!({ "option": option, "command": command, "text": reason });
@@ -262,14 +278,15 @@ struct QueryPermit;
 
 impl QueryPermit {
     fn take() -> Option<Self> {
-        let place = Self;
-        (ANSWERED.fetch_add(1, Ordering::Relaxed) < QUERIES_MAX).then_some(place)
+        // The permit is created first, so that dropping it undoes the increment if the limit is reached.
+        let permit = Self;
+        (RUNNING_QUERIES.fetch_add(1, Ordering::Relaxed) < QUERIES_MAX).then_some(permit)
     }
 }
 
 impl Drop for QueryPermit {
     fn drop(&mut self) {
-        ANSWERED.fetch_sub(1, Ordering::Relaxed);
+        RUNNING_QUERIES.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

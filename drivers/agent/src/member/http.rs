@@ -1,7 +1,7 @@
-//! Health, metrics, members and the leader by HTTP, for probes and scrapers. Nothing can be changed here.
+//! A read-only HTTP endpoint for probes and scrapers: health, metrics, members and the leader.
 //!
-//! One thread answers all clients, so that they never ask the member at the same time. A client that sends or reads slowly is
-//! disconnected, and there is a limit on their number.
+//! One thread serves all clients, so that they never access the node concurrently. Slow clients are
+//! disconnected, and the number of clients is limited.
 
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
@@ -25,16 +25,16 @@ use crate::member::handler::RequestHandler;
 use crate::protocol::Reply;
 use crate::protocol::prometheus::{self, Labels};
 
-/// The most clients at one time. Further ones are disconnected at once.
+/// The maximum number of concurrent clients. Additional clients are disconnected immediately.
 const CLIENTS_MAX: usize = 64;
-/// The time in which a client must have sent its request.
-const ASKS_WITHIN: Duration = Duration::from_secs(5);
-/// The time in which a client must have read the whole answer.
-const READS_WITHIN: Duration = Duration::from_secs(20);
+/// The timeout for receiving the request headers.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for a whole connection, including the response.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
-/// The version of the format is part of its type.
+/// The content type of the Prometheus text format, which includes the format's version.
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 const PATHS: &str = "/health   200 if this member is healthy, otherwise 503, with the reason
@@ -58,7 +58,7 @@ pub(crate) fn bind(addr: SocketAddr) -> Result<TcpListener, Failure> {
     })
 }
 
-/// Answers clients on a thread of its own, until the process ends.
+/// Serves HTTP on a new thread, until the process exits.
 pub(crate) fn serve(listener: TcpListener, answerer: Arc<RequestHandler>) -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = {
@@ -73,39 +73,46 @@ pub(crate) fn serve(listener: TcpListener, answerer: Arc<RequestHandler>) -> io:
 }
 
 async fn accept(listener: tokio::net::TcpListener, answerer: Arc<RequestHandler>) {
-    let places = Arc::new(Semaphore::new(CLIENTS_MAX));
+    let permits = Arc::new(Semaphore::new(CLIENTS_MAX));
     loop {
         let Ok((stream, _)) = listener.accept().await else {
-            // Most likely there are no file descriptors left. That passes when clients go.
+            // The process is probably out of file descriptors, which are freed as clients disconnect.
             sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
+
         let answerer = Arc::clone(&answerer);
-        let answer = service_fn(move |request: Request<Incoming>| {
-            let response = answer(request.method(), request.uri(), &answerer);
+        let service = service_fn(move |request: Request<Incoming>| {
+            let response = route(request.method(), request.uri(), &answerer);
             async move { Ok::<_, Infallible>(response) }
         });
         let mut server = http1::Builder::new();
-        server.timer(TokioTimer::new()).header_read_timeout(ASKS_WITHIN).keep_alive(false).half_close(true);
+        server
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .keep_alive(false)
+            .half_close(true);
+
         tokio::task::spawn_local(async move {
-            // A client that goes away, or sends no HTTP, concerns nobody.
-            let _ = timeout(READS_WITHIN, server.serve_connection(TokioIo::new(stream), answer)).await;
-            drop(place);
+            // Disconnects and invalid requests affect only this client, so they are not logged.
+            let _ = timeout(CONNECTION_TIMEOUT, server.serve_connection(TokioIo::new(stream), service)).await;
+            drop(permit);
         });
     }
 }
 
-/// The response to a request. A HEAD is answered as a GET, and hyper leaves its body out.
-fn answer(method: &Method, uri: &Uri, answerer: &RequestHandler) -> Response<Full<Bytes>> {
+/// Returns the response to a request. HEAD is handled like GET, and hyper omits the body.
+fn route(method: &Method, uri: &Uri, answerer: &RequestHandler) -> Response<Full<Bytes>> {
     let allowed = HeaderValue::from_static("GET, HEAD, OPTIONS");
     if method == Method::OPTIONS {
-        // Balancers ask so whether a server is well.
-        let mut response = answer(&Method::HEAD, uri, answerer);
+        // Some load balancers use OPTIONS for health checks.
+        let mut response = route(&Method::HEAD, uri, answerer);
         response.headers_mut().insert(ALLOW, allowed);
         *response.body_mut() = Full::default();
         return response;
     }
+
     if method != Method::GET && method != Method::HEAD {
         let mut response = respond(
             StatusCode::METHOD_NOT_ALLOWED,
@@ -115,6 +122,7 @@ fn answer(method: &Method, uri: &Uri, answerer: &RequestHandler) -> Response<Ful
         response.headers_mut().insert(ALLOW, allowed);
         return response;
     }
+
     let json = |reply: Reply| match serde_json::to_string(&reply) {
         Ok(text) => respond(StatusCode::OK, JSON, text + "\n"),
         Err(error) => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, format!("{error}\n")),
@@ -127,8 +135,9 @@ fn answer(method: &Method, uri: &Uri, answerer: &RequestHandler) -> Response<Ful
             respond(status, TEXT, health.text())
         }
         "/metrics" => {
-            let left_out = uri.query().is_some_and(|query| query.split('&').any(|one| one == "labels=none"));
-            let labels = if left_out { Labels::Scraper } else { Labels::Own };
+            let omit_labels =
+                uri.query().is_some_and(|query| query.split('&').any(|parameter| parameter == "labels=none"));
+            let labels = if omit_labels { Labels::Scraper } else { Labels::Own };
             respond(StatusCode::OK, METRICS, prometheus::render(&answerer.stats(), labels))
         }
         "/members" => json(Reply::Members(answerer.listed())),
@@ -137,11 +146,11 @@ fn answer(method: &Method, uri: &Uri, answerer: &RequestHandler) -> Response<Ful
     }
 }
 
-fn respond(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
+fn respond(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = status;
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }

@@ -1,4 +1,4 @@
-//! The name of the agent's own member, and where it comes from: messages about it tell both.
+//! The local member's name and its source, which messages about name conflicts include.
 
 use std::process;
 
@@ -10,8 +10,8 @@ use crate::base::units::shortened;
 use crate::cli::AgentArgs;
 use crate::member::dev;
 
-/// The address that an agent without `--bind` has, in short.
-const USUAL_BIND: &str = ":7946";
+/// The short form of the default bind address.
+const DEFAULT_BIND: &str = ":7946";
 
 /// The name of the agent's own member, and its origin.
 #[derive(Clone, Debug)]
@@ -22,11 +22,11 @@ pub(crate) struct Identity {
 
 #[derive(Clone, Copy, Debug)]
 enum Origin {
-    /// `--id` gives the id. The name is not compared then.
+    /// The id is set by `--id`, so conflicts concern the id and not the name.
     Id(u64),
-    /// `--name` gives the name.
+    /// The name is set by `--name`.
     Name,
-    /// The name is made of the host's name and the port.
+    /// The name is derived from the host name and the port.
     Host,
     /// The state directory records this name, and the host name would give a different one, as in a recreated
     /// container.
@@ -34,34 +34,36 @@ enum Origin {
 }
 
 impl Identity {
-    /// Takes the name from the arguments, or else from the state directory, or else makes one from that of the host. An empty name is
-    /// none: a variable in a script had no value.
+    /// Takes the name from the arguments, the state directory or the host name, in that order. An empty name
+    /// counts as unset, because it usually comes from an unset shell variable.
     pub(crate) fn of(args: &AgentArgs, host: &str) -> Self {
-        let given = args.name.clone().filter(|name| !name.is_empty());
-        let by_host = if args.dev { dev::NAME.to_owned() } else { default_name(host, &args.bind) };
+        let explicit = args.name.clone().filter(|name| !name.is_empty());
+        let default = if args.dev { dev::NAME.to_owned() } else { default_name(host, &args.bind) };
+
         if let Some(id) = args.id {
-            return Self { name: given.unwrap_or(by_host), origin: Origin::Id(id) };
+            return Self { name: explicit.unwrap_or(default), origin: Origin::Id(id) };
         }
-        if let Some(name) = given {
+        if let Some(name) = explicit {
             return Self { name, origin: Origin::Name };
         }
-        match args.state.as_ref().and_then(StateDir::owner_name).filter(|name| *name != by_host) {
+        match args.state.as_ref().and_then(StateDir::owner_name).filter(|name| *name != default) {
             Some(name) => Self { name, origin: Origin::Directory },
-            None => Self { name: by_host, origin: Origin::Host },
+            None => Self { name: default, origin: Origin::Host },
         }
     }
 
-    /// What to tell if the name is that of the state directory.
+    /// Returns the message to log if the name was restored from the state directory.
     pub(crate) fn taken_over(&self, args: &AgentArgs) -> Option<String> {
         let (Origin::Directory, Some(dir)) = (self.origin, &args.state) else { return None };
-        let (name, dir) = (harmless(&self.name), dir.display());
+        let name = harmless(&self.name);
+        let dir = dir.display();
         Some(format!(
             "using the name {name} from the state directory {dir}; to change it, pass --name and a new \
              state directory"
         ))
     }
 
-    /// What must be unique in the cluster: `the name web-1`, or `the id 42`.
+    /// Describes the value that must be unique in the cluster, such as `the name web-1` or `the id 42`.
     pub(crate) fn label(&self) -> String {
         match self.origin {
             Origin::Id(id) => format!("the id {id}"),
@@ -69,7 +71,7 @@ impl Identity {
         }
     }
 
-    /// Where that comes from, and how to change it.
+    /// Describes the source of the name or id, and how to change it.
     pub(crate) const fn origin(&self) -> &'static str {
         match self.origin {
             Origin::Id(_) => "the id is set by --id and must be unique",
@@ -83,14 +85,14 @@ impl Identity {
     }
 }
 
-/// A name made of the host's name and the port, so that two agents on one machine differ.
+/// Returns the host name followed by the port, so that agents on the same host get different names.
 fn default_name(host: &str, bind: &str) -> String {
-    let bind = if bind.is_empty() { USUAL_BIND } else { bind };
-    let end = match bind.rsplit_once(':') {
+    let bind = if bind.is_empty() { DEFAULT_BIND } else { bind };
+    let suffix = match bind.rsplit_once(':') {
         Some((_, port)) if port != "0" => format!("-{port}"),
         _ => format!("-{}", process::id()),
     };
-    shortened(host, NAME_BYTES_MAX.saturating_sub(end.len())) + &end
+    shortened(host, NAME_BYTES_MAX.saturating_sub(suffix.len())) + &suffix
 }
 
 #[cfg(test)]
@@ -98,11 +100,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_host_name_is_shortened_and_stays_unique() {
+    fn long_host_name_is_shortened_and_stays_unique() {
         assert_eq!(default_name("web-1", "0.0.0.0:7946"), "web-1-7946");
         assert_eq!(default_name("web-1", ""), "web-1-7946");
-        let pod = |end| format!("payments-api-5d9c7b6f4d-x2x9k.payments.svc.cluster.local.eu-{end}");
-        let [one, two] = ["1", "2"].map(|end| default_name(&pod(end), "0.0.0.0:7946"));
+
+        let pod = |suffix| format!("payments-api-5d9c7b6f4d-x2x9k.payments.svc.cluster.local.eu-{suffix}");
+        let [one, two] = ["1", "2"].map(|suffix| default_name(&pod(suffix), "0.0.0.0:7946"));
         assert!(one.len() <= NAME_BYTES_MAX && one.starts_with("payments-api-5d9c7b6f4d"), "{one}");
         assert!(one != two && one.ends_with("-7946"), "{one} {two}");
         assert!(shortened(&"ü".repeat(60), 64).len() <= 64);

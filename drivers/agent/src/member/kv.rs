@@ -19,11 +19,13 @@ impl RequestHandler {
         if if_changed && !writes.iter().all(|write| write.if_changed) {
             return Err(Refusal::invalid("if_changed must be set for all writes of a request, or for none"));
         }
+
         let writes = writes.into_iter().map(WriteView::write).collect::<Result<Vec<_>, _>>()?;
         if if_changed || writes.iter().any(|write| write.expect != Expect::Anything) {
             self.bruit.kv().complete(COMPLETE_WITHIN);
         }
-        let wants_none = writes.iter().any(|write| write.expect == Expect::Nothing);
+
+        let expects_absent = writes.iter().any(|write| write.expect == Expect::Nothing);
         match self.bruit.command(if if_changed { Command::KvIfChanged(writes) } else { Command::Kv(writes) })
         {
             Ok(Answer::Kv { version, replaced }) => {
@@ -31,7 +33,7 @@ impl RequestHandler {
                 Ok(Reply::KvWritten { version: version.to_string(), replaced, without })
             }
             Ok(other) => Err(format!("unexpected result from the node: {other:?}").into()),
-            Err(Rejected::Conflict { key, version: Some(version) }) if wants_none => {
+            Err(Rejected::Conflict { key, version: Some(version) }) if expects_absent => {
                 let text = format!("{} already has a value, at version {version}", quoted(&key));
                 Err(Refusal::new(Code::Conflict, text))
             }
@@ -39,10 +41,11 @@ impl RequestHandler {
         }
     }
 
-    /// Writes keys of a backup. Those that have a value, and were to be written only without one, are counted.
+    /// Imports a batch of a backup. Put-if-absent writes to existing keys are skipped and counted.
     pub(crate) fn kv_import(&self, writes: Vec<WriteView>) -> Result<Reply, Refusal> {
         let writes = writes.into_iter().map(WriteView::write).collect::<Result<Vec<_>, _>>()?;
         self.bruit.kv().complete(COMPLETE_WITHIN);
+
         let count = writes.len();
         let new: Vec<Write> = self.bruit.read(|node| {
             let is_kept =
@@ -50,6 +53,7 @@ impl RequestHandler {
             writes.into_iter().filter(|write| !is_kept(write)).collect()
         });
         let kept = count - new.len();
+
         if !new.is_empty() {
             self.bruit.command(Command::Kv(new)).map_err(|rejected| self.refused(&rejected))?;
         }
@@ -58,36 +62,38 @@ impl RequestHandler {
 
     pub(crate) fn kv_get(&self, key: &str) -> Result<Reply, Refusal> {
         let kv = self.bruit.kv();
-        // It may be on its way to an agent that has just started.
+        // After a start, the key may still arrive with the initial KV sync.
         let entry = kv.entry(key).or_else(|| {
             kv.complete(COMPLETE_WITHIN);
             kv.entry(key)
         });
+
         let entry = entry.ok_or_else(|| {
-            let lacks = self.lacks_keys().err();
-            lacks.unwrap_or_else(|| {
+            let not_synced = self.require_initial_sync().err();
+            not_synced.unwrap_or_else(|| {
                 Refusal::new(Code::NotFound, format!("key {} not found in the KV store", quoted(key)))
             })
         })?;
         Ok(Reply::KvEntry(KvView::of(&entry)))
     }
 
-    /// The keys that begin with `prefix`. Half of them are no answer: they may be meant for a backup.
+    /// Lists the keys with this prefix. Fails instead of returning a partial list, which could become a
+    /// backup.
     pub(crate) fn kv_list(&self, prefix: &str) -> Result<Reply, Refusal> {
         self.bruit.kv().complete(COMPLETE_WITHIN);
-        self.lacks_keys()?;
+        self.require_initial_sync()?;
         let entries =
             self.bruit.read(|node| node.kv().list(prefix).map(|entry| KvView::of(&entry)).collect());
         Ok(Reply::KvEntries(entries))
     }
 
-    /// Refuses while this member may lack keys.
-    fn lacks_keys(&self) -> Result<(), Refusal> {
+    /// Fails until the initial KV sync is complete.
+    fn require_initial_sync(&self) -> Result<(), Refusal> {
         let is_complete = self.bruit.read(|node| node.kv().is_complete());
         if is_complete { Ok(()) } else { Err(self.refused(&Rejected::Incomplete)) }
     }
 
-    /// Sends the changes of keys that begin with `prefix` to the caller until the caller goes or the node stops.
+    /// Streams the changes to keys with this prefix, until the client disconnects or the node stops.
     pub(crate) fn kv_watch(
         &self,
         prefix: &str,
@@ -95,32 +101,39 @@ impl RequestHandler {
         caller: &Caller<'_>,
     ) -> Result<Reply, Refusal> {
         if start == WatchStart::Values {
-            // A mirror would take a missing key for a deleted one.
+            // A client that mirrors the store would treat a key that is not yet synced as deleted.
             self.bruit.kv().complete(COMPLETE_WITHIN);
-            self.lacks_keys()?;
+            self.require_initial_sync()?;
         }
+
         let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::KvChanged));
         let mut notices = self.hub.read(is_change);
         let subscription = caller.subscribe()?;
         caller.wait_without_limit()?;
+
         let mut follower = KvFollower::new(prefix.to_owned());
         let current = self.bruit.read(|node| follower.next(node.kv()));
         let send = |reply| caller.reply(reply);
         send(Reply::Listening {})?;
         if let (WatchStart::Values, Some(KvUpdate::All(entries))) = (start, current) {
             send(Reply::Initial { values: entries.len() })?;
-            entries.iter().try_for_each(|entry| send(Reply::KvChanged(KvView::of(entry))))?;
+            for entry in &entries {
+                send(Reply::KvChanged(KvView::of(entry)))?;
+            }
         }
 
         while subscription.next(&mut notices)?.is_some() {
             let update = || self.bruit.read(|node| follower.next(node.kv()));
-            iter::from_fn(update).flat_map(replies).try_for_each(&send)?;
+            for reply in iter::from_fn(update).flat_map(replies) {
+                send(reply)?;
+            }
         }
         Ok(Reply::Ended {})
     }
 }
 
-/// What a watcher is told. All values come only if it was too slow, and then it must know that they replace what it has.
+/// Converts an update into replies. A watcher that has lagged gets `MissedChanges`, followed by all current
+/// values, which replace its state.
 fn replies(update: KvUpdate) -> Vec<Reply> {
     match update {
         KvUpdate::All(entries) => {
@@ -139,35 +152,41 @@ mod tests {
 
     use super::*;
 
-    /// What a watcher of `flags/` is told that reads nothing while `victim` is deleted and another key changes so often.
-    fn told_after(changes: usize) -> Vec<String> {
+    /// Returns the replies to a watcher of `flags/` that lags by `changes` changes. The first change deletes
+    /// `flags/victim`.
+    fn replies_after(changes: usize) -> Vec<String> {
         let boot = Boot::new(NodeId(1), "one", "127.0.0.1:1".parse().expect("an address"), 1, [1; 32]);
         let mut node = Node::new(boot, Config::local("test"), Time::ZERO).expect("valid");
-        let give = |node: &mut Node, command| drop(node.handle(Event::Command(command), Time::ZERO));
-        give(&mut node, Command::Join { seeds: Vec::new() });
+        let execute = |node: &mut Node, command| drop(node.handle(Event::Command(command), Time::ZERO));
+        execute(&mut node, Command::Join { seeds: Vec::new() });
         let put = |key: &str, value: String| Write::put(key, value);
-        give(
+        execute(
             &mut node,
             Command::Kv(vec![put("flags/stays", "x".to_owned()), put("flags/victim", "x".to_owned())]),
         );
+
         let mut follower = KvFollower::new("flags/".to_owned());
         follower.next(node.kv());
-        give(&mut node, Command::Kv(vec![Write::delete("flags/victim")]));
-        (1..changes).for_each(|number| give(&mut node, Command::Kv(vec![put("busy", number.to_string())])));
-        let told = iter::from_fn(|| follower.next(node.kv())).flat_map(replies);
-        told.map(|reply| {
-            if let Reply::KvChanged(KvView { key, value, .. }) = &reply {
-                format!("{key} {}", value.is_some())
-            } else {
-                format!("{reply:?}")
-            }
-        })
-        .collect()
+        execute(&mut node, Command::Kv(vec![Write::delete("flags/victim")]));
+        for number in 1..changes {
+            execute(&mut node, Command::Kv(vec![put("busy", number.to_string())]));
+        }
+
+        let received = iter::from_fn(|| follower.next(node.kv())).flat_map(replies);
+        received
+            .map(|reply| {
+                if let Reply::KvChanged(KvView { key, value, .. }) = &reply {
+                    format!("{key} {}", value.is_some())
+                } else {
+                    format!("{reply:?}")
+                }
+            })
+            .collect()
     }
 
     #[test]
-    fn a_watcher_that_was_too_slow_is_told_so_before_the_present_values_come() {
-        assert_eq!(told_after(CHANGES_MAX), ["flags/victim false"]);
-        assert_eq!(told_after(CHANGES_MAX + 1), ["MissedChanges { values: 1 }", "flags/stays true"]);
+    fn lagging_kv_watcher_gets_missed_changes_before_the_current_values() {
+        assert_eq!(replies_after(CHANGES_MAX), ["flags/victim false"]);
+        assert_eq!(replies_after(CHANGES_MAX + 1), ["MissedChanges { values: 1 }", "flags/stays true"]);
     }
 }

@@ -20,10 +20,10 @@ use crate::protocol::reload::ReloadView;
 #[derive(Debug)]
 pub(crate) struct LiveConfig {
     /// The command line of the agent.
-    words: Vec<OsString>,
-    /// What the agent has chosen for options that were not given.
-    chosen: Vec<(&'static str, String)>,
-    now: Mutex<LiveState>,
+    argv: Vec<OsString>,
+    /// The values that the agent has chosen for unset options.
+    defaults: Vec<(&'static str, String)>,
+    state: Mutex<LiveState>,
 }
 
 /// The mutable settings. A caller holds the lock for a whole change, so that concurrent changes do not
@@ -40,48 +40,52 @@ impl LiveConfig {
         given: &ResolvedOptions,
         plan: &Plan,
         tags: OwnTags,
-        chosen: Vec<(&'static str, String)>,
+        defaults: Vec<(&'static str, String)>,
     ) -> Self {
-        let settings = config::in_force(given, &plan.preset, &plan.config, &plan.extended, &chosen);
-        let now = LiveState { tags, settings, seeds: plan.seeds.clone() };
-        Self { words: std::env::args_os().collect(), chosen, now: Mutex::new(now) }
+        let settings = config::in_force(given, &plan.preset, &plan.config, &plan.extended, &defaults);
+        let state = LiveState { tags, settings, seeds: plan.seeds.clone() };
+        Self { argv: std::env::args_os().collect(), defaults, state: Mutex::new(state) }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, LiveState> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The settings in force with their sources.
+    /// Returns the effective settings with their sources.
     pub(crate) fn settings(&self, bruit: &Bruit) -> Vec<SettingView> {
-        let now = self.lock();
-        let mut settings = now.settings.clone();
-        if now.tags.are_changed() {
-            let view = SettingView::of_tags(now.tags.tags(), "bruit tags set");
+        let state = self.lock();
+        let mut settings = state.settings.clone();
+
+        if state.tags.are_changed() {
+            let view = SettingView::of_tags(state.tags.tags(), "bruit tags set");
             match settings.iter_mut().find(|setting| setting.name == view.name) {
                 Some(setting) => *setting = view,
                 None => settings.insert(0, view),
             }
         }
+
         let priority = bruit.read(|node| node.election().priority()).to_string();
         let changed =
             |setting: &&mut SettingView| setting.name == "election.priority" && setting.value != priority;
         if let Some(setting) = settings.iter_mut().find(changed) {
-            (setting.value, setting.source, setting.default) = (priority, "bruit elect".to_owned(), false);
+            setting.value = priority;
+            "bruit elect".clone_into(&mut setting.source);
+            setting.default = false;
         }
         settings
     }
 
-    /// Reads the variables and the file again, and applies what can be applied.
+    /// Reloads the environment and the file, and applies the changes that need no restart.
     pub(crate) fn reload(&self, bruit: &Bruit) -> Result<ReloadView, String> {
         service::reloading();
-        let done = self.read_again(bruit);
+        let outcome = self.reload_and_apply(bruit);
         service::reloaded();
-        done
+        outcome
     }
 
-    fn read_again(&self, bruit: &Bruit) -> Result<ReloadView, String> {
-        let read = config::read(self.words.clone(), &|name| std::env::var_os(name));
-        let (cli, given) = read.map_err(|wrong| match wrong {
+    fn reload_and_apply(&self, bruit: &Bruit) -> Result<ReloadView, String> {
+        let read = config::read(self.argv.clone(), &|name| std::env::var_os(name));
+        let (cli, given) = read.map_err(|error| match error {
             ArgsError::Words(error) => error.to_string(),
             ArgsError::Rest(failure) => failure.to_string(),
         })?;
@@ -91,33 +95,35 @@ impl LiveConfig {
         if given.file.is_none() {
             return Err("no configuration file to reload: the agent was started without --config".to_owned());
         }
-        let plan = Plan::of(&args, &given).map_err(|failure| failure.to_string())?;
-        let settings = config::in_force(&given, &plan.preset, &plan.config, &plan.extended, &self.chosen);
 
-        let mut now = self.lock();
-        let mut done = ReloadView::default();
-        for name in changed(&now.settings, &settings) {
-            if now.apply(&name, bruit, &args, &plan)? {
-                now.take_over(&name, &settings);
-                done.applied.push(name);
+        let plan = Plan::of(&args, &given).map_err(|failure| failure.to_string())?;
+        let settings = config::in_force(&given, &plan.preset, &plan.config, &plan.extended, &self.defaults);
+
+        let mut state = self.lock();
+        let mut outcome = ReloadView::default();
+        for name in changed(&state.settings, &settings) {
+            if state.apply(&name, bruit, &args, &plan)? {
+                state.replace_setting(&name, &settings);
+                outcome.applied.push(name);
             } else {
-                done.restart.push(name);
+                outcome.restart.push(name);
             }
         }
-        // Lines of the file may have moved.
-        for setting in &mut now.settings {
+
+        // An unchanged setting may now be on a different line of the file.
+        for setting in &mut state.settings {
             if let Some(same) =
                 settings.iter().find(|new| new.name == setting.name && new.value == setting.value)
             {
                 setting.source.clone_from(&same.source);
             }
         }
-        Ok(done)
+        Ok(outcome)
     }
 }
 
 impl LiveState {
-    /// Applies a changed setting. Returns whether that can be done while the member runs.
+    /// Applies a changed setting. Returns `false` if the change needs a restart.
     fn apply(&mut self, name: &str, bruit: &Bruit, args: &AgentArgs, plan: &Plan) -> Result<bool, String> {
         let refused = |error: &dyn std::error::Error| format!("{name}: {}", in_full(error));
         match name {
@@ -131,7 +137,7 @@ impl LiveState {
                 let new: Vec<_> =
                     plan.seeds.iter().filter(|seed| !self.seeds.contains(seed)).cloned().collect();
                 if new.is_empty() {
-                    // The agent goes on contacting those that the file names no more.
+                    // Removing a seed needs a restart. Until then, the agent keeps contacting that seed.
                     return Ok(false);
                 }
                 bruit.join(&new).map_err(|error| refused(&error))?;
@@ -146,7 +152,8 @@ impl LiveState {
         Ok(true)
     }
 
-    /// Gives the member these tags. Those that it cannot keep for the next start are set all the same, and the trouble is returned.
+    /// Sets the member's tags. If they cannot be persisted, they still take effect, and a warning is
+    /// returned.
     pub(crate) fn set_tags(
         &mut self,
         tags: OwnTags,
@@ -154,13 +161,13 @@ impl LiveState {
     ) -> Result<Option<String>, bruit_udp::core::Rejected> {
         bruit.set_tags(tags.tags().clone())?;
         self.tags = tags;
-        Ok(self.tags.keep().err())
+        Ok(self.tags.persist().err())
     }
 
-    fn take_over(&mut self, name: &str, settings: &[SettingView]) {
+    fn replace_setting(&mut self, name: &str, settings: &[SettingView]) {
         self.settings.retain(|setting| setting.name != name);
-        if let Some(place) = settings.iter().position(|setting| setting.name == name) {
-            self.settings.insert(place.min(self.settings.len()), settings[place].clone());
+        if let Some(index) = settings.iter().position(|setting| setting.name == name) {
+            self.settings.insert(index.min(self.settings.len()), settings[index].clone());
         }
     }
 }
@@ -170,7 +177,7 @@ fn changed(old: &[SettingView], new: &[SettingView]) -> Vec<String> {
     let value = |settings: &[SettingView], name: &str| {
         settings.iter().find(|setting| setting.name == name).map(|setting| setting.value.clone())
     };
-    let gone = old.iter().filter(|setting| value(new, &setting.name).is_none());
-    let names = new.iter().chain(gone).map(|setting| setting.name.clone());
+    let removed = old.iter().filter(|setting| value(new, &setting.name).is_none());
+    let names = new.iter().chain(removed).map(|setting| setting.name.clone());
     names.filter(|name| value(old, name) != value(new, name)).collect()
 }

@@ -13,46 +13,57 @@ use crate::protocol::locks::LockView;
 use crate::protocol::refusal::{Code, Refusal};
 
 /// A page of the list is requested again after this time.
-const LISTS_WITHIN: Duration = Duration::from_millis(500);
-const LIST_TRIES: u32 = 6;
+const PAGE_TIMEOUT: Duration = Duration::from_millis(500);
+const PAGE_ATTEMPTS: u32 = 6;
 
 impl RequestHandler {
-    /// All holders of locks whose names begin with `prefix`, and who waits for them.
+    /// Lists the holders and waiters of all locks whose names have this prefix.
     pub(crate) fn locks(&self, prefix: &str) -> Result<Reply, Refusal> {
-        let (mut lines, mut from, mut skip) = (Vec::<LockLine>::new(), prefix.to_owned(), 0);
+        let mut lines = Vec::<LockLine>::new();
+        let mut from = prefix.to_owned();
+        let mut skip = 0;
         loop {
-            let part = self.locks_from(&from, skip)?;
-            let is_last = part.is_empty() || part.iter().any(|line| !line.name.starts_with(prefix));
-            lines.extend(part.into_iter().filter(|line| line.name.starts_with(prefix)));
-            let Some(last) = lines.last().filter(|_| !is_last) else { break };
+            let page = self.fetch_lock_page(&from, skip)?;
+            let is_last = page.is_empty() || page.iter().any(|entry| !entry.name.starts_with(prefix));
+            lines.extend(page.into_iter().filter(|entry| entry.name.starts_with(prefix)));
+            if is_last {
+                break;
+            }
+
+            // One lock's queue can span pages, so the next page skips the entries that are already listed.
+            let Some(last) = lines.last() else { break };
             from.clone_from(&last.name);
-            let seen = lines.iter().rev().take_while(|line| line.name == from).count();
+            let seen = lines.iter().rev().take_while(|entry| entry.name == from).count();
             skip = u32::try_from(seen).unwrap_or(u32::MAX);
         }
-        let view = |line: LockLine| LockView {
-            lock: line.name,
-            id: line.member.to_string(),
-            name: self.name_of(line.member),
-            token: line.token.map(|token| token.to_string()),
-            asked_ms: millis(line.asked),
+
+        let view = |entry: LockLine| LockView {
+            lock: entry.name,
+            id: entry.member.to_string(),
+            name: self.name_of(entry.member),
+            token: entry.token.map(|token| token.to_string()),
+            asked_ms: millis(entry.asked),
         };
         Ok(Reply::Locks(lines.into_iter().map(view).collect()))
     }
 
-    /// Asks the leader for a part of the list, again if no answer comes.
-    fn locks_from(&self, from: &str, skip: u32) -> Result<Vec<LockLine>, Refusal> {
+    /// Requests one page of the list from the leader, and retries after a timeout.
+    fn fetch_lock_page(&self, from: &str, skip: u32) -> Result<Vec<LockLine>, Refusal> {
         let is_list = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::LockList { .. }));
         let mut notices = self.hub.read(is_list);
-        for _ in 0..LIST_TRIES {
+
+        for _ in 0..PAGE_ATTEMPTS {
             self.command(Command::ListLocks { from: from.to_owned(), skip })?;
-            while let Ok(notice) = notices.recv_timeout(LISTS_WITHIN) {
-                if let DriverNotice::Node(Notice::LockList { from: of, skip: behind, lines }) = notice
-                    && (of.as_str(), behind) == (from, skip)
+            while let Ok(notice) = notices.recv_timeout(PAGE_TIMEOUT) {
+                if let DriverNotice::Node(Notice::LockList { from: page_from, skip: page_skip, lines }) =
+                    notice
+                    && (page_from.as_str(), page_skip) == (from, skip)
                 {
                     return Ok(lines);
                 }
             }
         }
+
         let text = self.bruit.read(|node| match node.election().leadership() {
             Leadership::Following { leader, .. } => {
                 format!(
@@ -60,8 +71,8 @@ impl RequestHandler {
                     node_label(node, leader)
                 )
             }
-            nobody @ (Leadership::Leading { .. } | Leadership::Vacant | Leadership::NoQuorum | _) => {
-                nobody.to_string()
+            other @ (Leadership::Leading { .. } | Leadership::Vacant | Leadership::NoQuorum | _) => {
+                other.to_string()
             }
         });
         Err(Refusal::new(Code::NotReady, text))

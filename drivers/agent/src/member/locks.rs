@@ -3,8 +3,8 @@
 //! Each connection that waits for a lock or holds one is a task on one thread. A task never blocks on its
 //! client, and is woken by the notices about its lock.
 //!
-//! Files: `client` (the connection), `wait` (until the grant), `obstacle` (why a client waits), `hold` (from the
-//! grant to the release), `groups` (jobs of clients that have no supervisor).
+//! Files: `client` (the connection), `wait` (until the grant), `obstacle` (why a client waits), `hold` (from
+//! the grant to the release), `groups` (jobs of clients that have no supervisor).
 
 mod client;
 mod groups;
@@ -47,7 +47,7 @@ pub(crate) struct Locks {
     voters: Vec<String>,
     /// When the agent started.
     started: Instant,
-    /// The longest time that a job gets to stop: a third of the longest TTL.
+    /// The longest grace period for stopping a job: a third of the maximum TTL.
     time_to_stop_max: Duration,
     printer: Printer,
     runtime: runtime::Handle,
@@ -78,7 +78,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Locks {
-    /// Starts the thread of the tasks.
+    /// Starts the thread that runs the lock tasks.
     pub(crate) fn start(bruit: Bruit, voters: Vec<String>, printer: Printer) -> io::Result<Arc<Self>> {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let clients_max = reserve_descriptors();
@@ -99,12 +99,13 @@ impl Locks {
             grants: Mutex::new(0),
             grant_ended: Condvar::new(),
         };
+
         let run = move || runtime.block_on(future::pending::<()>());
         thread::Builder::new().name("bruit-locks".to_owned()).spawn(run)?;
         Ok(Arc::new(locks))
     }
 
-    /// Serves a request, and then returns the connection through `resume` if it sends another one.
+    /// Serves a lock request. If the client then sends another request, `resume` gets the connection back.
     pub(crate) fn serve(self: &Arc<Self>, request: LockRequest, connection: Connection, resume: Resume) {
         let locks = Arc::clone(self);
         self.runtime.spawn(async move {
@@ -113,6 +114,7 @@ impl Locks {
             if let Ok(client) = Client::new(connection, changes, resume) {
                 Task { locks: &locks, request, client }.run().await;
             }
+
             let mut wakers = locked(&locks.wakers);
             if wakers.get(&name).is_some_and(watch::Sender::is_closed) {
                 wakers.remove(&name);
@@ -132,15 +134,19 @@ impl Locks {
     }
 
     fn wake(&self, name: &str) {
-        locked(&self.wakers).get(name).into_iter().for_each(|waker| waker.send_replace(()));
+        if let Some(waker) = locked(&self.wakers).get(name) {
+            waker.send_replace(());
+        }
     }
 
     fn wake_all(&self) {
-        locked(&self.wakers).values().for_each(|waker| waker.send_replace(()));
+        for waker in locked(&self.wakers).values() {
+            waker.send_replace(());
+        }
     }
 
-    /// Grants nothing from now on, tells all holders to stop, and waits until their jobs have ended or their
-    /// time to stop has passed. The node keeps renewing their locks in the meantime.
+    /// Stops granting locks, notifies all holders, and waits until their jobs have exited or their grace
+    /// periods have expired. The node keeps renewing their locks in the meantime.
     pub(crate) fn stop_jobs(&self) {
         self.is_leaving.store(true, Ordering::SeqCst);
         self.wake_all();
@@ -160,7 +166,7 @@ impl Locks {
         self.stop_jobs();
     }
 
-    /// Why nothing is granted after [`Self::stop_jobs`].
+    /// Returns the reason for refusing locks after [`Self::stop_jobs`].
     fn stop_reason(&self) -> &str {
         self.failure.get().map_or("the agent is leaving the cluster", String::as_str)
     }
@@ -174,13 +180,15 @@ impl Locks {
         self.is_leaving.load(Ordering::SeqCst)
     }
 
-    /// Counts a grant for as long as the result lives. Returns `None` if the agent is leaving.
+    /// Counts a grant until the returned guard is dropped. Returns `None` if the agent is leaving.
     fn count_grant(&self) -> Option<CountedGrant<'_>> {
         let mut grants = locked(&self.grants);
-        (!self.is_leaving()).then(|| {
-            *grants += 1;
-            CountedGrant(self)
-        })
+        if self.is_leaving() {
+            return None;
+        }
+
+        *grants += 1;
+        Some(CountedGrant(self))
     }
 }
 
@@ -201,6 +209,7 @@ impl Task<'_> {
             let text = format!("too many lock clients: this agent serves at most {max} holders and waiters");
             return self.client.send(&Response::Refused(Refusal::new(Code::Overloaded, text)));
         }
+
         match self.acquire().await {
             Ok(grant) => self.hold(grant).await,
             Err(response) => self.client.send(&response),
@@ -218,6 +227,7 @@ fn reserve_descriptors() -> usize {
         // If the system refuses, fewer clients fit.
         let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
     }
+
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(needed).min(needed);
     usize::try_from(limit.saturating_sub(SPARE_DESCRIPTORS).max(limit / 4)).unwrap_or(usize::MAX)
 }

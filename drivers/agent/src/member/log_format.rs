@@ -1,7 +1,7 @@
 //! The agent's log: one line per notice, as text or JSON. Event names, levels and messages come from
 //! [`bruit_driver::log`]. This module adds the JSON fields, and remedies that name options and commands.
 
-#![expect(clippy::wildcard_enum_match_arm, reason = "each function has the fields or the advice of its part")]
+#![expect(clippy::wildcard_enum_match_arm, reason = "each function handles only some notices")]
 
 use std::net::SocketAddr;
 
@@ -34,9 +34,9 @@ pub(crate) struct Known<F> {
     pub(crate) id: NodeId,
     pub(crate) preset: Preset,
     pub(crate) config: Config,
-    /// Where the keys of this agent stand, if it has some.
+    /// The source of the agent's encryption keys, if it has any.
     pub(crate) keys: Option<String>,
-    /// Returns what is known of a member.
+    /// Looks up a member's details.
     pub(crate) member: F,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct Known<F> {
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
     pub(crate) name: String,
-    /// The address in its record.
+    /// The member's advertised address.
     pub(crate) addr: Option<SocketAddr>,
     pub(crate) has_left: bool,
     pub(crate) votes: bool,
@@ -59,7 +59,7 @@ impl<F: Fn(NodeId) -> Seen> Known<F> {
         label(&self.name(id), &id.to_string())
     }
 
-    fn words(&self, notice: &DriverNotice) -> String {
+    fn driver_message(&self, notice: &DriverNotice) -> String {
         let known = log::Known {
             own: self.identity.label(),
             addr: (self.member)(self.id).addr,
@@ -70,18 +70,19 @@ impl<F: Fn(NodeId) -> Seen> Known<F> {
     }
 }
 
-/// The line for a notice. All that the agent prints is news.
-pub(crate) fn line(notice: &DriverNotice, known: &Known<impl Fn(NodeId) -> Seen>) -> Line {
+/// Returns the log line for a notice. Levels below `info` are raised to `info`.
+pub(crate) fn line(notice: &DriverNotice, context: &Known<impl Fn(NodeId) -> Seen>) -> Line {
     let Kind { event, level, .. } = Kind::of(notice);
     let (text, fields) = match notice {
-        DriverNotice::Node(notice_of_node) => {
-            let text = own_words(notice_of_node, known)
-                .unwrap_or_else(|| known.words(notice) + &advice(notice_of_node, known));
-            (text, fields(notice_of_node, known))
+        DriverNotice::Node(node_notice) => {
+            let text = agent_message(node_notice, context)
+                .unwrap_or_else(|| context.driver_message(notice) + &advice(node_notice, context));
+            (text, fields(node_notice, context))
         }
         DriverNotice::Trouble(trouble) => {
             let text = if let Trouble::IdWanted { by } = trouble {
-                let (label, origin) = (known.identity.label(), known.identity.origin());
+                let label = context.identity.label();
+                let origin = context.identity.origin();
                 format!(
                     "a process at {by} was also started with {label} and is waiting for it to become free \
                      ({origin})"
@@ -91,13 +92,14 @@ pub(crate) fn line(notice: &DriverNotice, known: &Known<impl Fn(NodeId) -> Seen>
             };
             (text.clone(), json!({ "text": text }))
         }
-        DriverNotice::Lagged { missed } => (known.words(notice), json!({ "missed": missed })),
+        DriverNotice::Lagged { missed } => (context.driver_message(notice), json!({ "missed": missed })),
     };
+
     Line::new(event, text, fields).at(level.min(Level::INFO))
 }
 
-/// The words for what other commands print in the same way.
-fn own_words(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> Option<String> {
+/// Returns the message for notices that the agent formats itself, to match the output of client commands.
+fn agent_message(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> Option<String> {
     Some(match notice {
         Notice::Member { member, .. } => {
             let view = MemberView::of(member);
@@ -106,16 +108,16 @@ fn own_words(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> Opt
             format!("{} at {}{tags}", view.label(), view.addr)
         }
         Notice::Delivered { id, topic, payload, .. } => {
-            let view = MessageView::of(*id, known.name(id.origin), topic, payload);
+            let view = MessageView::of(*id, context.name(id.origin), topic, payload);
             view.line(&shortened(&view.payload))
         }
         Notice::Lost { origin, epoch, first, last } => {
-            LostView::of(*origin, known.name(*origin), *epoch, *first, *last).line()
+            LostView::of(*origin, context.name(*origin), *epoch, *first, *last).line()
         }
-        Notice::NodeStatus { id, .. } => match (known.member)(*id) {
-            Seen { has_left: true, votes: false, .. } => format!("{} has left", known.label(*id)),
+        Notice::NodeStatus { id, .. } => match (context.member)(*id) {
+            Seen { has_left: true, votes: false, .. } => format!("{} has left", context.label(*id)),
             Seen { has_left: true, votes: true, .. } => {
-                format!("{} has left but still counts as a voter", known.label(*id))
+                format!("{} has left but still counts as a voter", context.label(*id))
             }
             Seen { .. } => return None,
         },
@@ -123,16 +125,16 @@ fn own_words(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> Opt
     })
 }
 
-/// What to type or to look at, behind the words.
-fn advice(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> String {
-    let Known { identity, id: own_id, preset, config, keys, member } = known;
+/// Returns a remedy to append to the message, or an empty string.
+fn advice(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> String {
+    let Known { identity, id: own_id, preset, config, keys, member } = context;
     match notice {
         Notice::SeedSilent { .. } => {
             let key = match keys {
                 Some(keys) => format!("; check that the seed has a key from {keys}"),
                 None => "; if the cluster is encrypted, pass --keyring".to_owned(),
             };
-            // A member answers where the record says, and a wrong --advertise looks like a blocked port.
+            // Seeds respond to the advertised address, so a wrong --advertise looks like a blocked port.
             let own = member(*own_id).addr.filter(|own| !own.ip().is_unspecified());
             key + &own
                 .map_or_else(String::new, |own| format!("; responses are sent to {own} (see --advertise)"))
@@ -158,7 +160,8 @@ fn advice(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> String
     }
 }
 
-/// What to do about a member that runs with another value of a setting. Its value is not known, but may be that of another preset.
+/// Returns the remedy for a mismatched setting. The peer's value is unknown, so the message lists the values
+/// of the other presets as likely candidates.
 fn mismatch_advice(field: &str, preset: Preset, config: &Config) -> String {
     let (setting, value) = shared_setting(field, config);
     let value_of = |preset| shared_setting(field, &config::preset(preset, "any")).1;
@@ -167,6 +170,7 @@ fn mismatch_advice(field: &str, preset: Preset, config: &Config) -> String {
     let others: Vec<_> =
         others.map(|other| format!("{} with {}", value_of(*other), preset_name(*other))).collect();
     let others = if others.is_empty() { String::new() } else { format!(" ({})", others.join(", ")) };
+
     let preset = preset_name(preset);
     format!(
         "; on this member {setting} is {value}{others}, and --preset is {preset}; use the same --preset \
@@ -175,12 +179,12 @@ fn mismatch_advice(field: &str, preset: Preset, config: &Config) -> String {
 }
 
 fn preset_name(preset: Preset) -> String {
-    preset.to_possible_value().map_or_else(String::new, |it| it.get_name().to_owned())
+    preset.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
 }
 
 /// The full name of a setting that all members must share, and its value.
 fn shared_setting(field: &str, config: &Config) -> (String, String) {
-    let (part, value) = match field {
+    let (prefix, value) = match field {
         "lease" => ("election.", format!("{:?}", config.election.lease)),
         "drift_ppm" => ("election.", config.election.drift_ppm.to_string()),
         "forget_after" => ("membership.", format!("{:?}", config.membership.forget_after)),
@@ -190,12 +194,12 @@ fn shared_setting(field: &str, config: &Config) -> (String, String) {
         "payload_bytes_max" => ("broadcast.", config.broadcast.payload_bytes_max.to_string()),
         _ => ("", "different".to_owned()),
     };
-    (format!("{part}{field}"), value)
+    (format!("{prefix}{field}"), value)
 }
 
-/// The fields of a line in JSON. Their names are for programs, and stay.
-fn fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> Value {
-    let name = |id: &NodeId| known.name(*id);
+/// Returns the JSON fields of a log line. Applications parse them, so their names must not change.
+fn fields(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> Value {
+    let name = |id: &NodeId| context.name(*id);
     match notice {
         Notice::Member { member, .. } => json!({ "member": MemberView::of(member) }),
         Notice::Joined { via: id } | Notice::AdmissionAsked { id } | Notice::PingFailed { id, .. } => {
@@ -212,8 +216,9 @@ fn fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> Value 
         }
         Notice::Departed { acknowledged, alone } => json!({ "acknowledged": acknowledged, "alone": alone }),
         Notice::ConfigMismatch { id, field } => {
-            let (setting, value) = shared_setting(field, &known.config);
-            let (id, preset) = (id.to_string(), preset_name(known.preset));
+            let (setting, value) = shared_setting(field, &context.config);
+            let id = id.to_string();
+            let preset = preset_name(context.preset);
             json!({ "id": id, "field": field, "setting": setting, "value": value, "preset": preset })
         }
         Notice::OtherProtocol { id, name, addr, protocol } => {
@@ -232,10 +237,10 @@ fn fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> Value 
         }),
         Notice::ReachedAgain { id, addr } => json!({ "id": id.to_string(), "name": name(id), "addr": addr }),
         Notice::NotReachedBy { id } => {
-            let addr = (known.member)(known.id).addr;
+            let addr = (context.member)(context.id).addr;
             json!({ "id": id.to_string(), "name": name(id), "addr": addr })
         }
-        Notice::Elsewhere { seen } => json!({ "addr": (known.member)(known.id).addr, "seen": seen }),
+        Notice::Elsewhere { seen } => json!({ "addr": (context.member)(context.id).addr, "seen": seen }),
         Notice::NoSharedKey { id, keys } => {
             let keys: Vec<_> = keys.iter().map(|key| key.to_string()).collect();
             json!({ "id": id.to_string(), "keys": keys })
@@ -245,13 +250,13 @@ fn fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> Value 
         }
         Notice::Unsealed { from, sender } => json!({ "from": from, "id": sender.to_string() }),
         other => {
-            quorum_fields(other, known).or_else(|| data_fields(other, known)).unwrap_or_else(|| json!({}))
+            quorum_fields(other, context).or_else(|| data_fields(other, context)).unwrap_or_else(|| json!({}))
         }
     }
 }
 
-/// The fields of the lines about the roster and the leader.
-fn quorum_fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> Option<Value> {
+/// Returns the JSON fields for notices about the quorum, the roster, the leader and locks.
+fn quorum_fields(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> Option<Value> {
     Some(match notice {
         Notice::Standing { standing, reason } => {
             json!({ "standing": standing, "reason": reason.to_string() })
@@ -260,10 +265,10 @@ fn quorum_fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) ->
             json!({ "leads": true, "token": token.to_string() })
         }
         Notice::Leadership(Leadership::Following { leader: id, addr, token }) => {
-            let leader = known.label(*id);
+            let leader = context.label(*id);
             json!({ "leads": false, "leader": leader, "id": id.to_string(), "addr": addr, "token": token.to_string() })
         }
-        Notice::Leadership(nobody) => json!({ "leads": false, "reason": nobody.to_string() }),
+        Notice::Leadership(other) => json!({ "leads": false, "reason": other.to_string() }),
         Notice::Lock { name, state: LockState::Held { token } } => {
             json!({ "lock": name, "state": "held", "token": token.to_string() })
         }
@@ -272,7 +277,7 @@ fn quorum_fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) ->
         }
         Notice::Lock { name, .. } => json!({ "lock": name, "state": "waits" }),
         Notice::NodeStatus { id, status } => {
-            let has_left = (known.member)(*id).has_left;
+            let has_left = (context.member)(*id).has_left;
             json!({ "id": id.to_string(), "status": status, "left": has_left })
         }
         Notice::Roster { version, overruled } => {
@@ -292,21 +297,21 @@ fn quorum_fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) ->
     })
 }
 
-/// The fields of the lines about messages, queries and keys.
-fn data_fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> Option<Value> {
+/// Returns the JSON fields for notices about broadcasts, queries and the KV store.
+fn data_fields(notice: &Notice<'_>, context: &Known<impl Fn(NodeId) -> Seen>) -> Option<Value> {
     Some(match notice {
         Notice::Delivered { id, topic, payload, .. } => {
-            json!({ "message": MessageView::of(*id, known.name(id.origin), topic, payload) })
+            json!({ "message": MessageView::of(*id, context.name(id.origin), topic, payload) })
         }
         Notice::Lost { origin, epoch, first, last } => {
-            json!({ "lost": LostView::of(*origin, known.name(*origin), *epoch, *first, *last) })
+            json!({ "lost": LostView::of(*origin, context.name(*origin), *epoch, *first, *last) })
         }
         Notice::Unstored { slot, messages } => json!({ "messages": messages, "file": slot.file_name() }),
         Notice::Pushed { id, acked, contacted } => {
             json!({ "id": id.to_string(), "acked": acked, "contacted": contacted })
         }
         Notice::Report { id, reached } => {
-            let labels = |ids: &[NodeId]| ids.iter().map(|id| known.label(*id)).collect::<Vec<_>>();
+            let labels = |ids: &[NodeId]| ids.iter().map(|id| context.label(*id)).collect::<Vec<_>>();
             let id = id.to_string();
             match reached {
                 Reached::Majority => json!({ "id": id, "reached": "majority" }),
@@ -318,7 +323,7 @@ fn data_fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> O
             }
         }
         Notice::Query { id, name, .. } => {
-            json!({ "id": id.to_string(), "from": known.name(id.origin), "query": name })
+            json!({ "id": id.to_string(), "from": context.name(id.origin), "query": name })
         }
         Notice::Response { query, .. } | Notice::QueryEnded { query, .. } => {
             json!({ "query": query.to_string() })
@@ -330,12 +335,12 @@ fn data_fields(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> Seen>) -> O
     })
 }
 
-/// The line for a reload that a signal has asked for.
+/// Returns the log line for a reload that SIGHUP has triggered.
 pub(crate) fn reload_line(reloaded: &Result<ReloadView, String>) -> Line {
     match reloaded {
-        Ok(done) => {
-            let fields = json!({ "applied": done.applied, "restart": done.restart });
-            Line::new("reloaded", done.text(), fields)
+        Ok(outcome) => {
+            let fields = json!({ "applied": outcome.applied, "restart": outcome.restart });
+            Line::new("reloaded", outcome.text(), fields)
         }
         Err(error) => {
             let text = format!("reload failed, configuration unchanged: {}", error.trim_end());
@@ -358,19 +363,21 @@ mod tests {
         format!("10.0.0.{host}:7946").parse().expect("an address")
     }
 
-    /// The text of a notice that an agent with these arguments prints.
+    /// Returns the message that an agent with these arguments logs for a notice.
     fn text(args: &[&str], notice: Notice<'static>) -> String {
         let cli = Cli::parse_from([&["bruit", "agent", "--cluster", "shop"], args].concat());
-        let CliCommand::Agent(args) = cli.does else { panic!("it is the agent") };
+        let CliCommand::Agent(args) = cli.does else { panic!("expected the agent command") };
         let (config, _) = config::load(&args.config, None).expect("valid");
+
         let member = |id: NodeId| Seen {
             name: format!("web-{}", id.0),
             addr: Some(addr(id.0)),
             has_left: id == NodeId(2),
             votes: true,
         };
-        let (identity, id) = (Identity::of(&args, "host"), NodeId(9));
-        let known = Known {
+        let identity = Identity::of(&args, "host");
+        let id = NodeId(9);
+        let context = Known {
             identity,
             id,
             preset: args.config.preset,
@@ -378,90 +385,98 @@ mod tests {
             keys: args.keyring.map(|path| path.display().to_string()),
             member,
         };
-        line(&DriverNotice::Node(notice), &known).text
+
+        line(&DriverNotice::Node(notice), &context).text
     }
 
     #[test]
-    fn a_name_that_another_process_has_is_named_with_its_origin() {
-        let (addr, incarnation) = (SocketAddr::from(([10, 0, 0, 1], 7_946)), Incarnation::default());
+    fn name_conflict_message_states_the_source_of_the_name() {
+        let addr = SocketAddr::from(([10, 0, 0, 1], 7_946));
+        let incarnation = Incarnation::default();
         let held = || Notice::NameHeld { addr, boot: 1, incarnation };
-        let made = text(&[], held());
+        let derived = text(&[], held());
         assert!(
-            made.contains("10.0.0.1:7946 already uses the name host-7946")
-                && made.contains("; override it with --name"),
-            "{made}"
+            derived.contains("10.0.0.1:7946 already uses the name host-7946")
+                && derived.contains("; override it with --name"),
+            "{derived}"
         );
-        let given = text(&["--name", "db"], held());
-        assert!(given.contains("the name db;") && given.contains("set by --name"), "{given}");
+
+        let explicit = text(&["--name", "db"], held());
+        assert!(explicit.contains("the name db;") && explicit.contains("set by --name"), "{explicit}");
         let number = text(&["--id", "42"], Notice::IdentityConflict { other: 1, stopped: true });
         assert!(number.contains("the id 42") && number.contains("set by --id"), "{number}");
-        assert!(text(&["--name", ""], held()).contains("the name host-7946"), "an empty variable is no name");
+        assert!(text(&["--name", ""], held()).contains("the name host-7946"), "an empty name is unset");
     }
 
     #[test]
-    fn another_preset_is_named_with_the_setting_and_both_values() {
+    fn config_mismatch_message_names_the_setting_and_preset_values() {
         let text = text(&[], Notice::ConfigMismatch { id: NodeId(3), field: "lease" });
-        for part in [
+        for expected in [
             "web-3 has a different value for lease",
             "election.lease is 5s",
             "--preset is lan",
             "2s with local",
         ] {
-            assert!(text.contains(part), "{part}: {text}");
+            assert!(text.contains(expected), "{expected}: {text}");
         }
     }
 
     #[test]
-    fn who_does_not_reach_whom_is_told_with_names_and_addresses() {
-        let told = |notice| text(&[], notice);
+    fn reachability_messages_include_names_and_addresses() {
+        let message = |notice| text(&[], notice);
         let unreached = |path, via| Notice::Unreached { id: NodeId(1), addr: addr(1), path, via };
+
         assert_eq!(
-            told(unreached(Some(addr(3)), None)),
+            message(unreached(Some(addr(3)), None)),
             "web-1 does not respond at its advertised address 10.0.0.1:7946, but is reachable at 10.0.0.3:7946"
         );
         assert_eq!(
-            told(unreached(None, Some(NodeId(2)))),
+            message(unreached(None, Some(NodeId(2)))),
             "web-1 does not respond at 10.0.0.1:7946, but is reachable through other members (now web-2); check whether UDP is blocked between the two hosts"
         );
         assert_eq!(
-            told(Notice::ReachedAgain { id: NodeId(1), addr: addr(1) }),
+            message(Notice::ReachedAgain { id: NodeId(1), addr: addr(1) }),
             "web-1 responds at 10.0.0.1:7946 again"
         );
+
         assert_eq!(
-            told(Notice::NotReachedBy { id: NodeId(1) }),
+            message(Notice::NotReachedBy { id: NodeId(1) }),
             "web-1 gets no response from this member at 10.0.0.9:7946; check that UDP passes in both directions: from \
              web-1 to this member, and back"
         );
         assert_eq!(
-            told(Notice::Elsewhere { seen: addr(8) }),
+            message(Notice::Elsewhere { seen: addr(8) }),
             "other members see this member at 10.0.0.8:7946, not at its configured address 10.0.0.9:7946; check \
              --advertise"
         );
     }
 
     #[test]
-    fn members_and_strangers_with_other_keys_are_told_with_the_key_file() {
-        let told = |notice| text(&["--keyring", "/etc/bruit/keyring"], notice);
-        let (sender, key) = (NodeId(7), KeyId(0x81aa_03ff));
+    fn key_mismatch_messages_name_the_key_file() {
+        let message = |notice| text(&["--keyring", "/etc/bruit/keyring"], notice);
+        let sender = NodeId(7);
+        let key = KeyId(0x81aa_03ff);
+
         assert_eq!(
-            told(Notice::NoSharedKey { id: sender, keys: KeyIds::new([key]) }),
+            message(Notice::NoSharedKey { id: sender, keys: KeyIds::new([key]) }),
             "web-7 has none of the keys in /etc/bruit/keyring, only 81aa03ff; use the same key file on both members"
         );
         assert_eq!(
-            told(Notice::UnknownKey { from: addr(7), sender, key }),
+            message(Notice::UnknownKey { from: addr(7), sender, key }),
             "10.0.0.7:7946 sends as web-7 with key 81aa03ff, which is not in /etc/bruit/keyring"
         );
         assert_eq!(
-            told(Notice::Unsealed { from: addr(7), sender }),
+            message(Notice::Unsealed { from: addr(7), sender }),
             "10.0.0.7:7946 sends unencrypted datagrams as web-7, which are ignored"
         );
+
         let silent = || Notice::SeedSilent { addr: addr(1), tries: 3 };
-        assert!(told(silent()).contains("check that the seed has a key from /etc/bruit/keyring"));
+        assert!(message(silent()).contains("check that the seed has a key from /etc/bruit/keyring"));
         assert!(text(&[], silent()).contains("if the cluster is encrypted, pass --keyring"));
     }
 
     #[test]
-    fn a_voter_that_has_left_is_not_called_down() {
+    fn voter_that_left_is_not_logged_as_down() {
         let status = |id| text(&[], Notice::NodeStatus { id: NodeId(id), status: NodeStatus::Down });
         assert_eq!(status(1), "web-1 is down");
         assert_eq!(status(2), "web-2 has left but still counts as a voter");

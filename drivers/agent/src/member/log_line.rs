@@ -17,7 +17,7 @@ impl Line {
         Self { event, text, fields, level: Level::INFO }
     }
 
-    /// The same line, as urgent as this.
+    /// Sets the log level.
     pub(crate) fn at(self, level: Level) -> Self {
         Self { level, ..self }
     }

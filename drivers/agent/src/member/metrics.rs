@@ -29,7 +29,8 @@ struct Counts {
 impl EventCounters {
     /// Starts a thread that counts the hub's notices.
     pub(crate) fn start(hub: &Hub) -> io::Result<Arc<Self>> {
-        let notices = hub.read(|it| matches!(it.node(), Some(Notice::Leadership(_) | Notice::Lock { .. })));
+        let notices =
+            hub.read(|notice| matches!(notice.node(), Some(Notice::Leadership(_) | Notice::Lock { .. })));
         let counters = Arc::new(Self::default());
 
         let shared = Arc::clone(&counters);
@@ -70,17 +71,17 @@ impl EventCounters {
 
 /// Returns all gauges. `warnings` are the active health warnings.
 pub(crate) fn gauges(node: &Node, now: Time, warnings: &[WarningView]) -> Vec<NumberView> {
-    let mut gauges = membership(node);
+    let mut gauges = membership_gauges(node);
     gauges.extend(levels(node).iter().map(|level| NumberView::new(&level.name, level.value, &level.help)));
-    gauges.extend(coordination(node, now, warnings));
+    gauges.extend(coordination_gauges(node, now, warnings));
     gauges
 }
 
-fn coordination(node: &Node, now: Time, warnings: &[WarningView]) -> [NumberView; 7] {
+fn coordination_gauges(node: &Node, now: Time, warnings: &[WarningView]) -> [NumberView; 7] {
     let is_ready = node.readiness(now) == Readiness::Ready;
     let has_quorum = StatusView::of(node, now).with(warnings.to_vec()).is_up();
 
-    // A lease or a lock may have expired since the node's latest event, which only its token shows.
+    // A lease or lock may have expired since the node's latest event. Only `token(now)` detects that.
     let is_leader = node.election().token(now).is_some();
     let has_leader = is_leader || matches!(node.election().leadership(), Leadership::Following { .. });
     let locks = node.locks();
@@ -103,7 +104,7 @@ fn coordination(node: &Node, now: Time, warnings: &[WarningView]) -> [NumberView
     .map(|(name, value, help)| NumberView::new(name, value as u64, help))
 }
 
-fn membership(node: &Node) -> Vec<NumberView> {
+fn membership_gauges(node: &Node) -> Vec<NumberView> {
     let count = |state| node.members().filter(|member| member.state == state).count() as u64;
     vec![
         NumberView::new(
@@ -138,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_counts_once_per_token_and_a_lost_lock_is_counted() {
+    fn leader_changes_are_counted_once_per_token_and_lost_locks_are_counted() {
         let counters = EventCounters::default();
         let leading = |token| Leadership::Leading { token };
         for leadership in [leading(1), Leadership::Vacant, leading(1), leading(2)] {
@@ -146,6 +147,6 @@ mod tests {
         }
         counters.count(Some(&Notice::Lock { name: "job".into(), state: LockState::Lost { token: 3 } }));
 
-        assert_eq!(counters.values().map(|it| it.value), [2, 0, 1]);
+        assert_eq!(counters.values().map(|counter| counter.value), [2, 0, 1]);
     }
 }

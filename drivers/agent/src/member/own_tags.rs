@@ -1,7 +1,7 @@
-//! The tags of the agent's own member. Those that are changed while it runs are kept in the state directory.
+//! The local member's tags. Changes made at run time are persisted in the state directory.
 //!
-//! The later change of a tag counts. A tag that `bruit tags set` has changed stays so after a restart, until `--tag` or the file
-//! gives it another value than before.
+//! The latest change to a tag wins. A value from `bruit tags set` survives restarts until the tag's value in
+//! `--tag` or in the configuration file changes.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -21,69 +21,72 @@ const FILE: &str = "tags.json";
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OwnTags {
     file: Option<PathBuf>,
-    kept: Kept,
+    persisted: PersistedTags,
 }
 
-/// What the file has.
+/// The contents of `tags.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Kept {
-    /// The tags of the command line and the configuration.
+struct PersistedTags {
+    /// The tags from the command line and the configuration file.
     given: Tags,
-    /// The tags that the member has.
+    /// The member's effective tags.
     tags: Tags,
 }
 
 impl OwnTags {
-    /// The tags for a start with these given ones, and a trouble with the file, if there is one.
+    /// Merges the configured tags with the persisted tags. Also returns a warning if the file is unreadable.
     pub(crate) fn at_start(state: Option<&Path>, given: Tags) -> (Self, Option<String>) {
         let file = state.map(|dir| dir.join(FILE));
-        let (kept, trouble) = match file.as_deref().map(read).transpose() {
-            Ok(kept) => (kept.flatten(), None),
+        let (persisted, warning) = match file.as_deref().map(read).transpose() {
+            Ok(persisted) => (persisted.flatten(), None),
             Err(error) => (None, Some(format!("cannot restore the tags of the previous run: {error}"))),
         };
-        let tags = kept.map_or_else(|| given.clone(), |kept| merged(&kept, &given));
-        (Self { file, kept: Kept { given, tags } }, trouble)
+        let tags = persisted.map_or_else(|| given.clone(), |persisted| merged(&persisted, &given));
+        (Self { file, persisted: PersistedTags { given, tags } }, warning)
     }
 
     pub(crate) const fn tags(&self) -> &Tags {
-        &self.kept.tags
+        &self.persisted.tags
     }
 
-    /// Whether a change while the member ran, and not the command line, has made the tags what they are.
+    /// Returns whether run-time changes have made the tags differ from the configured tags.
     pub(crate) fn are_changed(&self) -> bool {
-        self.kept.given != self.kept.tags
+        self.persisted.given != self.persisted.tags
     }
 
-    /// The tags once others are given.
+    /// Returns the tags after a change to the configured tags.
     pub(crate) fn with_given(&self, given: Tags) -> Self {
-        let tags = merged(&self.kept, &given);
-        Self { file: self.file.clone(), kept: Kept { given, tags } }
+        let tags = merged(&self.persisted, &given);
+        Self { file: self.file.clone(), persisted: PersistedTags { given, tags } }
     }
 
-    /// The same with other tags.
+    /// Returns a copy with new effective tags.
     pub(crate) fn with_tags(&self, tags: Tags) -> Self {
-        Self { file: self.file.clone(), kept: Kept { given: self.kept.given.clone(), tags } }
+        Self {
+            file: self.file.clone(),
+            persisted: PersistedTags { given: self.persisted.given.clone(), tags },
+        }
     }
 
-    /// Writes the tags to the disk, if there is a directory for them and they differ from what is given anyway.
-    pub(crate) fn keep(&self) -> Result<(), String> {
+    /// Writes the tags to the state directory, if any. The file is created only after a run-time change.
+    pub(crate) fn persist(&self) -> Result<(), String> {
         let Some(path) = &self.file else { return Ok(()) };
         if !self.are_changed() && !path.exists() {
             return Ok(());
         }
-        write(path, &self.kept).map_err(|error| {
+        write(path, &self.persisted).map_err(|error| {
             format!("the tags will not survive a restart: cannot write {}: {error}", path.display())
         })
     }
 }
 
-/// The tags of a start. A value of the command line counts if it differs from that of the last start; else the kept tag does, which
-/// may have been set while the agent ran.
-fn merged(kept: &Kept, given: &Tags) -> Tags {
-    let mut tags = kept.tags.clone();
-    for name in kept.given.keys().chain(given.keys()) {
+/// Applies the changes in the configured tags to the persisted tags. A tag whose configured value is
+/// unchanged keeps its persisted value, which may have been set at run time.
+fn merged(persisted: &PersistedTags, given: &Tags) -> Tags {
+    let mut tags = persisted.tags.clone();
+    for name in persisted.given.keys().chain(given.keys()) {
         match given.get(name) {
-            value if value == kept.given.get(name) => {}
+            value if value == persisted.given.get(name) => {}
             Some(value) => drop(tags.insert(name.clone(), value.clone())),
             None => drop(tags.remove(name)),
         }
@@ -91,20 +94,20 @@ fn merged(kept: &Kept, given: &Tags) -> Tags {
     tags
 }
 
-fn read(path: &Path) -> Result<Option<Kept>, String> {
-    let wrong = |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", path.display());
+fn read(path: &Path) -> Result<Option<PersistedTags>, String> {
+    let read_error = |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", path.display());
     match fs::read(path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| wrong(&error)),
+        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| read_error(&error)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(wrong(&error)),
+        Err(error) => Err(read_error(&error)),
     }
 }
 
-/// Replaces the file as a whole, so that a crash leaves the old or the new one.
-fn write(path: &Path, kept: &Kept) -> io::Result<()> {
+/// Replaces the file atomically, so that a crash leaves either the old or the new contents.
+fn write(path: &Path, persisted: &PersistedTags) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    file.write_all(&serde_json::to_vec(kept)?)?;
+    file.write_all(&serde_json::to_vec(persisted)?)?;
     file.sync_all()?;
     fs::rename(&new, path)
 }
@@ -119,16 +122,18 @@ mod tests {
     }
 
     #[test]
-    fn the_later_change_of_a_tag_counts() {
+    fn latest_change_to_a_tag_wins() {
         let dir = tempfile::tempdir().expect("a directory");
         let start = |given| OwnTags::at_start(Some(dir.path()), tags(given)).0;
         let first = start("role=db rack=1");
-        first.keep().expect("written");
+        first.persist().expect("written");
         assert!(!dir.path().join(FILE).exists(), "nothing was changed");
-        first.with_tags(tags("role=web rack=1 extra=yes")).keep().expect("written");
+
+        first.with_tags(tags("role=web rack=1 extra=yes")).persist().expect("written");
         assert_eq!(start("role=db rack=1").tags(), &tags("role=web rack=1 extra=yes"), "given as before");
         assert_eq!(start("role=cache rack=1").tags(), &tags("role=cache rack=1 extra=yes"), "given again");
         assert_eq!(start("role=db").tags(), &tags("role=web extra=yes"), "given no more");
+
         assert_eq!(
             start("role=db rack=1").with_tags(Tags::new()).with_given(tags("role=db rack=2")).tags(),
             &tags("rack=2")
@@ -136,11 +141,11 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_loses_the_changes_and_says_so() {
+    fn damaged_tags_file_is_ignored_with_a_warning() {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join(FILE), "{").expect("written");
-        let (own, trouble) = OwnTags::at_start(Some(dir.path()), tags("a=1"));
-        assert_eq!(own.tags(), &tags("a=1"));
-        assert!(trouble.is_some_and(|it| it.contains(FILE)));
+        let (local, warning) = OwnTags::at_start(Some(dir.path()), tags("a=1"));
+        assert_eq!(local.tags(), &tags("a=1"));
+        assert!(warning.is_some_and(|warning| warning.contains(FILE)));
     }
 }

@@ -1,4 +1,4 @@
-//! What an agent is to do, checked before anything runs.
+//! The agent's start-up parameters, which are validated before anything starts.
 
 use std::net::SocketAddr;
 
@@ -20,7 +20,7 @@ use crate::{cli, config};
 /// A multicast group, and the interface on which it is used.
 pub(crate) type Group = (SocketAddr, Option<Interface>);
 
-/// The settings, the name and the first contacts of an agent.
+/// The validated settings, identity and seeds of an agent.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) config: Config,
@@ -32,33 +32,36 @@ pub(crate) struct Plan {
     pub(crate) seeds: Vec<String>,
     /// The name of the preset.
     pub(crate) preset: String,
-    /// The voters that all machines name.
+    /// The voter names, which must be the same on all agents.
     pub(crate) voters: Vec<String>,
 }
 
 impl Plan {
     /// Checks the arguments, and loads the settings.
     pub(crate) fn of(args: &AgentArgs, given: &ResolvedOptions) -> Result<Self, Failure> {
-        Self::unblamed(args, given).map_err(|failure| given.blame(failure))
+        Self::build(args, given).map_err(|failure| given.blame(failure))
     }
 
-    fn unblamed(args: &AgentArgs, given: &ResolvedOptions) -> Result<Self, Failure> {
+    fn build(args: &AgentArgs, given: &ResolvedOptions) -> Result<Self, Failure> {
         let dev_args = args.dev.then(|| dev::config_args(args, given)).transpose()?;
         let (mut config, extended) =
             config::load(dev_args.as_ref().unwrap_or(&args.config), given.file.as_ref())?;
         if args.dev {
             config.election.mode = ElectionMode::Lease;
         }
-        elect(args, &mut config);
+        apply_election_options(args, &mut config);
+
         let multicast = multicast(args, &mut config)?;
         if args.dev && multicast.is_some() {
             return Err(dev::conflict("a multicast group in `broadcast.first`"));
         }
+
         let bind = if args.dev { dev::bind(&args.bind)? } else { args.bind.clone() };
         let identity = Identity::of(args, &rustix::system::uname().nodename().to_string_lossy());
         let seeds = seeds(&args.join)?;
         let preset = args.config.preset.to_possible_value();
-        let preset = preset.map_or_else(String::new, |it| it.get_name().to_owned());
+        let preset = preset.map_or_else(String::new, |value| value.get_name().to_owned());
+
         let voters = if args.dev { vec![identity.name.clone()] } else { voters(args, &mut config)? };
         if args.priority.is_some() && config.election.mode == ElectionMode::Off {
             return Err(Failure::Usage("--priority needs --elect or --voters".to_owned()));
@@ -67,8 +70,8 @@ impl Plan {
     }
 }
 
-/// Takes over what the arguments say of the election.
-fn elect(args: &AgentArgs, config: &mut Config) {
+/// Applies the election options to the settings.
+fn apply_election_options(args: &AgentArgs, config: &mut Config) {
     match args.elect {
         Some(Elect::Bully) => config.election.mode = ElectionMode::Bully,
         Some(Elect::Lease) => config.election.mode = ElectionMode::Lease,
@@ -78,13 +81,14 @@ fn elect(args: &AgentArgs, config: &mut Config) {
     config.election.durable |= args.state.is_some();
 }
 
-/// The names of the voters. They grant leases.
+/// Validates the voter names, and enables lease elections if there are any.
 fn voters(args: &AgentArgs, config: &mut Config) -> Result<Vec<String>, Failure> {
     let voters: Vec<String> =
         args.voters.iter().flat_map(|text| split_list(text)).map(str::to_owned).collect();
     if voters.is_empty() {
         return Ok(voters);
     }
+
     if args.elect == Some(Elect::Bully) {
         return Err(Failure::Usage(
             "--voters requires lease elections; omit --elect, or pass --elect lease".to_owned(),
@@ -101,12 +105,13 @@ fn voters(args: &AgentArgs, config: &mut Config) -> Result<Vec<String>, Failure>
             "--voters: name too long: {len} bytes, maximum {NAME_BYTES_MAX}"
         )));
     }
+
     config.election.mode = ElectionMode::Lease;
     Ok(voters)
 }
 
-/// The multicast group to receive from and to join through, and its interface. Broadcasts that are multicast go to it, whatever group
-/// the settings name.
+/// Returns the multicast group for discovery and broadcasts, and its interface. `--multicast` overrides the
+/// group in the settings.
 fn multicast(args: &AgentArgs, config: &mut Config) -> Result<Option<Group>, Failure> {
     let configured = match &mut config.broadcast.first {
         FirstPhase::Multicast { group } => {
@@ -118,6 +123,7 @@ fn multicast(args: &AgentArgs, config: &mut Config) -> Result<Option<Group>, Fai
         | FirstPhase::Collect { .. }
         | FirstPhase::Push { .. } => None,
     };
+
     match args.multicast.or(configured) {
         Some(group) => {
             let interface = args.interface.as_ref().map(|text| interface::find(text, group)).transpose();
@@ -130,7 +136,7 @@ fn multicast(args: &AgentArgs, config: &mut Config) -> Result<Option<Group>, Fai
     }
 }
 
-/// The members to join through, each checked before anything runs.
+/// Splits and validates the values of `--join`.
 fn seeds(join: &[String]) -> Result<Vec<String>, Failure> {
     let seeds = join.iter().flat_map(|text| split_list(text));
     seeds.map(cli::seed).collect::<Result<_, _>>().map_err(|error| Failure::Usage(format!("--join: {error}")))
@@ -142,17 +148,19 @@ mod tests {
     use crate::cli::CliCommand;
 
     #[test]
-    fn a_group_on_the_command_line_wins_over_that_of_the_file() {
+    fn multicast_flag_overrides_the_group_in_the_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("bruit.toml");
         let text = "cluster = 'x'\nbroadcast.first = { multicast = { group = '239.1.2.3:7000' } }";
         std::fs::write(&file, text).expect("written");
-        let words = ["bruit", "agent", "--multicast", "239.1.2.4:7000", "--config"];
-        let mut words: Vec<_> = words.map(std::ffi::OsString::from).into();
-        words.push(file.into());
-        let (cli, given) = config::read(words, &|_| None).expect("it is right");
-        let CliCommand::Agent(args) = cli.does else { panic!("it is the agent") };
+
+        let argv = ["bruit", "agent", "--multicast", "239.1.2.4:7000", "--config"];
+        let mut argv: Vec<_> = argv.map(std::ffi::OsString::from).into();
+        argv.push(file.into());
+        let (cli, given) = config::read(argv, &|_| None).expect("the arguments are valid");
+        let CliCommand::Agent(args) = cli.does else { panic!("expected the agent command") };
         let plan = Plan::of(&args, &given).expect("valid");
+
         let group = "239.1.2.4:7000".parse().expect("an address");
         assert_eq!(plan.multicast.map(|(group, _)| group), Some(group));
         assert_eq!(plan.config.broadcast.first, FirstPhase::Multicast { group: Some(group) });

@@ -16,23 +16,25 @@ use crate::protocol::queries::{AnsweredView, AskView, EndView, QueriedView, Repl
 use crate::protocol::refusal::{Code, Refusal};
 
 impl RequestHandler {
-    /// Asks the members. Sends each answer to the caller, and returns how it has ended.
+    /// Sends a query, streams each response to the client, and returns the summary.
     pub(crate) fn ask_members(
         &self,
-        named: Option<&[String]>,
-        ask: AskView,
+        recipients: Option<&[String]>,
+        request: AskView,
         caller: &Caller<'_>,
     ) -> Result<Reply, Refusal> {
-        let AskView { name, payload, zone, tags, within_ms } = ask;
+        let AskView { name, payload, zone, tags, within_ms } = request;
         let payload = payload.to_vec().ok_or_else(|| Refusal::invalid("the payload is not hexadecimal"))?;
         let within = Duration::from_millis(within_ms);
         let query = Query { name, payload, zone, tags, within };
-        let responses = match named {
+
+        let responses = match recipients {
             Some(names) => self.bruit.query_to(self.find_all(names)?, query),
             None => self.bruit.query(query),
         };
         let mut responses = responses.map_err(|rejected| self.refused(&rejected))?;
         caller.reply(Reply::Asked { id: responses.query().to_string() })?;
+
         let mut end = EndView::default();
         loop {
             let Some(response) = responses.next_within(LOOK_EVERY) else {
@@ -47,7 +49,9 @@ impl RequestHandler {
                 }
                 continue;
             };
-            let (member, id) = (self.name_of(response.from), response.from.to_string());
+
+            let member = self.name_of(response.from);
+            let id = response.from.to_string();
             match &response.reply {
                 core::Reply::This(_) => end.answered += 1,
                 core::Reply::Nothing => end.without.push(label(&member, &id)),
@@ -56,54 +60,59 @@ impl RequestHandler {
             let reply = ReplyView::of(&response.reply);
             caller.reply(Reply::Answered(AnsweredView { member, id, reply }))?;
         }
+
         if let Some(ended) = responses.end() {
             let labels =
                 |ids: &[NodeId]| self.bruit.read(|node| ids.iter().map(|id| node_label(node, *id)).collect());
-            (end.silent, end.unable) = (labels(&ended.silent), labels(&ended.unable));
+            end.silent = labels(&ended.silent);
+            end.unable = labels(&ended.unable);
         }
         end.without.sort();
         end.failed.sort();
         Ok(Reply::QueryEnded(end))
     }
 
-    /// Resolves the members that a query names. Their number is checked first, because each look-up takes time.
+    /// Resolves the members that a query names. Their number is checked first, because each look-up takes
+    /// time.
     fn find_all(&self, names: &[String]) -> Result<Vec<NodeId>, Refusal> {
-        let (len, max) = (names.len(), core::limits::QUERY_MEMBERS_MAX);
+        let len = names.len();
+        let max = core::limits::QUERY_MEMBERS_MAX;
         if len > max {
             return Err(self.refused(&core::Rejected::TooMany { what: core::Field::QueryMembers, len, max }));
         }
         names.iter().map(|name| self.find(name)).collect()
     }
 
-    /// Sends the queries of one name to a caller that answers them, until it goes.
+    /// Streams the queries with this name to a `bruit answer` client, until the client disconnects.
     pub(crate) fn queries(&self, name: &str, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let wanted = name.to_owned();
         let is_wanted = move |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Query { name, .. }) if *name == wanted);
         let mut notices = self.hub.read(is_wanted);
         let subscription = caller.subscribe()?;
-        let _answers = self.answered.enter(name);
+        let _registration = self.responders.register(name);
         caller.reply(Reply::Listening {})?;
 
         while let Some(notice) = subscription.next(&mut notices)? {
             let DriverNotice::Node(Notice::Query { id, name, payload, within }) = notice else { continue };
             let from = self.bruit.read(|node| node_label(node, id.origin));
-            let (name, payload) = (name.into_owned(), Bytes::of(&payload));
+            let name = name.into_owned();
+            let payload = Bytes::of(&payload);
             let view = QueriedView { id: id.to_string(), name, from, payload, within_ms: millis(within) };
             caller.reply(Reply::Queried(view))?;
         }
         Ok(Reply::Ended {})
     }
 
-    /// Answers a query for a caller.
+    /// Sends a client's response to a query.
     pub(crate) fn respond(&self, query: &str, reply: ReplyView) -> Result<Reply, Refusal> {
-        let query = message_id(query).ok_or("invalid query id")?;
+        let query = parse_message_id(query).ok_or("invalid query id")?;
         let responded = self.bruit.command(Command::Respond { query, response: reply.read()? });
         responded.map(|_| Reply::Done {}).map_err(|rejected| self.refused(&rejected))
     }
 }
 
-/// Reads an id as it is printed: `n1:2:3`.
-fn message_id(text: &str) -> Option<MessageId> {
+/// Parses a message id such as `n1:2:3`.
+fn parse_message_id(text: &str) -> Option<MessageId> {
     let mut parts = text.strip_prefix('n')?.splitn(3, ':').map(|part| part.parse().ok());
     Some(MessageId { origin: NodeId(parts.next()??), epoch: parts.next()??, seq: parts.next()?? })
 }
@@ -113,27 +122,28 @@ mod tests {
     use super::*;
     use crate::protocol::queries::failed;
 
-    fn answered(bytes: &[u8]) -> String {
-        let (member, id) = ("web\x1b-1".to_owned(), "n1".to_owned());
+    fn response_text(bytes: &[u8]) -> String {
+        let member = "web\x1b-1".to_owned();
+        let id = "n1".to_owned();
         AnsweredView { member, id, reply: ReplyView::of(&bytes.to_vec().into()) }.text()
     }
 
     #[test]
-    fn an_answer_stands_behind_its_member_and_controls_no_terminal() {
-        assert_eq!(answered(b"1.4.2\n"), "web\\u{1b}-1: 1.4.2\n");
-        assert_eq!(answered(b"a\x1b[2J\n\tb\n"), "web\\u{1b}-1:\n  a\\u{1b}[2J\n      b\n");
-        assert_eq!(answered(b"\xff"), "web\\u{1b}-1: \\xff\n");
+    fn response_is_prefixed_with_the_member_and_escaped() {
+        assert_eq!(response_text(b"1.4.2\n"), "web\\u{1b}-1: 1.4.2\n");
+        assert_eq!(response_text(b"a\x1b[2J\n\tb\n"), "web\\u{1b}-1:\n  a\\u{1b}[2J\n      b\n");
+        assert_eq!(response_text(b"\xff"), "web\\u{1b}-1: \\xff\n");
     }
 
     #[test]
-    fn a_long_reason_is_cut_between_two_characters() {
+    fn long_failure_reason_is_truncated_at_a_character_boundary() {
         let reason = |len: usize| format!("x{}", "é".repeat(len));
         assert_eq!(failed(reason(600)), core::Reply::Failed(reason(511)));
         assert_eq!(failed("exit status 3".to_owned()), core::Reply::Failed("exit status 3".to_owned()));
     }
 
     #[test]
-    fn the_end_says_who_has_not_answered_and_why() {
+    fn summary_lists_members_without_a_response_by_reason() {
         let names = |count: usize| (0..count).map(|number| format!("m{number}")).collect::<Vec<_>>();
         let end = EndView { answered: 2, silent: names(10), unable: names(1), ..EndView::default() };
         assert_eq!(
@@ -141,6 +151,7 @@ mod tests {
             "2 of 13 members responded; timed out: m0, m1, m2, m3, m4, m5, m6, m7 and 2 more; older \
              version without queries: m0"
         );
+
         assert!(
             EndView { without: names(2), ..EndView::default() }
                 .text("laod", "queries")
@@ -150,9 +161,12 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_read_as_it_is_printed() {
+    fn message_id_round_trips_through_text() {
         let id = MessageId { origin: NodeId(1), epoch: 2, seq: 3 };
-        assert_eq!(message_id(&id.to_string()), Some(id));
-        assert_eq!((message_id("n1:2"), message_id("1:2:3"), message_id("n1:2:x")), (None, None, None));
+        assert_eq!(parse_message_id(&id.to_string()), Some(id));
+        assert_eq!(
+            (parse_message_id("n1:2"), parse_message_id("1:2:3"), parse_message_id("n1:2:x")),
+            (None, None, None)
+        );
     }
 }

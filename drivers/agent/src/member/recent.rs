@@ -1,4 +1,4 @@
-//! The last events of an agent, and how often each member has changed lately, for `bruit top`.
+//! The agent's recent events, warnings and membership changes, for `bruit top` and `bruit health`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
@@ -12,18 +12,18 @@ use crate::member::log_line::Line;
 use crate::protocol::event::EventView;
 use crate::protocol::warnings::WarningView;
 
-/// The most events that are kept.
+/// The maximum number of retained events.
 const EVENTS_MAX: usize = 64;
-/// The most changes of members that are kept.
+/// The maximum number of retained membership changes.
 const CHANGES_MAX: usize = 16_384;
-/// Changes count for so long.
-pub(crate) const LATELY: Duration = Duration::from_secs(600);
+/// How long membership changes and warnings are retained.
+pub(crate) const RETENTION: Duration = Duration::from_secs(600);
 
-/// The most troubles that are told at once.
-const TROUBLES_MAX: usize = 3;
+/// The maximum number of recent warnings that are reported together.
+const WARNINGS_MAX: usize = 3;
 
-/// What does not work around the member, in a word, if one line of the log would hide it.
-fn trouble(notice: &DriverNotice) -> Option<&'static str> {
+/// Returns the kind of health warning for a notice that would be easy to miss as a single log line.
+fn warning_kind(notice: &DriverNotice) -> Option<&'static str> {
     Some(match notice {
         DriverNotice::Node(Notice::SeedOfOtherCluster { .. }) => "cluster",
         DriverNotice::Node(_) | DriverNotice::Lagged { .. } => return None,
@@ -46,28 +46,28 @@ fn trouble(notice: &DriverNotice) -> Option<&'static str> {
     })
 }
 
-/// The last events, the oldest first, and the last changes of members.
+/// The recent events, warnings and membership changes, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Recent(Mutex<Kept>);
+pub(crate) struct Recent(Mutex<History>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct History {
     events: VecDeque<EventView>,
     changes: VecDeque<(Instant, NodeId)>,
-    /// The latest troubles, with their lines.
+    /// The warnings about recent non-fatal errors, each with the time of its latest occurrence.
     troubles: VecDeque<(Instant, WarningView)>,
     /// The latest failed write to the state directory.
     write_failure: Option<WarningView>,
     /// The latest warning about an unconfirmed write, for each slot.
     overdue_writes: BTreeMap<Slot, WarningView>,
-    /// The members that `bruit top` pings now, each with the number of these pings.
+    /// The number of pings by `bruit top` that are in flight to each member.
     pings: BTreeMap<NodeId, usize>,
 }
 
 impl Recent {
-    /// Notes a notice and its line.
-    pub(crate) fn note(&self, notice: &DriverNotice, line: &Line) {
-        match trouble(notice).map(|kind| WarningView::new(kind, line.text.clone())) {
+    /// Records a notice and its log line.
+    pub(crate) fn record(&self, notice: &DriverNotice, line: &Line) {
+        match warning_kind(notice).map(|kind| WarningView::new(kind, line.text.clone())) {
             Some(warning) if matches!(notice, DriverNotice::Trouble(trouble) if trouble.is_write_failure()) =>
             {
                 self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure = Some(warning);
@@ -75,60 +75,65 @@ impl Recent {
             Some(warning) => self.worry(warning),
             None => {}
         }
+
         let time_ms = millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(Notice::Unstored { slot, .. }) = notice.node() {
-            kept.overdue_writes.insert(*slot, WarningView::new("disk", line.text.clone()));
+            history.overdue_writes.insert(*slot, WarningView::new("disk", line.text.clone()));
         }
-        if kept.events.len() >= EVENTS_MAX {
-            kept.events.pop_front();
+
+        if history.events.len() >= EVENTS_MAX {
+            history.events.pop_front();
         }
-        let (event, text) = (line.event.to_owned(), line.text.clone());
-        kept.events.push_back(EventView { time_ms, event, text });
+        let event = line.event.to_owned();
+        let text = line.text.clone();
+        history.events.push_back(EventView { time_ms, event, text });
+
         if let Some(Notice::Member { member, .. }) = notice.node() {
-            if kept.changes.len() >= CHANGES_MAX {
-                kept.changes.pop_front();
+            if history.changes.len() >= CHANGES_MAX {
+                history.changes.pop_front();
             }
-            kept.changes.push_back((Instant::now(), member.id));
+            history.changes.push_back((Instant::now(), member.id));
         }
     }
 
-    /// Notes a trouble that is told for some minutes. The same one again is told once.
-    pub(crate) fn worry(&self, trouble: WarningView) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.troubles.retain(|(_, earlier)| earlier.text != trouble.text);
-        kept.troubles.push_back((Instant::now(), trouble));
+    /// Records a warning for [`RETENTION`]. A repeated warning replaces its earlier occurrence.
+    pub(crate) fn worry(&self, warning: WarningView) {
+        let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        history.troubles.retain(|(_, earlier)| earlier.text != warning.text);
+        history.troubles.push_back((Instant::now(), warning));
     }
 
-    /// Notes that the next end of a ping of this member is for `bruit top`, and no event.
+    /// Registers a ping by `bruit top`, so that its result is not logged.
     pub(crate) fn begin_ping(&self, id: NodeId) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner).pings.entry(id).or_default() += 1;
     }
 
-    /// Forgets a ping that was refused, or whose end has come. Returns whether there was one.
+    /// Unregisters a rejected or completed ping. Returns whether a ping to this member was registered.
     pub(crate) fn end_ping(&self, id: NodeId) -> bool {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(pings) = kept.pings.get_mut(&id) else { return false };
+        let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(pings) = history.pings.get_mut(&id) else { return false };
         *pings -= 1;
         if *pings == 0 {
-            kept.pings.remove(&id);
+            history.pings.remove(&id);
         }
         true
     }
 
-    /// Whether nobody needs to be told of a notice, because it is the end of a ping of `bruit top`.
+    /// Returns whether a notice is the result of a ping by `bruit top`, and if so unregisters that ping.
     pub(crate) fn is_quiet(&self, notice: &DriverNotice) -> bool {
         matches!(notice.node(), Some(Notice::Pong { id, .. } | Notice::PingFailed { id, .. }) if self.end_ping(*id))
     }
 
-    /// The last troubles of the last minutes.
+    /// Returns the newest warnings that have not expired.
     pub(crate) fn troubles(&self) -> Vec<WarningView> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let kept = &mut kept.troubles;
-        while kept.front().is_some_and(|(at, _)| at.elapsed() > LATELY || kept.len() > TROUBLES_MAX) {
-            kept.pop_front();
+        let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let history = &mut history.troubles;
+        while history.front().is_some_and(|(at, _)| at.elapsed() > RETENTION || history.len() > WARNINGS_MAX)
+        {
+            history.pop_front();
         }
-        kept.iter().map(|(_, trouble)| trouble.clone()).collect()
+        history.iter().map(|(_, warning)| warning.clone()).collect()
     }
 
     /// Returns the latest failed write. It applies for as long as the driver has unwritten slots.
@@ -145,14 +150,17 @@ impl Recent {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).events.iter().cloned().collect()
     }
 
-    /// How often each member has changed [lately](LATELY), by id. Members without a change are left out.
+    /// Returns the number of changes within [`RETENTION`] by member id. Members without changes are omitted.
     pub(crate) fn changes(&self) -> BTreeMap<String, u32> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        while kept.changes.front().is_some_and(|(at, _)| at.elapsed() > LATELY) {
-            kept.changes.pop_front();
+        let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        while history.changes.front().is_some_and(|(at, _)| at.elapsed() > RETENTION) {
+            history.changes.pop_front();
         }
+
         let mut counts = BTreeMap::new();
-        kept.changes.iter().for_each(|(_, id)| *counts.entry(id.to_string()).or_default() += 1);
+        for (_, id) in &history.changes {
+            *counts.entry(id.to_string()).or_default() += 1;
+        }
         counts
     }
 }
@@ -165,37 +173,42 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_events_and_the_changes_of_each_member_are_kept() {
+    fn newest_events_are_retained_and_member_changes_are_counted() {
         let boot = Boot::new(NodeId(1), "one", "127.0.0.1:1".parse().expect("an address"), 1, [1; 32]);
         let mut node = Node::new(boot, Config::local("test"), Time::ZERO).expect("valid");
         node.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
-        let member = node.me().expect("it runs").into_owned();
+        let member = node.me().expect("the node has started").into_owned();
         let notice = DriverNotice::Node(Notice::Member { change: MemberChange::Up, member });
+
         let recent = Recent::default();
         for number in 0..EVENTS_MAX + 3 {
-            recent.note(&notice, &Line::new("up", number.to_string(), json!({})));
+            recent.record(&notice, &Line::new("up", number.to_string(), json!({})));
         }
+
         let events = recent.events();
         assert_eq!((events.len(), events[0].text.as_str()), (EVENTS_MAX, "3"));
         assert_eq!(recent.changes(), [("n1".to_owned(), 67)].into());
     }
 
     #[test]
-    fn the_pings_of_the_live_table_are_no_events() {
+    fn pings_by_top_are_not_logged() {
         let failed = |ping| DriverNotice::Node(Notice::PingFailed { ping: PingId(ping), id: NodeId(1) });
         let recent = Recent::default();
         assert!(!recent.is_quiet(&failed(1)));
         recent.begin_ping(NodeId(1));
         assert!(recent.is_quiet(&failed(2)) && !recent.is_quiet(&failed(3)));
         recent.begin_ping(NodeId(1));
-        assert!(recent.end_ping(NodeId(1)) && !recent.is_quiet(&failed(4)), "it was refused");
+        assert!(
+            recent.end_ping(NodeId(1)) && !recent.is_quiet(&failed(4)),
+            "a rejected ping is unregistered"
+        );
     }
 
     #[test]
-    fn an_overdue_write_is_not_among_the_warnings_that_last_for_minutes() {
+    fn overdue_write_is_not_retained_as_a_recent_warning() {
         let recent = Recent::default();
         let notice = DriverNotice::Node(Notice::Unstored { slot: Slot::Epoch, messages: 0 });
-        recent.note(&notice, &Line::new("unstored", "slow".to_owned(), json!({})));
+        recent.record(&notice, &Line::new("unstored", "slow".to_owned(), json!({})));
 
         assert!(recent.troubles().is_empty());
         assert!(recent.overdue_write(Slot::Epoch).is_some_and(|warning| warning.text == "slow"));

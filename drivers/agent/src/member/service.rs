@@ -1,4 +1,5 @@
-//! What the agent tells a service manager that has started it, such as systemd with `Type=notify`. Without one nothing happens.
+//! Notifications to a service manager, such as systemd with `Type=notify`. They do nothing without
+//! `NOTIFY_SOCKET`.
 
 use std::ffi::OsStr;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -10,38 +11,38 @@ use sd_notify::NotifyState;
 use crate::base::label::harmless;
 
 /// The time that the agent needs to exit once its jobs have stopped. It equals `TimeoutStopSec` in the unit.
-const EXITS_WITHIN: Duration = Duration::from_secs(15);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The agent answers commands from now on.
-pub(crate) fn ready(about: &str) {
-    tell(&[NotifyState::Ready, NotifyState::Status(&harmless(about))]);
+/// Reports that the agent accepts requests.
+pub(crate) fn ready(status: &str) {
+    notify(&[NotifyState::Ready, NotifyState::Status(&harmless(status))]);
 }
 
-/// The agent reads its configuration again. [`reloaded`] is the end of it.
+/// Reports the start of a configuration reload. [`reloaded`] reports its completion.
 pub(crate) fn reloading() {
     if let Ok(now) = NotifyState::monotonic_usec_now() {
-        tell(&[NotifyState::Reloading, now]);
+        notify(&[NotifyState::Reloading, now]);
     }
 }
 
 pub(crate) fn reloaded() {
-    tell(&[NotifyState::Ready]);
+    notify(&[NotifyState::Ready]);
 }
 
-/// The agent leaves the cluster, and ends.
+/// Reports that the agent is shutting down.
 pub(crate) fn stopping() {
-    tell(&[NotifyState::Stopping]);
+    notify(&[NotifyState::Stopping]);
 }
 
 /// Extends the service manager's stop timeout, because the leave starts up to `delay` later.
 pub(crate) fn delay_stop(delay: Duration) {
-    let micros = delay.saturating_add(EXITS_WITHIN).as_micros();
-    tell(&[NotifyState::Custom(&format!("EXTEND_TIMEOUT_USEC={micros}"))]);
+    let micros = delay.saturating_add(EXIT_TIMEOUT).as_micros();
+    notify(&[NotifyState::Custom(&format!("EXTEND_TIMEOUT_USEC={micros}"))]);
 }
 
-fn tell(state: &[NotifyState<'_>]) {
+fn notify(state: &[NotifyState<'_>]) {
     let Some(socket) = env::var_os("NOTIFY_SOCKET") else { return };
-    // The socket of a manager that has gone is no reason to stop.
+    // An unreachable service manager must not stop the agent.
     let _ = send(&socket, state);
 }
 
@@ -68,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_manager_with_an_abstract_socket_is_notified() {
+    fn service_manager_is_notified_on_an_abstract_socket() {
         let name = format!("bruit-test-{}", std::process::id());
         let addr = SocketAddr::from_abstract_name(&name).expect("a short name");
         let manager = UnixDatagram::bind_addr(&addr).expect("bound");

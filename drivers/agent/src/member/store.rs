@@ -1,4 +1,4 @@
-//! The agent's side of the requests about the store.
+//! The agent's handlers for member map requests.
 
 use bruit_udp::core::store::Change;
 use bruit_udp::core::{Node, Notice, Rejected};
@@ -14,28 +14,33 @@ use crate::protocol::refusal::{Code, Refusal};
 
 impl RequestHandler {
     pub(crate) fn write(&self, write: WriteView) -> Result<Reply, Refusal> {
-        let (key, deletes) = (write.key.clone(), write.value.is_none());
-        if deletes {
-            self.bruit.read(|node| must_have(node, &key))?;
+        let key = write.key.clone();
+        let is_delete = write.value.is_none();
+        if is_delete {
+            self.bruit.read(|node| require_local_value(node, &key))?;
         }
-        let wants_none = write.expect.as_deref() == Some("");
-        let (if_changed, writes) = (write.if_changed, [write.write()?]);
+
+        let expects_absent = write.expect.as_deref() == Some("");
+        let if_changed = write.if_changed;
+        let writes = [write.write()?];
         let written = if if_changed { self.bruit.write_if_changed(writes) } else { self.bruit.write(writes) };
         let version = written.map_err(|rejected| {
-            if wants_none && matches!(rejected, Rejected::Conflict { .. }) {
+            if expects_absent && matches!(rejected, Rejected::Conflict { .. }) {
                 let text = format!("this member already has a value for {}", quoted(&key));
                 return Refusal::new(Code::Conflict, text);
             }
             self.refused(&rejected)
         })?;
+
+        // A delete can expose another member's value for the same key.
         let shown = self.bruit.read(|node| {
-            let value = node.store().latest(&key).filter(|value| deletes && value.owner != node.id())?;
+            let value = node.store().latest(&key).filter(|value| is_delete && value.owner != node.id())?;
             Some(ValueView::new(node, value.owner, &key, Some(&value)))
         });
         Ok(Reply::Written { version: version.to_string(), shown })
     }
 
-    /// The latest value of a key, or that of one member.
+    /// Returns the newest value of a key in any member map, or its value in the map of `owner`.
     pub(crate) fn get(&self, key: &str, owner: Option<&str>) -> Result<Reply, Refusal> {
         let owner = owner.map(|owner| self.find(owner)).transpose()?;
         self.bruit.read(|node| {
@@ -54,7 +59,7 @@ impl RequestHandler {
     pub(crate) fn get_all(&self, key: &str) -> Reply {
         Reply::Values(self.bruit.read(|node| {
             let all = node.store().get_all(key);
-            all.map(|one| ValueView::new(node, one.owner, key, one.value.as_ref())).collect()
+            all.map(|entry| ValueView::new(node, entry.owner, key, entry.value.as_ref())).collect()
         }))
     }
 
@@ -64,7 +69,7 @@ impl RequestHandler {
         )
     }
 
-    /// All maps, by the names of their owners.
+    /// Returns all member maps, keyed by the owner's name.
     pub(crate) fn snapshot(&self) -> Reply {
         Reply::Snapshot(self.bruit.read(|node| {
             let maps = node.store().snapshot().into_iter();
@@ -76,7 +81,7 @@ impl RequestHandler {
         }))
     }
 
-    /// Sends the changes of keys that begin with `prefix` to the caller until the caller goes or the node stops.
+    /// Streams the changes to keys with this prefix, until the client disconnects or the node stops.
     pub(crate) fn watch(
         &self,
         prefix: &str,
@@ -87,64 +92,74 @@ impl RequestHandler {
         let mut notices = self.hub.read(is_change);
         let subscription = caller.subscribe()?;
         caller.wait_without_limit()?;
+
         let mut follower = Follower::new(prefix.to_owned());
         let current: Vec<_> = self.bruit.read(|node| match follower.next(node.store()) {
-            Some(StoreUpdate::All(values)) if start == WatchStart::Values => {
-                values.iter().map(|it| ValueView::new(node, it.owner, &it.key, Some(it))).collect()
-            }
+            Some(StoreUpdate::All(values)) if start == WatchStart::Values => values
+                .iter()
+                .map(|entry| ValueView::new(node, entry.owner, &entry.key, Some(entry)))
+                .collect(),
             Some(_) | None => Vec::new(),
         });
+
         let send = |reply| caller.reply(reply);
         send(Reply::Listening {})?;
         if start == WatchStart::Values {
             send(Reply::Initial { values: current.len() })?;
-            current.into_iter().map(Reply::Changed).try_for_each(&send)?;
+            for value in current {
+                send(Reply::Changed(value))?;
+            }
         }
 
         while subscription.next(&mut notices)?.is_some() {
             let changes = self.bruit.read(|node| changes(node, &mut follower));
-            changes.into_iter().try_for_each(&send)?;
+            for change in changes {
+                send(change)?;
+            }
         }
         Ok(Reply::Ended {})
     }
 }
 
-/// Refuses to delete a key that this member does not have, and names those that have it.
-fn must_have(node: &Node, key: &str) -> Result<(), String> {
+/// Fails if the local map does not contain the key. The message names the members whose maps do.
+fn require_local_value(node: &Node, key: &str) -> Result<(), String> {
     if node.store().get(node.id(), key).is_some() {
         return Ok(());
     }
+
     let owners: Vec<_> = node
         .store()
         .get_all(key)
-        .filter(|it| it.value.is_some())
-        .map(|it| node_label(node, it.owner))
+        .filter(|entry| entry.value.is_some())
+        .map(|entry| node_label(node, entry.owner))
         .collect();
+
     let me = node_label(node, node.id());
     Err(match owners.as_slice() {
         [] => format!("no member has a value for {}", quoted(key)),
-        [one] => format!(
-            "{me} has no value for {}; {one} has one, which only its own agent can delete; use `bruit kv` \
+        [owner] => format!(
+            "{me} has no value for {}; {owner} has one, which only its own agent can delete; use `bruit kv` \
              for keys that any member may delete",
             quoted(key)
         ),
-        some => format!(
+        owners => format!(
             "{me} has no value for {}; {} have values, which only their own agents can delete; use `bruit \
              kv` for keys that any member may delete",
             quoted(key),
-            some.join(", ")
+            owners.join(", ")
         ),
     })
 }
 
-/// The changes that the follower has not seen. If not all of them are known any more, that is said, and all present values follow.
+/// Returns the follower's pending changes. After a lag, returns `MissedChanges` and all current values.
 fn changes(node: &Node, follower: &mut Follower) -> Vec<Reply> {
     let mut replies = Vec::new();
     while let Some(update) = follower.next(node.store()) {
         match update {
             StoreUpdate::All(values) => {
                 replies.push(Reply::MissedChanges { values: values.len() });
-                let views = values.iter().map(|it| ValueView::new(node, it.owner, &it.key, Some(it)));
+                let views =
+                    values.iter().map(|entry| ValueView::new(node, entry.owner, &entry.key, Some(entry)));
                 replies.extend(views.map(Reply::Changed));
             }
             StoreUpdate::Changed(Change { owner, key, value }) => {
@@ -163,26 +178,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_watcher_that_was_too_slow_is_told_so_before_the_present_values_come() {
+    fn lagging_map_watcher_gets_missed_changes_before_the_current_values() {
         let boot = Boot::new(NodeId(1), "one", "127.0.0.1:1".parse().expect("an address"), 1, [1; 32]);
         let mut node = Node::new(boot, Config::local("test"), Time::ZERO).expect("valid");
-        let give = |node: &mut Node, command| drop(node.handle(Event::Command(command), Time::ZERO));
-        give(&mut node, Command::Join { seeds: Vec::new() });
-        give(&mut node, Command::Write(vec![Write::put("stays", "x"), Write::put("victim", "x")]));
+        let execute = |node: &mut Node, command| drop(node.handle(Event::Command(command), Time::ZERO));
+        execute(&mut node, Command::Join { seeds: Vec::new() });
+        execute(&mut node, Command::Write(vec![Write::put("stays", "x"), Write::put("victim", "x")]));
         let mut follower = Follower::new(String::new());
         follower.next(node.store());
-        give(&mut node, Command::Write(vec![Write::delete("victim")]));
+
+        execute(&mut node, Command::Write(vec![Write::delete("victim")]));
         assert!(matches!(
             changes(&node, &mut follower).as_slice(),
             [Reply::Changed(ValueView { value: None, .. })]
         ));
-        (0..=CHANGES_MAX).for_each(|number| {
-            give(&mut node, Command::Write(vec![Write::put("stays", number.to_string())]))
-        });
-        let told = changes(&node, &mut follower);
+
+        for number in 0..=CHANGES_MAX {
+            execute(&mut node, Command::Write(vec![Write::put("stays", number.to_string())]));
+        }
+        let replies = changes(&node, &mut follower);
         assert!(
-            matches!(told.as_slice(), [Reply::MissedChanges { values: 1 }, Reply::Changed(_)]),
-            "{told:?}"
+            matches!(replies.as_slice(), [Reply::MissedChanges { values: 1 }, Reply::Changed(_)]),
+            "{replies:?}"
         );
     }
 }

@@ -19,13 +19,14 @@ pub(crate) const ENDED: &str = "this member has stopped";
 impl RequestHandler {
     /// Sends a broadcast. With a report, sends its replies to the caller and returns the last one.
     pub(crate) fn broadcast(&self, message: Broadcast, caller: &Caller<'_>) -> Result<Reply, Refusal> {
-        let reported = message.report.is_some();
+        let wants_report = message.report.is_some();
         let submit = || self.bruit.submit(message).map_err(|rejected| self.refused(&rejected));
         let alone = self.bruit.live_members().len() <= 1;
-        if !reported {
+        if !wants_report {
             return Ok(Reply::Sent { id: submit()?.to_string(), alone });
         }
-        // It reads the reports before it sends the broadcast, because the report may end at once.
+
+        // The subscription precedes the broadcast, because the final report may arrive immediately.
         let is_report = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::Report { .. }));
         let notices = self.hub.read(is_report);
         let id = submit()?;
@@ -37,12 +38,15 @@ impl RequestHandler {
     fn report(&self, id: MessageId, notices: Notices, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         for notice in notices {
             let reached = match notice {
-                DriverNotice::Node(Notice::Report { id: of, reached }) if of == id => reached,
+                DriverNotice::Node(Notice::Report { id: reported_id, reached }) if reported_id == id => {
+                    reached
+                }
                 DriverNotice::Lagged { .. } if self.bruit.read(|node| node.report(id).is_none()) => {
                     return Err("the delivery report was dropped because it was read too slowly".into());
                 }
                 DriverNotice::Node(_) | DriverNotice::Trouble(_) | DriverNotice::Lagged { .. } => continue,
             };
+
             let id = id.to_string();
             let labels =
                 |ids: Vec<_>| self.bruit.read(|node| ids.iter().map(|id| node_label(node, *id)).collect());
@@ -56,16 +60,17 @@ impl RequestHandler {
         Err(Refusal::new(Code::Stopping, ENDED))
     }
 
-    /// Sends deliveries to the caller until the caller goes or the node stops.
+    /// Streams delivered broadcasts until the client disconnects or the node stops.
     pub(crate) fn listen(&self, topic: Option<String>, caller: &Caller<'_>) -> Result<Reply, Refusal> {
-        let wants = move |notice: &DriverNotice| match notice {
-            DriverNotice::Node(Notice::Delivered { topic: of, .. }) => {
-                topic.as_ref().is_none_or(|topic| topic == of)
+        let filter = move |notice: &DriverNotice| match notice {
+            DriverNotice::Node(Notice::Delivered { topic: message_topic, .. }) => {
+                topic.as_ref().is_none_or(|topic| topic == message_topic)
             }
             DriverNotice::Node(Notice::Lost { .. }) => true,
             DriverNotice::Node(_) | DriverNotice::Trouble(_) | DriverNotice::Lagged { .. } => false,
         };
-        let mut notices = self.hub.read(wants);
+
+        let mut notices = self.hub.read(filter);
         let subscription = caller.subscribe()?;
         caller.wait_without_limit()?;
         caller.reply(Reply::Listening {})?;
@@ -78,12 +83,13 @@ impl RequestHandler {
         Ok(Reply::Ended {})
     }
 
-    /// Sends the lines that the agent prints to the caller until the caller goes.
+    /// Streams the agent's log until the client disconnects.
     pub(crate) fn monitor(&self, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let lines = log::follow();
         let subscription = caller.subscribe()?;
         caller.wait_without_limit()?;
         caller.reply(Reply::Listening {})?;
+
         loop {
             subscription.refuse_requests()?;
             match lines.recv_timeout(LOOK_EVERY) {
@@ -112,11 +118,13 @@ impl RequestHandler {
         }
     }
 
-    /// The broadcasts that are still kept, the newest first.
+    /// Returns the cached broadcasts, newest first.
     pub(crate) fn messages(&self, topic: Option<&str>, max: usize) -> Vec<MessageView> {
         self.bruit.read(|node| {
             let name = |id| node.member(id).map(|member| member.name.into_owned()).unwrap_or_default();
-            let all = node.recent_all().filter(|(_, of, _)| topic.is_none_or(|topic| topic == *of));
+            let all = node
+                .recent_all()
+                .filter(|(_, message_topic, _)| topic.is_none_or(|topic| topic == *message_topic));
             all.take(max)
                 .map(|(id, topic, payload)| MessageView::of(id, name(id.origin), topic, payload))
                 .collect()

@@ -13,55 +13,60 @@ use crate::base::duration::millis;
 use crate::base::label::node_label;
 use crate::protocol::unknown_senders::StrangerView;
 
-/// The most senders that are kept.
-const STRANGERS_MAX: usize = 64;
-/// A sender is listed for so long. The notice comes again every ten minutes while it goes on sending.
-const LATELY: Duration = Duration::from_secs(1_200);
+/// The maximum number of retained senders.
+const SENDERS_MAX: usize = 64;
+/// How long a sender stays listed. The node repeats the notice every ten minutes while the sender is active.
+const RETENTION: Duration = Duration::from_secs(1_200);
 
 #[derive(Clone, Copy, Debug)]
-struct Stranger {
+struct UnknownSender {
     addr: SocketAddr,
     key: KeyId,
     id: NodeId,
-    at: Instant,
+    noticed_at: Instant,
 }
 
 /// The senders from the most recent notices, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct UnknownSenders(Mutex<VecDeque<Stranger>>);
+pub(crate) struct UnknownSenders(Mutex<VecDeque<UnknownSender>>);
 
 impl UnknownSenders {
-    /// Notes the sender, if the notice is about one.
-    pub(crate) fn note(&self, notice: &DriverNotice) {
+    /// Records the sender if the notice reports an unknown key or an unencrypted datagram.
+    pub(crate) fn record(&self, notice: &DriverNotice) {
         let (addr, id, key) = match notice.node() {
             Some(Notice::UnknownKey { from, sender, key }) => (*from, *sender, *key),
             Some(Notice::Unsealed { from, sender }) => (*from, *sender, KeyId::UNSEALED),
             _ => return,
         };
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.retain(|other| (other.addr, other.key) != (addr, key) && other.at.elapsed() < LATELY);
-        if kept.len() >= STRANGERS_MAX {
-            kept.pop_front();
+
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries
+            .retain(|other| (other.addr, other.key) != (addr, key) && other.noticed_at.elapsed() < RETENTION);
+        if entries.len() >= SENDERS_MAX {
+            entries.pop_front();
         }
-        kept.push_back(Stranger { addr, key, id, at: Instant::now() });
+        entries.push_back(UnknownSender { addr, key, id, noticed_at: Instant::now() });
     }
 
-    /// Those that are still strangers, the latest first: this agent has got no key of theirs, and they have not come with another one.
+    /// Returns the senders, newest first. Omits a sender if this agent now has its key, or if it has since
+    /// joined with another key.
     pub(crate) fn all(&self, node: &Node) -> Vec<StrangerView> {
-        let reads = |key| node.key_ids(node.id()).is_some_and(|keys| keys.contains(key));
-        let has_come = |one: &Stranger| {
-            node.member(one.id).is_some_and(|it| it.addr == one.addr && it.state == MemberState::Alive)
+        let has_key = |key| node.key_ids(node.id()).is_some_and(|keys| keys.contains(key));
+        let has_joined = |sender: &UnknownSender| {
+            node.member(sender.id)
+                .is_some_and(|member| member.addr == sender.addr && member.state == MemberState::Alive)
         };
-        let view = |one: &Stranger| StrangerView {
-            addr: one.addr,
-            key: one.key.to_string(),
-            id: one.id.to_string(),
-            name: node_label(node, one.id),
-            noticed_ms_ago: millis(one.at.elapsed()),
+        let view = |sender: &UnknownSender| StrangerView {
+            addr: sender.addr,
+            key: sender.key.to_string(),
+            id: sender.id.to_string(),
+            name: node_label(node, sender.id),
+            noticed_ms_ago: millis(sender.noticed_at.elapsed()),
         };
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let lately = kept.iter().rev().filter(|one| one.at.elapsed() < LATELY);
-        lately.filter(|one| !reads(one.key) && !has_come(one)).map(view).collect()
+
+        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = entries.iter().rev().filter(|sender| sender.noticed_at.elapsed() < RETENTION);
+        recent.filter(|sender| !has_key(sender.key) && !has_joined(sender)).map(view).collect()
     }
 }
 
@@ -70,16 +75,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_senders_are_kept_each_of_them_once() {
-        let strangers = UnknownSenders::default();
-        let note = |port: u16| {
-            let (from, sender) = (SocketAddr::from(([10, 0, 0, 1], port)), NodeId(port.into()));
-            strangers.note(&DriverNotice::Node(Notice::UnknownKey { from, sender, key: KeyId(7) }));
+    fn newest_senders_are_retained_without_duplicates() {
+        let senders = UnknownSenders::default();
+        let record = |port: u16| {
+            let from = SocketAddr::from(([10, 0, 0, 1], port));
+            let sender = NodeId(port.into());
+            senders.record(&DriverNotice::Node(Notice::UnknownKey { from, sender, key: KeyId(7) }));
         };
-        (1..=70).for_each(note);
-        note(20);
-        let kept = strangers.0.lock().expect("it is free");
-        assert_eq!(kept.len(), STRANGERS_MAX);
-        assert_eq!((kept[0].addr.port(), kept[STRANGERS_MAX - 1].addr.port()), (7, 20));
+        for port in 1..=70 {
+            record(port);
+        }
+        record(20);
+
+        let entries = senders.0.lock().expect("not poisoned");
+        assert_eq!(entries.len(), SENDERS_MAX);
+        assert_eq!((entries[0].addr.port(), entries[SENDERS_MAX - 1].addr.port()), (7, 20));
     }
 }

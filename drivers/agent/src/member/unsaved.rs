@@ -13,7 +13,7 @@ use crate::member::log::Printer;
 use crate::member::log_line::Line;
 
 /// The maximum wait for the last notices of a stopped node.
-const NOTICES_WITHIN: Duration = Duration::from_secs(1);
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Watches for a leave whose keys no other member has confirmed.
 #[derive(Debug)]
@@ -25,8 +25,8 @@ pub(crate) struct UnsavedKeys {
 impl UnsavedKeys {
     /// Starts watching. The agent calls this before it accepts clients.
     pub(crate) fn watch(hub: &Hub, printer: Printer) -> Self {
-        let wants = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::KvNotHandedOver { .. }));
-        Self { notices: hub.read(wants), printer }
+        let filter = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::KvNotHandedOver { .. }));
+        Self { notices: hub.read(filter), printer }
     }
 
     /// Logs and returns an error if keys may be lost. The node must have stopped.
@@ -36,10 +36,11 @@ impl UnsavedKeys {
             [Slot::Kv, Slot::KvRecent, Slot::KvLatest].into_iter().find(|slot| unwritten.contains(slot));
         let Some(slot) = failed else { return Ok(()) };
         let Ok(DriverNotice::Node(Notice::KvNotHandedOver { keys })) =
-            self.notices.recv_timeout(NOTICES_WITHIN)
+            self.notices.recv_timeout(NOTICE_TIMEOUT)
         else {
             return Ok(());
         };
+
         let text = format!(
             "KV store not saved: writing {} failed, and no other member has confirmed its {keys} keys; changes since \
              the last successful write may be lost. Check the state directory's disk before the restart",

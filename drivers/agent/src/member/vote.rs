@@ -8,25 +8,27 @@ use crate::base::label::node_label;
 use crate::base::seats::votes;
 use crate::member::errors::{in_words, missing_voters};
 
-/// The vote of a member that leaves and may come back; none if it does not vote.
-pub(crate) fn kept(node: &Node) -> Option<String> {
-    let rest = if let Reason::Votes(tally) = node.quorum().reason() {
-        let (up, needed) = (tally.up.saturating_sub(1), tally.needed());
+/// Describes the vote that a member keeps after an ordinary leave. Returns `None` for a non-voter.
+pub(crate) fn describe_kept(node: &Node) -> Option<String> {
+    let tally_text = if let Reason::Votes(tally) = node.quorum().reason() {
+        let up = tally.up.saturating_sub(1);
+        let needed = tally.needed();
         format!(": {up} of {} voters are running, and a quorum needs {needed}", tally.voters)
     } else {
         String::new()
     };
+
     votes(node, node.id()).then(|| {
         let name = node_label(node, node.id());
         if other_voters(node) == 0 {
             return format!("{name} is still a voter, because it is the only one");
         }
-        format!("{name} is still a voter{rest}. To also remove its vote, use `bruit leave --permanent`")
+        format!("{name} is still a voter{tally_text}. To also remove its vote, use `bruit leave --permanent`")
     })
 }
 
 /// Describes the vote of a member that has left permanently.
-pub(crate) fn given_up(node: &Node, left: LeftForGood) -> String {
+pub(crate) fn describe_removal(node: &Node, left: LeftForGood) -> String {
     let name = node_label(node, node.id());
     match left {
         LeftForGood { votes: false, .. } => format!("{name} is no longer a voter"),
@@ -46,18 +48,18 @@ fn other_voters(node: &Node) -> usize {
     node.quorum().nodes().filter(|listed| listed.seat.voter && listed.id != node.id()).count()
 }
 
-/// Why a member cannot give up its vote.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the others are those of any command")]
+/// Explains why a permanent leave was rejected.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other rejections need no special message")]
 pub(crate) fn refused(node: &Node, rejected: &Rejected) -> String {
-    let instead = "or leave without --permanent";
+    let alternative = "or leave without --permanent";
     match rejected {
         Rejected::LastVoter => format!(
             "this member is the only voter, and the roster cannot be changed without one; add another \
-             voter with `bruit roster set`, {instead}"
+             voter with `bruit roster set`, {alternative}"
         ),
         Rejected::TooFewVoters => format!(
             "removing this member's vote would lose the quorum; missing voters: {}. Start one of them, \
-             {instead}",
+             {alternative}",
             missing_voters(node).join(", ")
         ),
         other => in_words(node, other),

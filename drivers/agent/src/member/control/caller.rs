@@ -36,7 +36,7 @@ impl Connection {
     }
 }
 
-/// The caller that sent a request.
+/// The client that sent a request.
 #[derive(Debug)]
 pub(crate) struct Caller<'a> {
     stream: UnixStream,
@@ -105,7 +105,7 @@ impl<'a> Caller<'a> {
         Ok(None)
     }
 
-    /// Refuses a connection for which there is no thread. Nothing is queued on it, so this does not block.
+    /// Refuses a connection that cannot get a thread. The send buffer is still empty, so this does not block.
     pub(super) fn turn_away(self, text: String) {
         let _ = self.read(RecvFlags::DONTWAIT);
         let first = self.take_line(0).unwrap_or_default();
@@ -140,7 +140,7 @@ impl<'a> Caller<'a> {
         Ok(Subscription { caller: self })
     }
 
-    /// From now on, waits without limit for the caller to read. A slow subscriber is told what it misses.
+    /// Disables the write timeout. A slow subscriber stays connected, and is notified of dropped replies.
     pub(crate) fn wait_without_limit(&self) -> io::Result<()> {
         self.stream.set_write_timeout(None)
     }

@@ -8,31 +8,31 @@ use std::time::Duration;
 pub(crate) const CALLERS_MAX: usize = 256;
 /// The maximum number of watchers and listeners.
 pub(crate) const SUBSCRIPTIONS_MAX: usize = 256;
-/// A further connection waits this long for a thread, and is then refused.
-const ADMITS_WITHIN: Duration = Duration::from_millis(500);
+/// How long a connection above the limit waits for a thread before it is refused.
+const ADMISSION_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Capacity {
-    used: Mutex<Used>,
-    has_room: Condvar,
+    used: Mutex<Usage>,
+    slot_freed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct Used {
+struct Usage {
     /// Includes the subscriptions.
     connections: usize,
     subscriptions: usize,
 }
 
 impl Capacity {
-    fn lock(&self) -> MutexGuard<'_, Used> {
+    fn lock(&self) -> MutexGuard<'_, Usage> {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits briefly until another connection fits, and returns whether it does.
     pub(super) fn await_room(&self) -> bool {
-        let is_full = |used: &mut Used| used.connections - used.subscriptions >= CALLERS_MAX;
-        let waited = self.has_room.wait_timeout_while(self.lock(), ADMITS_WITHIN, is_full);
+        let is_full = |used: &mut Usage| used.connections - used.subscriptions >= CALLERS_MAX;
+        let waited = self.slot_freed.wait_timeout_while(self.lock(), ADMISSION_TIMEOUT, is_full);
         !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 
@@ -42,7 +42,7 @@ impl Capacity {
 
     pub(super) fn remove_connection(&self) {
         self.lock().connections -= 1;
-        self.has_room.notify_one();
+        self.slot_freed.notify_one();
     }
 
     /// Counts an existing connection as a subscription. Returns `false` if there are too many.
@@ -53,7 +53,7 @@ impl Capacity {
         }
 
         used.subscriptions += 1;
-        self.has_room.notify_one();
+        self.slot_freed.notify_one();
         true
     }
 

@@ -18,7 +18,7 @@ const REQUEST_BYTES_MAX: usize = 4_096;
 /// No request is read while this many bytes of responses are queued, which bounds the queue.
 const UNSENT_BYTES_MAX: usize = 16 * 1_024;
 
-/// What a task is woken by.
+/// An event that wakes a lock task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Event {
     Accept,
@@ -32,7 +32,7 @@ pub(super) enum Event {
 }
 
 pub(super) struct Client {
-    /// The socket and the way back to the server; `None` once it is closed or returned.
+    /// The socket, and the callback that returns it to the server; `None` once it is closed or returned.
     open: Option<(UnixStream, Resume)>,
     unread: Vec<u8>,
     unsent: Vec<u8>,
@@ -73,7 +73,8 @@ impl Client {
         self.unsent.drain(..written);
     }
 
-    /// Sends a reply that a later one supersedes. It is dropped if the client is behind, which bounds the queue.
+    /// Sends a reply that a later one supersedes. It is dropped if the client is behind, which bounds the
+    /// queue.
     pub(super) fn inform(&mut self, reply: Reply) {
         if self.unsent.is_empty() {
             self.send(&Response::Ok(reply));
@@ -97,6 +98,7 @@ impl Client {
                     None => pending().await,
                 }
             });
+
             poll_fn(|cx| match self.poll_request(cx) {
                 Poll::Pending
                     if changed.as_mut().poll(cx).is_ready() || timer.as_mut().poll(cx).is_ready() =>
@@ -107,6 +109,7 @@ impl Client {
             })
             .await
         };
+
         self.changes = changes;
         event
     }
@@ -123,7 +126,8 @@ impl Client {
             }
 
             if self.unread.len() >= REQUEST_BYTES_MAX {
-                // The line stays invalid without taking memory, and is refused when it ends.
+                // A short invalid prefix replaces the oversized line, which is refused once its newline
+                // arrives.
                 self.unread = b"!".to_vec();
                 return Poll::Ready(Event::Check);
             }
@@ -165,7 +169,9 @@ impl Client {
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        while let Some((stream, _)) = self.open.as_ref().filter(|_| !self.unsent.is_empty()) {
+        while let Some((stream, _)) = &self.open
+            && !self.unsent.is_empty()
+        {
             match ready!(stream.poll_write_ready(cx)).and_then(|()| stream.try_write(&self.unsent)) {
                 Ok(len) => drop(self.unsent.drain(..len)),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -176,10 +182,10 @@ impl Client {
         Poll::Ready(())
     }
 
-    /// Detaches the connection. Its queued responses are sent, and it returns to the server if another request
-    /// arrives.
+    /// Detaches the connection. Its queued responses are sent, and it returns to the server if another
+    /// request arrives.
     pub(super) fn finish(&mut self) {
-        let mut rest = Self {
+        let mut detached = Self {
             open: self.open.take(),
             unread: std::mem::take(&mut self.unread),
             unsent: std::mem::take(&mut self.unsent),
@@ -187,18 +193,19 @@ impl Client {
             changes: watch::channel(()).1,
             permit: self.permit.take(),
         };
+
         tokio::spawn(async move {
             let has_request = poll_fn(|cx| {
-                ready!(rest.poll_flush(cx));
-                if rest.unread.is_empty() { rest.poll_read(cx) } else { Poll::Ready(true) }
+                ready!(detached.poll_flush(cx));
+                if detached.unread.is_empty() { detached.poll_read(cx) } else { Poll::Ready(true) }
             });
             if timeout(IDLE, has_request).await == Ok(true)
-                && let Some((stream, resume)) = rest.open
+                && let Some((stream, resume)) = detached.open
                 && let Ok(stream) = stream.into_std()
             {
-                resume(Connection { stream, unread: rest.unread, format: rest.format });
+                resume(Connection { stream, unread: detached.unread, format: detached.format });
             }
-            drop(rest.permit);
+            drop(detached.permit);
         });
     }
 }

@@ -1,5 +1,5 @@
-//! The process groups that clients register: those of release 0.1.1, and those on systems without a subreaper
-//! or `/proc`. If such a client disappears, the agent keeps its lock while the group exists.
+//! Process groups registered by clients of release 0.1.1, and by clients on systems without a subreaper or
+//! `/proc`. If such a client disconnects, the agent keeps its lock while the group exists.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 
 use super::locked;
 
-/// What the agent knows about the job of a grant.
+/// The known state of the job that runs under a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {
     Unknown,
@@ -27,7 +27,7 @@ impl Job {
         }
     }
 
-    /// Signals a registered group after its lock is lost. The agent may lack the permission.
+    /// Signals a registered group after its lock is lost. Errors are ignored: the agent may lack permission.
     pub(super) fn signal(self, signal: Signal) {
         if let Self::Group(group) = self {
             let _ = kill_process_group(group, signal);
@@ -35,40 +35,45 @@ impl Job {
     }
 }
 
-/// The jobs of all grants, by the numbers of the grants.
+/// The jobs of all grants, keyed by grant id.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    last: AtomicU64,
+    last_id: AtomicU64,
     jobs: Mutex<BTreeMap<u64, Job>>,
 }
 
 impl Groups {
     pub(super) fn add(&self) -> u64 {
-        let user = self.last.fetch_add(1, Ordering::Relaxed) + 1;
-        locked(&self.jobs).insert(user, Job::Unknown);
-        user
+        let grant_id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
+        locked(&self.jobs).insert(grant_id, Job::Unknown);
+        grant_id
     }
 
-    pub(super) fn remove(&self, user: u64) {
-        locked(&self.jobs).remove(&user);
+    pub(super) fn remove(&self, grant_id: u64) {
+        locked(&self.jobs).remove(&grant_id);
     }
 
-    pub(super) fn job(&self, user: u64) -> Job {
-        locked(&self.jobs).get(&user).copied().unwrap_or(Job::Ended)
+    pub(super) fn job(&self, grant_id: u64) -> Job {
+        locked(&self.jobs).get(&grant_id).copied().unwrap_or(Job::Ended)
     }
 
-    /// Registers the process group of a job, or with `None` that the job has ended. The group must be led by a
-    /// child of `caller`: in another PID namespace, the same number means a different process.
-    pub(crate) fn register(&self, user: u64, group: Option<i32>, caller: Option<i32>) -> Result<(), String> {
+    /// Registers the process group of a job, or with `None` that the job has ended. The group must be led by
+    /// a child of `caller`: in another PID namespace, the same number means a different process.
+    pub(crate) fn register(
+        &self,
+        grant_id: u64,
+        group: Option<i32>,
+        caller: Option<i32>,
+    ) -> Result<(), String> {
         let job = match group {
             None => Job::Ended,
             Some(group) => {
-                // The group 1 would stand for all processes.
-                let group = Pid::from_raw(group.max(0)).filter(|_| group > 1 && is_child_of(group, caller));
+                // Signalling process group 1 would signal all processes.
+                let group = if group > 1 && is_child_of(group, caller) { Pid::from_raw(group) } else { None };
                 Job::Group(group.ok_or("the agent cannot see this process group")?)
             }
         };
-        *locked(&self.jobs).get_mut(&user).ok_or("the lock has ended")? = job;
+        *locked(&self.jobs).get_mut(&grant_id).ok_or("the lock has ended")? = job;
         Ok(())
     }
 }

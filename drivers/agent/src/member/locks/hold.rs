@@ -18,23 +18,23 @@ use crate::member::log_line::Line;
 use crate::protocol::locks::LockedView;
 use crate::protocol::{Reply, Response};
 
-/// The longest time between two confirmations to the client.
-const CONFIRMS_EVERY: Duration = Duration::from_millis(500);
-/// How often the process group of a client without a supervisor is checked, once that client is gone.
-const CHECKS_GROUP_EVERY: Duration = Duration::from_millis(100);
-/// A job is killed this long before its time to stop ends. A leaving agent waits as long after that time.
-/// A short TTL reduces both.
+/// The maximum interval between two confirmations to the client.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval for polling the registered process group of a disconnected client.
+const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A job gets SIGKILL this long before its grace period ends, and a leaving agent waits this long after the
+/// end. A short TTL reduces both margins.
 const KILL_MARGIN: Duration = Duration::from_secs(1);
-/// The longest time for which the response to a release waits until the node has sent that release.
-const RELEASES_WITHIN: Duration = Duration::from_millis(500);
+/// The maximum time that the response to `ReleaseLock` waits for the node to send the release.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A lock that is held for a client. Dropping it releases the lock.
 pub(super) struct Grant<'a> {
     locks: &'a Locks,
     lock: Lock,
     token: u64,
-    /// The number by which the client may register a process group.
-    user: u64,
+    /// The grant id, with which the client may register a process group.
+    id: u64,
     /// When the lock was offered, and later when it was accepted.
     pub(super) started: Time,
     /// The deadline that the leader confirmed last.
@@ -46,12 +46,13 @@ pub(super) struct Grant<'a> {
 impl<'a> Grant<'a> {
     /// Returns `None`, and releases the lock, if the agent is leaving.
     pub(super) fn new(locks: &'a Locks, lock: Lock, token: u64) -> Option<Self> {
-        let (counted, started) = (locks.count_grant()?, locks.bruit.clock().now());
+        let counted = locks.count_grant()?;
+        let started = locks.bruit.clock().now();
         Some(Self {
             locks,
             lock,
             token,
-            user: locks.groups.add(),
+            id: locks.groups.add(),
             started,
             deadline: started,
             _counted: counted,
@@ -59,31 +60,37 @@ impl<'a> Grant<'a> {
     }
 
     pub(super) fn view(&self) -> LockedView {
-        let (lock, token) = (self.lock.name().to_owned(), self.token.to_string());
-        LockedView { lock, token, user: self.user, ends_ms: millis(self.kills_after()) }
+        let lock = self.lock.name().to_owned();
+        let token = self.token.to_string();
+        LockedView { lock, token, user: self.id, ends_ms: millis(self.kill_delay()) }
     }
 
-    /// The time from the loss of the lock until another member may acquire it. All deadlines derive from it.
+    /// Returns the grace period: the time from the loss of the lock until another member may acquire it. All
+    /// deadlines derive from this period.
     pub(super) fn time_to_stop(&self) -> Duration {
         self.lock.ttl() / 3
     }
 
     /// The time from the loss of the lock until its job gets SIGKILL.
-    fn kills_after(&self) -> Duration {
+    fn kill_delay(&self) -> Duration {
         self.time_to_stop() - KILL_MARGIN.min(self.time_to_stop() / 2)
     }
 
     fn job(&self) -> Job {
-        self.locks.groups.job(self.user)
+        self.locks.groups.job(self.id)
     }
 
-    /// Returns for how long the lock is still valid, or why it is lost.
+    /// Returns the lock's remaining validity, or the reason why the lock was lost.
     fn check(&mut self) -> Result<Duration, String> {
-        let (bruit, name) = (&self.locks.bruit, self.lock.name());
+        let bruit = &self.locks.bruit;
+        let name = self.lock.name();
         let now = bruit.clock().now();
         let (left, phase) = bruit.read(|node| (node.locks().left(name, now), node.phase()));
+
         // After a loss, the member can hold the same name for another client.
-        match left.filter(|_| self.lock.token() == Some(self.token)) {
+        let is_same_grant = self.lock.token() == Some(self.token);
+        let left = if is_same_grant { left } else { None };
+        match left {
             _ if phase != Phase::Running => {
                 Err("this member was removed from the cluster or has stopped".to_owned())
             }
@@ -100,52 +107,60 @@ impl<'a> Grant<'a> {
 
 impl Drop for Grant<'_> {
     fn drop(&mut self) {
-        self.locks.groups.remove(self.user);
+        self.locks.groups.remove(self.id);
     }
 }
 
 impl Task<'_> {
     /// Holds the lock until its job has ended and `--min-hold` has passed, or until it is lost.
     pub(super) async fn hold(&mut self, mut grant: Grant<'_>) {
-        let mut ending = self.confirm(&mut grant).await;
-        if ending == Ok(Event::Closed) {
-            ending = self.outlast_job(&mut grant).await.map(|()| Event::Closed);
+        let mut outcome = self.confirm(&mut grant).await;
+        if outcome == Ok(Event::Closed) {
+            outcome = self.keep_while_job_runs(&mut grant).await.map(|()| Event::Closed);
         }
-        let mut is_released = matches!(ending, Ok(Event::Release | Event::ReleaseUnused));
-        if let Err(reason) = &ending {
+
+        let mut is_released = matches!(outcome, Ok(Event::Release | Event::ReleaseUnused));
+        if let Err(reason) = &outcome {
             let text = format!("lost lock {}: {reason}", harmless(&self.request.name));
             self.client.send(&Response::Ok(Reply::LockLost { text }));
             is_released = self.await_stop(&grant).await;
         }
+
         let min_hold = Duration::from_millis(self.request.min_hold_ms.unwrap_or(0));
         let left = (grant.started + min_hold).since(self.locks.bruit.clock().now());
-        // The lock is free before the client is told, so that its next `--try` finds it free on any member.
-        let kept =
-            Some(grant).filter(|_| matches!(ending, Ok(Event::Release | Event::Closed)) && !left.is_zero());
+        // The lock is released before the response, so that the client's next `--try` succeeds on any member.
+        let kept = if matches!(outcome, Ok(Event::Release | Event::Closed)) && !left.is_zero() {
+            Some(grant)
+        } else {
+            drop(grant);
+            None
+        };
         if is_released {
             await_release(self.locks, &self.request.name).await;
             self.client.send(&Response::Ok(Reply::Done {}));
         }
+
         if let Some(mut grant) = kept {
             self.client.finish();
-            let ends = Instant::now().checked_add(left).map(|ends| (self.request.name.clone(), ends));
-            locked(&self.locks.min_holds).extend(ends);
+            let expiry = Instant::now().checked_add(left).map(|expiry| (self.request.name.clone(), expiry));
+            locked(&self.locks.min_holds).extend(expiry);
             self.locks.wake(&self.request.name);
             drop(self.keep_for(left, &mut grant).await);
             locked(&self.locks.min_holds).remove(&self.request.name);
         }
     }
 
-    /// Confirms the lock to the client until the client releases it or disconnects. The error is why it is lost.
+    /// Confirms the lock periodically until the client releases it or disconnects. Fails if the lock is lost.
     async fn confirm(&mut self, grant: &mut Grant<'_>) -> Result<Event, String> {
         let mut due = Instant::now();
         loop {
             let left = grant.check()?;
             if due <= Instant::now() {
-                due = Instant::now() + CONFIRMS_EVERY.min(grant.time_to_stop() / 4);
+                due = Instant::now() + CONFIRM_INTERVAL.min(grant.time_to_stop() / 4);
                 let deadline_ms = self.request.accept.then(|| millis(grant.deadline.since(grant.started)));
                 self.client.inform(Reply::LockHolds { left_ms: millis(left), deadline_ms });
             }
+
             if let event @ (Event::Release | Event::ReleaseUnused | Event::Closed) =
                 self.client.next(Some(due)).await
             {
@@ -155,29 +170,32 @@ impl Task<'_> {
     }
 
     /// Keeps the lock of a client that has disconnected without a release, while its job may be running.
-    async fn outlast_job(&mut self, grant: &mut Grant<'_>) -> Result<(), String> {
+    async fn keep_while_job_runs(&mut self, grant: &mut Grant<'_>) -> Result<(), String> {
         match grant.job() {
             Job::Unknown => return self.keep_for(grant.time_to_stop(), grant).await,
             job @ Job::Group(group) if job.may_run() => {
-                let (name, group) = (harmless(&self.request.name), group.as_raw_nonzero());
+                let name = harmless(&self.request.name);
+                let group = group.as_raw_nonzero();
                 let text = format!(
                     "the client of lock {name} has disconnected while its job runs; the lock is kept until \
                      process group {group} has exited (`kill -- -{group}` ends it)"
                 );
                 let line = Line::new("trouble", text.clone(), json!({ "text": text })).at(Level::WARN);
                 // Printing can block, and this thread serves all locks.
-                let (printer, now) = (self.locks.printer.clone(), self.locks.bruit.clock().now());
+                let printer = self.locks.printer.clone();
+                let now = self.locks.bruit.clock().now();
                 tokio::task::spawn_blocking(move || printer.print(&line, now));
             }
             Job::Group(_) | Job::Ended => {}
         }
+
         while grant.job().may_run() {
-            self.keep_for(CHECKS_GROUP_EVERY, grant).await?;
+            self.keep_for(GROUP_POLL_INTERVAL, grant).await?;
         }
         Ok(())
     }
 
-    /// Keeps the lock without a client for this long. The error is why it is lost before.
+    /// Keeps the lock for `time` without a client. Fails if the lock is lost earlier.
     async fn keep_for(&mut self, time: Duration, grant: &mut Grant<'_>) -> Result<(), String> {
         let deadline = Instant::now().checked_add(time);
         while deadline.is_none_or(|deadline| Instant::now() < deadline) {
@@ -187,21 +205,23 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// Waits until the job of a lost lock has ended, or its time to stop has passed. Returns whether the client
-    /// has sent a release.
+    /// Waits until the job of a lost lock has exited, or its grace period has expired. Returns whether the
+    /// client has sent a release.
     async fn await_stop(&mut self, grant: &Grant<'_>) -> bool {
         let lost = Instant::now();
-        let kill_at = lost + grant.kills_after();
+        let kill_at = lost + grant.kill_delay();
         let deadline = lost + grant.time_to_stop() + KILL_MARGIN.min(grant.time_to_stop());
         if self.client.is_closed() {
             grant.job().signal(Signal::TERM);
         }
+
         while Instant::now() < deadline && (!self.client.is_closed() || grant.job().may_run()) {
             let job = grant.job();
             if kill_at <= Instant::now() {
                 job.signal(Signal::KILL);
             }
-            let check = Instant::now() + CHECKS_GROUP_EVERY.min(grant.time_to_stop() / 8);
+
+            let check = Instant::now() + GROUP_POLL_INTERVAL.min(grant.time_to_stop() / 8);
             let timer = if job == Job::Unknown { deadline } else { check };
             match self.client.next(Some(timer)).await {
                 Event::Release | Event::ReleaseUnused => return true,
@@ -213,12 +233,12 @@ impl Task<'_> {
     }
 }
 
-/// Waits until the node has sent the release. It first confirms the lock with the leader, and no notice
-/// reports that.
+/// Waits until the node has sent the release, which follows a confirmation of the lock by the leader. No
+/// notice reports this step, so the node is polled.
 async fn await_release(locks: &Locks, name: &str) {
-    let is_releasing = |node: &Node| node.locks().releasing().any(|it| it == name);
+    let is_releasing = |node: &Node| node.locks().releasing().any(|lock| lock == name);
     let started = Instant::now();
-    while locks.bruit.read(is_releasing) && started.elapsed() < RELEASES_WITHIN {
+    while locks.bruit.read(is_releasing) && started.elapsed() < RELEASE_TIMEOUT {
         tokio::time::sleep(Duration::from_millis(1).max(started.elapsed() / 4)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Why a client waits for a lock, and for how long at most.
+//! Explains why a client is waiting for a lock, and estimates the remaining wait.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(super) enum Kind {
     Held,
     /// It is not known whether the lock has a holder.
     Unknown,
-    /// The cluster has no locks yet, or the node does not take the request yet.
+    /// The cluster cannot grant locks yet, or the node has rejected the request temporarily.
     Rejected,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct Obstacle {
     pub(super) kind: Kind,
     /// Contains no countdown, so that each reason is reported once.
     pub(super) reason: String,
-    /// Continues the reason with the remaining time, if that is known.
+    /// A suffix for `reason` that states the remaining time. Empty if that time is unknown.
     remaining: String,
 }
 
@@ -43,37 +43,40 @@ impl Obstacle {
         Self { kind, reason: reason.into(), remaining: String::new() }
     }
 
-    fn with_time(self, words: &str, time: Duration) -> Self {
-        Self { remaining: format!("{words} {}", span(millis(time))), ..self }
+    fn with_time(self, prefix: &str, time: Duration) -> Self {
+        Self { remaining: format!("{prefix} {}", span(millis(time))), ..self }
     }
 
     pub(super) fn text(&self) -> String {
         format!("{}{}", self.reason, self.remaining)
     }
 
-    /// This agent keeps the lock for `--min-hold`.
-    pub(super) fn min_hold(left: Duration) -> Self {
-        Self::new(Kind::Held, "the --min-hold of an earlier command keeps it").with_time(" for another", left)
+    /// Returns the obstacle for a lock that this agent keeps because of `--min-hold`.
+    pub(super) fn min_hold(remaining: Duration) -> Self {
+        Self::new(Kind::Held, "the --min-hold of an earlier command keeps it")
+            .with_time(" for another", remaining)
     }
 
     /// Why this member's request is not granted. `state` is `None` if another local client is ahead.
     pub(super) fn of(node: &Node, name: &str, state: Option<LockState>, now: Time, uptime: Duration) -> Self {
         let locks = node.locks();
         let member_state = locks.state(name);
-        // Without a request of the member, the client ahead has lost the lock and its job is stopping.
+        // If the node has no request for the lock, the client ahead has lost it and is stopping its job.
         if state.is_none() && !matches!(member_state, Some(LockState::Waiting { .. })) {
             return Self::new(Kind::Held, "another client of this agent holds it");
         }
+
         let leader = match node.election().leadership() {
             Leadership::Leading { .. } => node_label(node, node.id()),
             Leadership::Following { leader, .. } => node_label(node, leader),
             Leadership::Vacant => return Self::no_leader(node, uptime),
-            nobody @ (Leadership::NoQuorum | _) => return Self::new(Kind::Unknown, nobody.to_string()),
+            other @ (Leadership::NoQuorum | _) => return Self::new(Kind::Unknown, other.to_string()),
         };
+
         match member_state {
             Some(LockState::Waiting { holder: Some(holder) }) => Self::held(node, holder),
             Some(LockState::Waiting { holder: None }) if locks.is_answered(name) => {
-                Self::held_back(&leader, locks.failover_wait(now))
+                Self::delayed_by_leader(&leader, locks.failover_wait(now))
             }
             _ => {
                 let reason = format!(
@@ -95,12 +98,12 @@ impl Obstacle {
             .with_time("; unless it returns, its lock expires within", node.config().election.lease * 17 / 4)
     }
 
-    fn held_back(leader: &str, left: Duration) -> Self {
-        if left.is_zero() {
+    fn delayed_by_leader(leader: &str, remaining: Duration) -> Self {
+        if remaining.is_zero() {
             return Self::new(Kind::Unknown, format!("the leader {leader} has not granted it yet"));
         }
         Self::new(Kind::Unknown, format!("the new leader {leader} waits for earlier locks to expire"))
-            .with_time(", for at most", left)
+            .with_time(", for at most", remaining)
     }
 
     fn no_leader(node: &Node, uptime: Duration) -> Self {
