@@ -1,6 +1,7 @@
-//! The command `top`: a live table of the members, with the last events below it.
+//! `bruit top`: a live table of the members, with recent events below it.
 //!
-//! `screen.rs` draws what `state.rs` holds. Threads of their own ask the agent, so that keys work also while it is silent.
+//! `screen.rs` renders the state in `state.rs`. Background threads poll the agent, so that the keyboard works
+//! even while the agent is unresponsive.
 
 mod screen;
 mod state;
@@ -26,22 +27,22 @@ use crate::protocol::{Reply, Request};
 
 use state::{RoundTrip, State};
 
-/// The agent is asked so often.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+/// The interval at which the agent is polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two pings. Only members on the screen are pinged.
-const PING_EVERY: Duration = Duration::from_millis(100);
-/// The longest time until a new state is drawn.
-const DRAW_EVERY: Duration = Duration::from_millis(100);
+const PING_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum time between two redraws.
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
-/// News for the table.
-enum News {
-    Seen(Box<TopView>),
+/// A message from a background thread to the UI thread.
+enum Update {
+    View(Box<TopView>),
     Pinged {
         id: String,
         round_trip: RoundTrip,
     },
-    /// The agent has gone, or refuses to answer, for this reason.
-    Lost(String),
+    /// The agent has exited or has refused the request, for this reason.
+    Disconnected(String),
 }
 
 /// Shows the table until `q` or Ctrl-C.
@@ -50,29 +51,35 @@ pub(crate) fn top(control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
         let text = "`bruit top` needs a terminal; use `bruit members --json` in scripts";
         return Err(Failure::Usage(text.to_owned()));
     }
-    let (news, seen) = channel();
+
+    let (sender, updates) = channel();
     let on_screen = Arc::new(Mutex::new(Vec::new()));
-    // The first answer comes before the screen changes, so that an error looks like that of any other command.
+
+    // The first request precedes the terminal setup, so that an error is printed as for any other command.
     let stream = connect(control.clone())?;
-    // Without --control, an agent that starts again is looked for where this one is, and not among all agents of the user.
-    let here = || stream.peer_addr().ok()?.as_pathname().map(Path::to_owned);
-    let control = control.or_else(here);
-    let first = see(&stream, Some(ANSWER_WITHIN))?;
+    // Without --control, reconnect to the same socket instead of searching all of the user's agents again.
+    let peer_path = || stream.peer_addr().ok()?.as_pathname().map(Path::to_owned);
+    let control = control.or_else(peer_path);
+    let first = fetch_view(&stream, Some(ANSWER_WITHIN))?;
+
     spawn("bruit-top-ask", {
-        let (control, news) = (control.clone(), news.clone());
-        move || watch(stream, &control, &news)
+        let control = control.clone();
+        let sender = sender.clone();
+        move || poll_agent(stream, &control, &sender)
     })?;
     spawn("bruit-top-ping", {
         let on_screen = Arc::clone(&on_screen);
-        move || ping(&control, &on_screen, &news)
+        move || ping(&control, &on_screen, &sender)
     })?;
-    let ended = Arc::new(AtomicBool::new(false));
+
+    let should_quit = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM, SIGHUP] {
-        signal_hook::flag::register(signal, Arc::clone(&ended)).map_err(Failure::refused)?;
+        signal_hook::flag::register(signal, Arc::clone(&should_quit)).map_err(Failure::refused)?;
     }
-    // It restores the terminal also after a panic.
+
+    // ratatui installs a panic hook that restores the terminal.
     let mut terminal = ratatui::try_init().map_err(Failure::refused)?;
-    let result = show(&mut terminal, State::new(first), &seen, &on_screen, &ended);
+    let result = run_ui(&mut terminal, State::new(first), &updates, &on_screen, &should_quit);
     ratatui::restore();
     result
 }
@@ -81,26 +88,28 @@ fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> Result<(), Failure>
     thread::Builder::new().name(name.to_owned()).spawn(run).map(drop).map_err(Failure::refused)
 }
 
-/// Draws the state and handles keys, until the end.
-fn show(
+/// Runs the UI loop until the user quits or a signal arrives.
+fn run_ui(
     terminal: &mut ratatui::DefaultTerminal,
     mut state: State,
-    seen: &Receiver<News>,
+    updates: &Receiver<Update>,
     on_screen: &Mutex<Vec<String>>,
-    ended: &AtomicBool,
+    should_quit: &AtomicBool,
 ) -> Result<(), Failure> {
-    while !ended.load(Ordering::Relaxed) {
-        state.look(Instant::now());
+    while !should_quit.load(Ordering::Relaxed) {
+        state.check_staleness(Instant::now());
         terminal.draw(|frame| screen::draw(frame, &mut state)).map_err(Failure::refused)?;
         *on_screen.lock().unwrap_or_else(PoisonError::into_inner) = state.on_screen();
+
         if next_event().map_err(Failure::refused)?.is_some_and(|event| !on_event(&event, &mut state)) {
             return Ok(());
         }
+
         loop {
-            match seen.try_recv() {
-                Ok(News::Seen(view)) => state.see(*view),
-                Ok(News::Pinged { id, round_trip }) => state.note(id, round_trip),
-                Ok(News::Lost(reason)) => state.lose(reason),
+            match updates.try_recv() {
+                Ok(Update::View(view)) => state.update(*view),
+                Ok(Update::Pinged { id, round_trip }) => state.record_round_trip(id, round_trip),
+                Ok(Update::Disconnected(reason)) => state.set_disconnected(reason),
                 Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
             }
         }
@@ -109,10 +118,10 @@ fn show(
 }
 
 fn next_event() -> io::Result<Option<Event>> {
-    if event::poll(DRAW_EVERY)? { event::read().map(Some) } else { Ok(None) }
+    if event::poll(REDRAW_INTERVAL)? { event::read().map(Some) } else { Ok(None) }
 }
 
-/// Handles a key; returns false at one that ends the table.
+/// Handles a key press. Returns `false` if the key quits.
 #[expect(clippy::wildcard_enum_match_arm, reason = "a terminal has many keys")]
 fn on_event(event: &Event, state: &mut State) -> bool {
     let Event::Key(KeyEvent { code, modifiers, kind: KeyEventKind::Press | KeyEventKind::Repeat, .. }) =
@@ -120,6 +129,7 @@ fn on_event(event: &Event, state: &mut State) -> bool {
     else {
         return true;
     };
+
     match code {
         KeyCode::Char('q') | KeyCode::Esc => return false,
         KeyCode::Char('c') if modifiers.contains(KeyModifiers::CONTROL) => return false,
@@ -135,8 +145,8 @@ fn on_event(event: &Event, state: &mut State) -> bool {
     true
 }
 
-/// Asks for the table, and waits for it at most `within`, or without limit.
-fn see(stream: &UnixStream, within: Option<Duration>) -> Result<TopView, Failure> {
+/// Requests the table's data. `within` is the timeout, if any.
+fn fetch_view(stream: &UnixStream, within: Option<Duration>) -> Result<TopView, Failure> {
     let reply = Agent::ask(stream, &Request::Top {})?.reply(within);
     let reply = reply.map_err(|failure| earlier(failure, "`bruit top`"))?;
     let Reply::Top(view) = reply else {
@@ -145,28 +155,29 @@ fn see(stream: &UnixStream, within: Option<Duration>) -> Result<TopView, Failure
     Ok(*view)
 }
 
-/// Asks the agent again and again, until nobody listens. An agent that is frozen answers when it goes on. For one that has gone, this
-/// waits until another one answers at its socket.
-fn watch(mut stream: UnixStream, control: &Option<PathBuf>, news: &Sender<News>) {
+/// Polls the agent until the UI thread exits. Waits indefinitely for a suspended agent, and reconnects if the
+/// agent restarts.
+fn poll_agent(mut stream: UnixStream, control: &Option<PathBuf>, sender: &Sender<Update>) {
     loop {
-        thread::sleep(ASK_EVERY);
-        let seen = match see(&stream, None) {
-            Ok(view) => News::Seen(Box::new(view)),
+        thread::sleep(POLL_INTERVAL);
+        let update = match fetch_view(&stream, None) {
+            Ok(view) => Update::View(Box::new(view)),
             Err(failure) => {
-                if let Ok(other) = connect(control.clone()) {
-                    stream = other;
+                if let Ok(reconnected) = connect(control.clone()) {
+                    stream = reconnected;
                 }
-                News::Lost(lost(&failure, control.as_deref()))
+                Update::Disconnected(failure_message(&failure, control.as_deref()))
             }
         };
-        if news.send(seen).is_err() {
+
+        if sender.send(update).is_err() {
             return;
         }
     }
 }
 
-/// Why the table waits.
-fn lost(failure: &Failure, control: Option<&Path>) -> String {
+/// Returns the status message for a failed poll.
+fn failure_message(failure: &Failure, control: Option<&Path>) -> String {
     match (failure, control) {
         (Failure::NoAgent(_), Some(path)) => {
             format!("no agent is responding at {}", path.display())
@@ -175,35 +186,40 @@ fn lost(failure: &Failure, control: Option<&Path>) -> String {
     }
 }
 
-/// Pings the members on the screen, one after the other, and connects again if the agent has gone.
-fn ping(control: &Option<PathBuf>, on_screen: &Mutex<Vec<String>>, news: &Sender<News>) {
+/// Pings the visible members one at a time, and reconnects if the agent restarts.
+fn ping(control: &Option<PathBuf>, on_screen: &Mutex<Vec<String>>, sender: &Sender<Update>) {
     loop {
         if let Ok(stream) = connect(control.clone()) {
-            while let Ok(()) = ping_all(&stream, on_screen, news) {
-                thread::sleep(ASK_EVERY);
+            while let Ok(()) = ping_all(&stream, on_screen, sender) {
+                thread::sleep(POLL_INTERVAL);
             }
         }
-        thread::sleep(ASK_EVERY);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Pings each member on the screen once. It fails if the agent has gone; the other thread tells that.
-fn ping_all(stream: &UnixStream, on_screen: &Mutex<Vec<String>>, news: &Sender<News>) -> Result<(), Failure> {
+/// Pings each visible member once. Fails if the agent has exited, which the polling thread reports.
+fn ping_all(
+    stream: &UnixStream,
+    on_screen: &Mutex<Vec<String>>,
+    sender: &Sender<Update>,
+) -> Result<(), Failure> {
     let ids = on_screen.lock().unwrap_or_else(PoisonError::into_inner).clone();
     if ids.is_empty() {
-        // The agent disconnects a caller that asks nothing for long.
-        return see(stream, None).map(drop);
+        // This request is a keep-alive, because the agent closes idle connections.
+        return fetch_view(stream, None).map(drop);
     }
+
     for id in ids {
-        thread::sleep(PING_EVERY);
+        thread::sleep(PING_INTERVAL);
         let request = Request::TopPing { id: id.clone() };
         let round_trip = match Agent::ask(stream, &request).and_then(|mut agent| agent.reply(None)) {
             Ok(Reply::Pong { round_trip_us, .. }) => RoundTrip::Took(Duration::from_micros(round_trip_us)),
-            Ok(_) | Err(Failure::Refused(_)) => RoundTrip::Silent,
+            Ok(_) | Err(Failure::Refused(_)) => RoundTrip::TimedOut,
             Err(failure) => return Err(failure),
         };
-        // The process ends with the table, and this thread with it.
-        let _ = news.send(News::Pinged { id, round_trip });
+        // Sending fails only if the UI has quit, and the process then exits anyway.
+        let _ = sender.send(Update::Pinged { id, round_trip });
     }
     Ok(())
 }

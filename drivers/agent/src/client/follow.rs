@@ -1,4 +1,5 @@
-//! The commands that print several replies: `listen`, and `broadcast --report`. Also reads the payload of a broadcast.
+//! The commands that print several replies: `listen`, and `broadcast --report`. Also reads the payload of a
+//! broadcast.
 
 use std::ffi::OsStr;
 use std::io::{Read, Write, stdin, stdout};
@@ -15,14 +16,15 @@ use crate::client::connection::{ANSWER_WITHIN, Agent};
 use crate::client::text::text;
 use crate::protocol::Reply;
 
-/// The longest payload that any settings allow.
+/// The maximum payload size under any configuration.
 const PAYLOAD_BYTES_MAX: usize = FRAGMENTS_MAX * FRAGMENT_BYTES;
 
-/// The payload of a broadcast: the word itself, or all of standard input if the word is `-`.
-pub(crate) fn payload(word: &OsStr) -> Result<Vec<u8>, Failure> {
-    if word != "-" {
-        return Ok(word.as_encoded_bytes().to_vec());
+/// Returns the payload for an argument: the argument itself, or all of standard input for `-`.
+pub(crate) fn payload(arg: &OsStr) -> Result<Vec<u8>, Failure> {
+    if arg != "-" {
+        return Ok(arg.as_encoded_bytes().to_vec());
     }
+
     let mut payload = Vec::new();
     let read = stdin().lock().take(PAYLOAD_BYTES_MAX as u64 + 1).read_to_end(&mut payload);
     read.map_err(|error| Failure::Usage(format!("cannot read standard input: {error}")))?;
@@ -34,11 +36,11 @@ pub(crate) fn payload(word: &OsStr) -> Result<Vec<u8>, Failure> {
     Ok(payload)
 }
 
-/// Prints the reports of a broadcast until the last one.
+/// Prints the delivery reports of a broadcast, up to the final report.
 pub(crate) fn report(agent: &mut Agent<'_>, within: Duration, json: bool) -> Result<(), Failure> {
     loop {
         let reply = agent.reply(Some(within.saturating_add(ANSWER_WITHIN)))?;
-        // The reader of our output may have gone; the exit code still tells the result.
+        // Standard output may be closed. The exit code still reports the result.
         let _ = show(&reply, json)?;
         if let Reply::All { .. } = reply {
             return Ok(());
@@ -49,7 +51,7 @@ pub(crate) fn report(agent: &mut Agent<'_>, within: Duration, json: bool) -> Res
     }
 }
 
-/// Prints deliveries until Ctrl-C, or until the output has no reader.
+/// Prints replies until Ctrl-C, or until standard output is closed.
 pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
     end_on_signals()?;
     loop {
@@ -66,17 +68,20 @@ pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
 /// Exits the process gracefully on Ctrl-C.
 pub(crate) fn end_on_signals() -> Result<(), Failure> {
     let mut signals = Signals::new([SIGINT, SIGTERM]).map_err(Failure::refused)?;
-    let end = move || {
+    let exit_on_signal = move || {
         if signals.forever().next().is_some() {
             command::end_all();
             process::exit(0);
         }
     };
-    thread::Builder::new().name("bruit-signals".to_owned()).spawn(end).map_err(Failure::refused)?;
+    thread::Builder::new()
+        .name("bruit-signals".to_owned())
+        .spawn(exit_on_signal)
+        .map_err(Failure::refused)?;
     Ok(())
 }
 
-/// Prints a reply. The inner error is that of the output, whose reader may have gone.
+/// Prints a reply. The inner result reports write errors, such as a broken pipe.
 pub(crate) fn show(reply: &Reply, json: bool) -> Result<io::Result<()>, Failure> {
     let line =
         if json { serde_json::to_string(reply).map_err(Failure::refused)? + "\n" } else { text(reply) };

@@ -20,10 +20,10 @@ use crate::protocol::member::{MemberView, RouteView};
 use crate::protocol::{PeerView, Reply, Request};
 
 /// The maximum wait without `--wait`. It covers the join handshake on most networks.
-const REPORT_AFTER: Duration = Duration::from_millis(500);
-/// The first and the longest pause between two polls of the agent.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const DEFAULT_WAIT: Duration = Duration::from_millis(500);
+/// The bounds of the interval at which the agent is polled. The interval doubles after each poll.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// The state of one seed.
 #[derive(Debug, Serialize)]
@@ -37,8 +37,8 @@ struct SeedReport {
 }
 
 impl SeedReport {
-    /// Matches one of the `seeds` with the live members. `known` has the ids of those that were alive before
-    /// the join.
+    /// Finds the live members at `seed`. `known` contains the ids of the members that were alive before the
+    /// join.
     fn of(
         seed: &str,
         seeds: &[String],
@@ -50,20 +50,22 @@ impl SeedReport {
         let literal = seed.parse::<SocketAddr>().ok();
         let addrs: Vec<_> = peer.into_iter().flat_map(|peer| peer.addrs.clone()).chain(literal).collect();
         let responders = peer.and_then(|peer| peer.members.as_ref());
-        // Any new member counts for a multicast group. An older agent does not identify the responder, so
-        // there a new member also counts for a single seed.
-        let is_anonymous =
+
+        // The responder is unknown for a multicast group, and older agents never report it. Any new member is
+        // then attributed to the group, or to the only seed.
+        let is_responder_unknown =
             (responders.is_none() && seeds.len() == 1) || addrs.iter().any(|addr| addr.ip().is_multicast());
         let is_at_seed = |member: &&MemberView| {
             addrs.contains(&member.addr)
                 || matches!(member.route, Some(RouteView::At(addr)) if addrs.contains(&addr))
                 || responders.is_some_and(|ids| ids.contains(&member.id))
         };
+
         let others = || live.iter().filter(|member| !member.oneself);
         let name = |member: &MemberView| label(&member.name, &member.id);
         let mut reached: Vec<_> = others().filter(is_at_seed).map(name).collect();
         let oneself = live.iter().filter(is_at_seed).any(|member| member.oneself);
-        if reached.is_empty() && !oneself && is_anonymous {
+        if reached.is_empty() && !oneself && is_responder_unknown {
             reached.extend(others().find(|member| !known.contains(&member.id)).map(name));
         }
         Self { seed: seed.to_owned(), reached, oneself }
@@ -94,15 +96,20 @@ pub(crate) fn join(
     if seeds.is_empty() {
         return Err(Failure::Usage("no seed address given".to_owned()));
     }
+
     let stream = connect(control)?;
     let known = live_members(&stream)?.into_iter().map(|member| member.id).collect();
     ask(&stream, &Request::Join { seeds: seeds.clone() })?;
-    let reports = poll(&stream, &seeds, &known, wait.unwrap_or(REPORT_AFTER))?;
+    let reports = poll(&stream, &seeds, &known, wait.unwrap_or(DEFAULT_WAIT))?;
+
     if json {
         print(json!({ "done": { "seeds": reports } }));
     } else {
-        reports.iter().for_each(|report| print(report.line()));
+        for report in &reports {
+            print(report.line());
+        }
     }
+
     match wait {
         Some(wait) if !reports.iter().any(SeedReport::is_reached) => Err(Failure::Refused(format!(
             "no seed responded within {}; check the addresses, the cluster name, the encryption key and that UDP \
@@ -113,29 +120,32 @@ pub(crate) fn join(
     }
 }
 
-/// Polls the agent until the timeout. Once one seed has responded, the others get only [`REPORT_AFTER`].
+/// Polls the agent until the timeout. Once one seed has responded, the others get only [`DEFAULT_WAIT`].
 fn poll(
     stream: &UnixStream,
     seeds: &[String],
     known: &BTreeSet<String>,
     timeout: Duration,
 ) -> Result<Vec<SeedReport>, Failure> {
-    let (started, mut pause) = (Instant::now(), PAUSE_MIN);
+    let started = Instant::now();
+    let mut pause = POLL_INTERVAL_MIN;
     loop {
         let live = live_members(stream)?;
         let peers =
             if let Reply::Peers(peers) = ask(stream, &Request::PeersList {})? { peers } else { Vec::new() };
         let reports: Vec<_> =
             seeds.iter().map(|seed| SeedReport::of(seed, seeds, &peers, &live, known)).collect();
+
         let any = reports.iter().any(SeedReport::is_reached);
         let all = reports.iter().all(|report| report.is_reached() || report.oneself);
-        let limit = if any { timeout.min(REPORT_AFTER) } else { timeout };
-        let left = limit.saturating_sub(started.elapsed());
-        if (any && all) || left.is_zero() {
+        let limit = if any { timeout.min(DEFAULT_WAIT) } else { timeout };
+        let remaining = limit.saturating_sub(started.elapsed());
+        if (any && all) || remaining.is_zero() {
             return Ok(reports);
         }
-        thread::sleep(pause.min(left));
-        pause = (pause * 2).min(PAUSE_MAX);
+
+        thread::sleep(pause.min(remaining));
+        pause = (pause * 2).min(POLL_INTERVAL_MAX);
     }
 }
 

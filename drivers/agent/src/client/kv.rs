@@ -39,19 +39,22 @@ pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Res
         }
         KvCommand::Import { file, if_absent } => return import(file, *if_absent, control, json),
     };
+
     let stream = connect(control)?;
     let mut agent = Agent::ask(&stream, &request)?;
     if let KvCommand::Watch { .. } = does {
         return follow::listen(&mut agent, json);
     }
+
     let reply = reply(&mut agent)?;
     if let (Reply::KvEntries(entries), KvCommand::Export { .. }) = (&reply, does) {
-        return entries.iter().try_for_each(|entry| {
+        for entry in entries {
             print(serde_json::to_string(entry).map_err(Failure::refused)?);
-            Ok(())
-        });
+        }
+        return Ok(());
     }
-    warn_of_others(&reply);
+
+    warn_of_older_members(&reply);
     if json {
         print(serde_json::to_string(&reply).map_err(Failure::refused)?);
     } else if let (Reply::KvWritten { replaced, .. }, KvCommand::Delete { key, .. }) = (&reply, does) {
@@ -60,7 +63,7 @@ pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Res
         (&reply, does)
         && (*raw || !stdout().is_terminal())
     {
-        // Only a terminal needs a harmless text.
+        // Control characters need escaping only on a terminal.
         let value = value.to_vec().unwrap_or_default();
         print_bytes(&value);
         if !raw && !value.ends_with(b"\n") {
@@ -72,7 +75,7 @@ pub(crate) fn run(does: &KvCommand, control: Option<PathBuf>, json: bool) -> Res
     Ok(())
 }
 
-/// Waits for the reply. An agent of an earlier version cannot read the request.
+/// Waits for the reply, and explains the refusal of an older agent that has no KV store.
 fn reply(agent: &mut Agent<'_>) -> Result<Reply, Failure> {
     agent.reply(Some(COMPLETE_WITHIN + ANSWER_WITHIN)).map_err(|failure| match &failure {
         Failure::Refused(reason) if reason.starts_with("cannot read the request: unknown variant") => {
@@ -86,16 +89,16 @@ fn reply(agent: &mut Agent<'_>) -> Result<Reply, Failure> {
     })
 }
 
-/// Tells if a value is not kept by all members.
-fn warn_of_others(reply: &Reply) {
+/// Warns if some members run a release that does not replicate the KV store.
+fn warn_of_older_members(reply: &Reply) {
     if let Reply::KvWritten { without, .. } = reply
         && *without > 0
     {
-        let who = match without {
+        let subject = match without {
             1 => "1 member runs an older version and does not replicate".to_owned(),
             many => format!("{many} members run an older version and do not replicate"),
         };
-        eprintln!("bruit: {who} the KV store");
+        eprintln!("bruit: {subject} the KV store");
     }
 }
 
@@ -106,19 +109,21 @@ fn print_deleted(key: &str, replaced: usize) {
     }
 }
 
-/// Deletes the keys under a prefix that this member has now.
+/// Deletes all keys under a prefix that the local replica currently contains.
 fn delete_prefix(prefix: &str, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let stream = connect(control)?;
     let list = Request::KvList { prefix: prefix.to_owned() };
     let Reply::KvEntries(entries) = reply(&mut Agent::ask(&stream, &list)?)? else {
         return Err(unexpected_reply());
     };
+
     let mut deleted = 0;
     for writes in batches(entries.iter().map(|entry| delete_of(&entry.key, None)).collect()) {
         let reply = send_batch(&stream, &Request::KvWrite { writes }, deleted, "deleted")?;
         let Reply::KvWritten { replaced, .. } = reply else { return Err(unexpected_reply()) };
         deleted += replaced;
     }
+
     if json {
         print(json!({ "kv_deleted": { "keys": deleted } }));
     } else {
@@ -127,23 +132,31 @@ fn delete_prefix(prefix: &str, control: Option<PathBuf>, json: bool) -> Result<(
     Ok(())
 }
 
-/// Writes the keys of a backup: the lines that `bruit kv export` has printed.
+/// Restores a backup in the format of `bruit kv export`.
 fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let name = input::name(file);
     let opened = input::open(file).map_err(|error| Failure::Usage(format!("cannot read {name}: {error}")))?;
-    // All of it is read first, so that a wrong line changes nothing.
+
+    // The whole input is parsed first, so that an invalid line causes no partial import.
     let mut backup = Backup::read(opened).map_err(|error| Failure::Usage(format!("{name}, {error}")))?;
-    backup.warnings().for_each(|warning| eprintln!("bruit: {warning}"));
-    backup.writes.iter_mut().for_each(|write| write.expect = if_absent.then(String::new));
+    for warning in backup.warnings() {
+        eprintln!("bruit: {warning}");
+    }
+    for write in &mut backup.writes {
+        write.expect = if_absent.then(String::new);
+    }
+
     let stream = connect(control)?;
-    let (mut written, mut kept) = (0, 0);
+    let mut written = 0;
+    let mut kept = 0;
     for writes in batches(backup.writes) {
         let count = writes.len();
         let reply = send_batch(&stream, &Request::KvImport { writes }, written, "written")?;
-        let Reply::KvImported { kept: some } = reply else { return Err(unexpected_reply()) };
-        written += count - some;
-        kept += some;
+        let Reply::KvImported { kept: skipped } = reply else { return Err(unexpected_reply()) };
+        written += count - skipped;
+        kept += skipped;
     }
+
     if json {
         print(json!({ "imported": { "written": written, "kept": kept } }));
     } else {
@@ -157,7 +170,7 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
     Ok(())
 }
 
-/// Sends one batch. A refusal reports the `done` keys of earlier batches, which remain in effect.
+/// Sends one batch. `done` counts the keys of earlier batches, which stay in effect if this batch is refused.
 fn send_batch(stream: &UnixStream, request: &Request, done: usize, verb: &str) -> Result<Reply, Failure> {
     match reply(&mut Agent::ask(stream, request)?) {
         Err(Failure::Refused(reason)) if done > 0 => {

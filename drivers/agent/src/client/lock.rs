@@ -1,6 +1,6 @@
 //! `bruit lock`: runs a command while this member holds a lock.
 //!
-//! On Linux the job stays in the caller's process group, and nothing touches the terminal:
+//! On Linux, the job stays in the caller's process group, so no terminal job control is needed:
 //!
 //! | process | group | task |
 //! |---|---|---|
@@ -9,9 +9,9 @@
 //! | `job` | the caller's | the command |
 //! | `witness` | the caller's | tells the wrapper whether a signal went to the whole group |
 //!
-//! Without a subreaper or `/proc`, the job runs in a process group of its own, under the same supervisor.
-//! `group` is the wrapper for that case, `terminal` its job control, and `scope` the supervisor's two ways to
-//! find a job. `session` is the connection to the agent, and `timer` the clock of its deadlines.
+//! Without a subreaper or `/proc`, the job runs in its own process group, under the same supervisor. `group`
+//! is the wrapper for that case, and `terminal` implements its job control. `scope` finds a job's processes
+//! in both cases. `session` is the connection to the agent, and `timer` measures the lock's deadlines.
 
 #[cfg(target_os = "linux")]
 mod descendants;
@@ -62,24 +62,24 @@ const NOT_RUNNABLE: u8 = 126;
 const NOT_FOUND: u8 = 127;
 const LOST: u8 = 143;
 
-/// The tokens of all locks under which a job runs, separated by spaces.
+/// The environment variable that lists the tokens of all enclosing locks, separated by spaces.
 const ENCLOSING_TOKENS: &str = "BRUIT_LOCK_TOKENS";
 
-/// A command, and the variables that it gets in addition to the caller's.
+/// A command, and the environment variables that are added for it.
 #[derive(Debug, Serialize, Deserialize)]
 struct Job {
     command: Vec<OsString>,
     variables: Vec<(String, OsString)>,
 }
 
-/// How a job ended. None of its processes is left.
+/// The result of a job whose processes have all exited.
 #[derive(Debug, Serialize, Deserialize)]
 enum Outcome {
-    /// It ended under the lock, with this wait status.
+    /// The job exited with this wait status while the lock was held.
     Exited(i32),
-    /// It ended under the lock, with this wait status, and the processes that it left behind were stopped.
+    /// Like `Exited`, but the supervisor had to stop background processes of the job.
     LeftProcesses(i32),
-    /// It was stopped for this reason.
+    /// The job was stopped for this reason.
     Lost(String),
     NotStarted(String),
 }
@@ -94,8 +94,11 @@ pub(crate) fn lock(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Res
 
 fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     #[cfg(target_os = "linux")]
-    let inherited = internal::Inherited::list().filter(|_| hidden::can_be_found());
+    let inherited = internal::Inherited::list();
+    #[cfg(target_os = "linux")]
+    let can_find_descendants = hidden::can_be_found();
     let init_signals = InitSignals::install().map_err(Failure::refused)?;
+
     let enclosing = env::var(ENCLOSING_TOKENS).unwrap_or_default();
     let request = LockRequest {
         name: args.name.clone(),
@@ -110,14 +113,18 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
     if args.command.is_empty() {
         return hold(session, init_signals, json);
     }
+
     let token = &session.grant().token;
     let tokens = format!("{enclosing} {token}");
     let variables = [("BRUIT_LOCK", &*args.name), ("BRUIT_TOKEN", token), (ENCLOSING_TOKENS, tokens.trim())];
     let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value.into()));
     let variables = variables.chain(control.map(|path| ("BRUIT_CONTROL".to_owned(), path.into()))).collect();
     let job = Job { command: args.command.clone(), variables };
+
     #[cfg(target_os = "linux")]
-    if let Some(inherited) = inherited {
+    if let Some(inherited) = inherited
+        && can_find_descendants
+    {
         return wrapper::run(session, job, inherited).exit();
     }
     group::run(session, job, init_signals).exit()
@@ -128,11 +135,14 @@ fn hold(mut session: Session, init_signals: InitSignals, json: bool) -> Result<(
     let signals = SignalPipe::new(not_ignored([SIGHUP, SIGINT, SIGTERM])).map_err(Failure::refused)?;
     drop(init_signals);
     let timer = Timer::new().map_err(Failure::refused)?;
+
     print(if json { json!(session.grant()).to_string() } else { session.grant().token.clone() });
     end_output()?;
+
     while session.update() && !signals.take() {
         timer.wait([session.source(), Some(signals.as_fd())], Some(session.deadline()));
     }
+
     let is_lost = !session.update();
     let reason = session.release();
     if is_lost { Err(Failure::Exit(LOST, reason)) } else { Ok(()) }
@@ -145,7 +155,7 @@ fn not_runnable(program: &OsStr, error: &io::Error) -> Failure {
 }
 
 impl Outcome {
-    /// Exits as the job did.
+    /// Propagates the job's exit code or fatal signal to the caller.
     fn exit(self) -> Result<(), Failure> {
         let status = match self {
             Self::Exited(status) => ExitStatus::from_raw(status),
@@ -163,11 +173,15 @@ impl Outcome {
                 return Err(Failure::Exit(LOCK_REFUSED, format!("{reason}; the command was not started")));
             }
         };
-        if let Some(signal) = status.signal().filter(|_| !signals::is_init()) {
+
+        if let Some(signal) = status.signal()
+            && !signals::is_init()
+        {
             // A shell ends its script after Ctrl-C only if the command died of that signal.
             let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
             let _ = signal_hook::low_level::emulate_default_handler(signal);
         }
+
         match status.code().or_else(|| status.signal().map(|signal| 128 + signal)) {
             Some(0) => Ok(()),
             code => {

@@ -17,37 +17,41 @@ use crate::client::follow::{end_on_signals, payload, show};
 use crate::protocol::queries::{AnsweredView, AskView, QueriedView, ReplyView, failed};
 use crate::protocol::{Reply, Request};
 
-/// Asks the members, and prints their answers as they come. Who has not answered is told on standard error.
+/// Sends a query, and prints the responses as they arrive. Missing responses are listed on standard error.
 pub(crate) fn query(args: &QueryArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let QueryArgs { name, text, to, tag, zone, within } = args;
-    let ask = AskView {
+    let query = AskView {
         name: name.clone(),
         payload: Bytes::of(&payload(text)?),
         zone: zone.clone(),
         tags: tag.iter().cloned().collect(),
         within_ms: millis(*within),
     };
+
     let stream = connect(control)?;
     let (request, feature) = if to.is_empty() {
-        (Request::Query(ask), "queries")
+        (Request::Query(query), "queries")
     } else {
-        (Request::QueryTo { members: to.clone(), query: ask }, "--to")
+        (Request::QueryTo { members: to.clone(), query }, "--to")
     };
     let mut agent = Agent::ask(&stream, &request)?;
+
     loop {
         let reply = agent
             .reply(Some(within.saturating_add(ANSWER_WITHIN)))
             .map_err(|failure| earlier(failure, feature))?;
+
         if let Reply::Answered(answered @ AnsweredView { reply: ReplyView { failed: Some(_), .. }, .. }) =
             &reply
             && !json
         {
-            // A pipe gets the answers alone.
+            // Standard output contains only successful responses, so that it can be piped.
             eprint!("{}", answered.text());
         } else if json || matches!(reply, Reply::Answered(_)) {
-            // The reader of the output may have gone; the exit code still tells the result.
+            // Standard output may be closed. The exit code still reports the result.
             let _ = show(&reply, json)?;
         }
+
         if let Reply::QueryEnded(end) = reply {
             let text = end.text(name, feature);
             if end.answered == 0 {
@@ -61,20 +65,22 @@ pub(crate) fn query(args: &QueryArgs, control: Option<PathBuf>, json: bool) -> R
     }
 }
 
-/// Answers the queries of one name until Ctrl-C, or until the first answer.
+/// Responds to queries with one name until Ctrl-C, or with `--once` until the first response.
 pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let text = args.text.as_deref().map(payload).transpose()?;
-    for (what, len, max) in [
+    for (field, len, max) in [
         ("the response", text.as_ref().map_or(0, Vec::len), QUERY_BYTES_MAX),
         ("the query name", args.name.len(), QUERY_NAME_BYTES_MAX),
     ] {
         if len > max {
-            return Err(Failure::Usage(format!("{what} is too long: {len} bytes, maximum {max}")));
+            return Err(Failure::Usage(format!("{field} is too long: {len} bytes, maximum {max}")));
         }
     }
+
     let stream = connect(control.clone())?;
     let mut agent = Agent::ask(&stream, &Request::Queries { name: args.name.clone() })?;
     end_on_signals()?;
+
     loop {
         let reply = agent.reply(None).map_err(|failure| earlier(failure, "queries"))?;
         let Reply::Queried(query) = &reply else {
@@ -83,42 +89,45 @@ pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) ->
             }
             continue;
         };
+
         let answer = match (&text, &args.exec) {
-            (None, Some(command)) => run(command, query, control.as_deref()).map_or_else(
-                |broken| {
-                    eprintln!("bruit: {}: {broken}", quoted(command));
-                    failed(broken.reason)
+            (None, Some(command)) => run_handler(command, query, control.as_deref()).map_or_else(
+                |error| {
+                    eprintln!("bruit: {}: {error}", quoted(command));
+                    failed(error.reason)
                 },
                 core::Reply::This,
             ),
             (text, _) => text.clone().unwrap_or_default().into(),
         };
-        let other = connect(control.clone())?;
+
+        // The subscription occupies the first connection.
+        let response_stream = connect(control.clone())?;
         let request = Request::Respond { query: query.id.clone(), reply: ReplyView::of(&answer) };
-        match Agent::ask(&other, &request)?.reply(Some(ANSWER_WITHIN)) {
+        match Agent::ask(&response_stream, &request)?.reply(Some(ANSWER_WITHIN)) {
             Ok(_) if show(&reply, json)?.is_err() => return Ok(()),
             Ok(_) if args.once && answer.payload().is_some() => return Ok(()),
             Ok(_) => {}
-            // The asker may not wait any more.
+            // The query may have timed out.
             Err(Failure::Refused(reason)) => eprintln!("bruit: {reason}"),
             Err(failure) => return Err(failure),
         }
     }
 }
 
-fn run(command: &str, query: &QueriedView, control: Option<&Path>) -> Result<Vec<u8>, HookError> {
+fn run_handler(command: &str, query: &QueriedView, control: Option<&Path>) -> Result<Vec<u8>, HookError> {
     let QueriedView { name, from, payload, within_ms, .. } = query;
     let payload = payload.to_vec().unwrap_or_default();
     command_answer(command, name, from, &payload, Duration::from_millis(*within_ms), control)
 }
 
-/// The failure of an agent that does not know the request, because it is of an earlier version.
-pub(crate) fn earlier(failure: Failure, without: &str) -> Failure {
+/// Replaces an older agent's parse error with a message that names the unsupported feature.
+pub(crate) fn earlier(failure: Failure, feature: &str) -> Failure {
     if let Failure::Refused(reason) = &failure
         && reason.starts_with("cannot read the request: unknown ")
     {
         return Failure::Refused(format!(
-            "the agent runs an older version that does not support {without}; upgrade it"
+            "the agent runs an older version that does not support {feature}; upgrade it"
         ));
     }
     failure

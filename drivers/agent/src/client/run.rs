@@ -26,51 +26,53 @@ use crate::protocol::prometheus::{self, Labels};
 use crate::protocol::unknown_senders::strangers_text;
 use crate::protocol::{GIVES_UP_WITHIN, LEAVES_WITHIN, Reply, Request, SETTLES_WITHIN};
 
-pub(crate) fn run(ask: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+pub(crate) fn run(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let feature = if let ClientCommand::Watch { initial: true, .. }
-    | ClientCommand::Kv { does: KvCommand::Watch { initial: true, .. } } = ask
+    | ClientCommand::Kv { does: KvCommand::Watch { initial: true, .. } } = command
     {
         "--initial"
-    } else if let ClientCommand::Put(put) | ClientCommand::Kv { does: KvCommand::Put(put) } = ask
+    } else if let ClientCommand::Put(put) | ClientCommand::Kv { does: KvCommand::Put(put) } = command
         && put.if_changed
     {
         "--if-changed"
     } else {
         "this command"
     };
-    ask_agent(ask, control, json).map_err(|failure| query::earlier(failure, feature))
+    execute(command, control, json).map_err(|failure| query::earlier(failure, feature))
 }
 
-fn ask_agent(ask: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    if let ClientCommand::Kv { does } = ask {
+fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    if let ClientCommand::Kv { does } = command {
         return kv::run(does, control, json);
     }
-    if let ClientCommand::Join { seeds, wait } = ask {
+    if let ClientCommand::Join { seeds, wait } = command {
         return join::join(seeds, *wait, control, json);
     }
-    if let ClientCommand::Query(args) = ask {
+    if let ClientCommand::Query(args) = command {
         return query::query(args, control, json);
     }
-    if let ClientCommand::Lock(args) = ask {
+    if let ClientCommand::Lock(args) = command {
         return lock::lock(args, control, json);
     }
-    if let ClientCommand::Answer(args) = ask {
+    if let ClientCommand::Answer(args) = command {
         return query::answer(args, control, json);
     }
-    let (request, takes) = request(ask)?;
+
+    let (request, processing_time) = request(command)?;
     let stream = connect(control)?;
     let mut agent = Agent::ask(&stream, &request)?;
-    if let ClientCommand::Listen { .. } | ClientCommand::Watch { .. } | ClientCommand::Monitor = ask {
+    if let ClientCommand::Listen { .. } | ClientCommand::Watch { .. } | ClientCommand::Monitor = command {
         return follow::listen(&mut agent, json);
     }
-    if let ClientCommand::Broadcast { report: Some(within), .. } = ask {
+    if let ClientCommand::Broadcast { report: Some(within), .. } = command {
         return follow::report(&mut agent, *within, json);
     }
-    let mut reply = agent.reply(Some(takes + ANSWER_WITHIN))?;
-    if let (Reply::Keyring(keys), ClientCommand::Keyring { does: None }) = (&reply, ask) {
+
+    let mut reply = agent.reply(Some(processing_time + ANSWER_WITHIN))?;
+    if let (Reply::Keyring(keys), ClientCommand::Keyring { does: None }) = (&reply, command) {
         return keyring(keys, &stream, json);
     }
-    if let (Reply::Members(members), ClientCommand::Members(args)) = (&mut reply, ask) {
+    if let (Reply::Members(members), ClientCommand::Members(args)) = (&mut reply, command) {
         let known = members.len();
         members.retain(|member| is_selected(&member.member, args));
         if members.is_empty() && known > 0 && !json {
@@ -82,15 +84,16 @@ fn ask_agent(ask: &ClientCommand, control: Option<PathBuf>, json: bool) -> Resul
             return Ok(());
         }
     }
-    if let (Reply::Config(settings), ClientCommand::Config { changed: true, .. }) = (&mut reply, ask) {
+    if let (Reply::Config(settings), ClientCommand::Config { changed: true, .. }) = (&mut reply, command) {
         settings.retain(|setting| !setting.default);
     }
-    let is_no = match (&reply, ask) {
+
+    let has_failed_check = match (&reply, command) {
         (Reply::Health(health), _) => !health.healthy,
         (Reply::Status(status), ClientCommand::Status { check: true }) => !status.is_up(),
         _ => false,
     };
-    let undone = match (&reply, ask) {
+    let incomplete = match (&reply, command) {
         (Reply::Left { votes: true, .. }, ClientCommand::Leave { for_good: true, .. }) => {
             Some("the member has left, but is still a voter")
         }
@@ -100,7 +103,8 @@ fn ask_agent(ask: &ClientCommand, control: Option<PathBuf>, json: bool) -> Resul
         ),
         _ => None,
     };
-    let format = if let ClientCommand::Stats { format } = ask { *format } else { Format::Text };
+
+    let format = if let ClientCommand::Stats { format } = command { *format } else { Format::Text };
     match (reply, format) {
         (Reply::Stats(stats), Format::Prometheus) if !json => {
             print_raw(&prometheus::render(&stats, Labels::Own))
@@ -108,21 +112,24 @@ fn ask_agent(ask: &ClientCommand, control: Option<PathBuf>, json: bool) -> Resul
         (reply, format) if json || format == Format::Json => print_json(&reply)?,
         (reply, _) => print_raw(&text(&reply)),
     }
-    if is_no {
+
+    if has_failed_check {
         return Err(Failure::Told);
     }
-    undone.map_or(Ok(()), |undone| Err(Failure::Refused(undone.to_owned())))
+    incomplete.map_or(Ok(()), |incomplete| Err(Failure::Refused(incomplete.to_owned())))
 }
 
-/// Prints the keys, and who sends under others.
+/// Prints the encryption keys, and the senders that use unknown keys.
 fn keyring(keys: &[KeyView], stream: &UnixStream, json: bool) -> Result<(), Failure> {
-    let answer = Agent::ask(stream, &Request::Strangers {}).and_then(|mut it| it.reply(Some(ANSWER_WITHIN)));
+    let answer =
+        Agent::ask(stream, &Request::Strangers {}).and_then(|mut agent| agent.reply(Some(ANSWER_WITHIN)));
     let strangers = match answer {
         Ok(Reply::Strangers(strangers)) => strangers,
-        // An older agent does not know the question.
+        // An older agent does not support this request.
         Ok(_) | Err(Failure::Refused(_)) => Vec::new(),
         Err(failure) => return Err(failure),
     };
+
     if json {
         print(json!({ "keyring": keys, "strangers": strangers }));
     } else {
@@ -131,9 +138,9 @@ fn keyring(keys: &[KeyView], stream: &UnixStream, json: bool) -> Result<(), Fail
     Ok(())
 }
 
-/// The request for a command, and the time that the agent may take to carry it out.
-fn request(ask: &ClientCommand) -> Result<(Request, Duration), Failure> {
-    let request = match ask {
+/// Returns the request for a command, and the time that the agent may need to execute it.
+fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
+    let request = match command {
         ClientCommand::Members(_) => Request::Members {},
         ClientCommand::ForceLeave { member, yes: true } => Request::ForceLeave { member: member.clone() },
         ClientCommand::ForceLeave { member, yes: false } => {
@@ -204,7 +211,7 @@ fn request(ask: &ClientCommand) -> Result<(Request, Duration), Failure> {
         | ClientCommand::Answer(_)
         | ClientCommand::Lock(_)
         | ClientCommand::Top => {
-            unreachable!("these commands have a way of their own")
+            unreachable!("these commands are dispatched earlier")
         }
     };
     Ok((request, Duration::ZERO))
@@ -218,6 +225,7 @@ fn roster(file: &Path) -> Result<RosterFile, Failure> {
     let roster = text
         .and_then(|text| RosterFile::read(&text))
         .map_err(|error| Failure::Usage(format!("invalid roster in {name}: {}", error.trim_end())))?;
+
     // The agent checks the exact size. This check keeps the request below the limit of the control socket.
     let bytes = roster.name_bytes();
     if bytes > ROSTER_BYTES_MAX {
@@ -240,15 +248,15 @@ fn tags_request(does: Option<&Tags>) -> Request {
     }
 }
 
-/// Whether the arguments ask for this member.
+/// Returns whether a member matches the filters of `bruit members`.
 fn is_selected(member: &MemberView, args: &MembersArgs) -> bool {
     let MembersArgs { status, zone, tag, .. } = args;
-    let has = |(key, value): &(String, Option<String>)| {
-        member.tags.get(key).is_some_and(|of| value.as_ref().is_none_or(|value| value == of))
+    let has_tag = |(key, value): &(String, Option<String>)| {
+        member.tags.get(key).is_some_and(|actual| value.as_ref().is_none_or(|value| value == actual))
     };
     (status.is_empty() || status.iter().any(|status| state_name(status.state()) == member.state))
         && zone.as_ref().is_none_or(|zone| *zone == member.zone)
-        && tag.iter().all(has)
+        && tag.iter().all(has_tag)
 }
 
 /// Prints a reply as one line of JSON.

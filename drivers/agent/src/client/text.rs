@@ -1,4 +1,4 @@
-//! Replies of the agent as text for people.
+//! Formats the agent's replies as human-readable text.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::protocol::unknown_senders::strangers_text;
 use crate::protocol::words::tags_text;
 use crate::protocol::{NumberView, PeerView, Reply, WhyView, probation};
 
-/// The text for a reply, with its line ends. Replies without content have an empty text.
+/// Formats a reply, including the trailing newline. Returns an empty string for a reply without content.
 pub(crate) fn text(reply: &Reply) -> String {
     // A reply can quote names that the agent has not escaped.
     escaped_lines(&unescaped_text(reply))
@@ -70,7 +70,8 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Pending(levels) => levels_text(levels),
         Reply::Written { version, shown: None } => format!("written    {version}\n"),
         Reply::Written { version, shown: Some(value) } => {
-            let (owner, text) = (label(&value.name, &value.owner), value.value.as_ref().map(shortened));
+            let owner = label(&value.name, &value.owner);
+            let text = value.value.as_ref().map(shortened);
             let text = text.unwrap_or_default();
             format!("written    {version}; reads now return the value from {owner}: {text}\n")
         }
@@ -109,7 +110,7 @@ fn unescaped_text(reply: &Reply) -> String {
                 [] => String::new(),
                 names => format!("; not known as members: {}", harmless(&names.join(", "))),
             };
-            let lacking = match held_by {
+            let replication = match held_by {
                 None => String::new(),
                 Some((_, 0)) => {
                     "; this member has not joined yet, and will replicate the roster once it has".to_owned()
@@ -120,7 +121,7 @@ fn unescaped_text(reply: &Reply) -> String {
                     )
                 }
             };
-            format!("adopted    {roster}{absent}{lacking}\n")
+            format!("adopted    {roster}{absent}{replication}\n")
         }
         Reply::Changed(value) => format!("changed    {}\n", value.line()),
         Reply::KvWritten { version, .. } => format!("written    {version}\n"),
@@ -140,11 +141,11 @@ fn unescaped_text(reply: &Reply) -> String {
     }
 }
 
-const MEMBER_HEADS: [&str; 8] = ["NAME", "STATE", "ADDRESS", "HEARD", "ZONE", "TAGS", "REACHED", "KEY"];
+const MEMBER_HEADERS: [&str; 8] = ["NAME", "STATE", "ADDRESS", "HEARD", "ZONE", "TAGS", "REACHED", "KEY"];
 
 fn members_text(members: &[ListedView]) -> String {
     let rows: Vec<_> = members.iter().map(member_row).collect();
-    if rows.is_empty() { NO_MEMBERS.to_owned() } else { table(MEMBER_HEADS, &rows) }
+    if rows.is_empty() { NO_MEMBERS.to_owned() } else { table(MEMBER_HEADERS, &rows) }
 }
 
 const NO_MEMBERS: &str = "no members yet: this agent is waiting for its name to become free or for a \
@@ -155,16 +156,18 @@ pub(crate) fn long_members_text(members: &[ListedView]) -> String {
     if members.is_empty() {
         return NO_MEMBERS.to_owned();
     }
+
     let row = |member: &ListedView| {
         let [name, state, addr, heard, zone, tags, reached, key] = member_row(member);
         let MemberView { meta, id, incarnation, boot, protocol, .. } = member.member.clone();
         let protocol = protocol.map_or_else(String::new, versions);
         [name, state, addr, heard, zone, tags, meta, protocol, id, incarnation, boot, reached, key]
     };
-    let [name, state, addr, heard, zone, tags, reached, key] = MEMBER_HEADS;
-    let heads =
+
+    let [name, state, addr, heard, zone, tags, reached, key] = MEMBER_HEADERS;
+    let headers =
         [name, state, addr, heard, zone, tags, "META", "PROTOCOL", "ID", "INCARNATION", "BOOT", reached, key];
-    table(heads, &members.iter().map(row).collect::<Vec<_>>())
+    table(headers, &members.iter().map(row).collect::<Vec<_>>())
 }
 
 fn member_row(listed: &ListedView) -> [String; 8] {
@@ -182,8 +185,11 @@ fn member_row(listed: &ListedView) -> [String; 8] {
         Some(RouteView::ThroughOthers) => "through others".to_owned(),
         None => String::new(),
     };
+
     let MemberView { addr, zone, tags, key, .. } = member.clone();
-    let (addr, zone, key) = (addr.to_string(), harmless(&zone), key.unwrap_or_default());
+    let addr = addr.to_string();
+    let zone = harmless(&zone);
+    let key = key.unwrap_or_default();
     [member.label(), listed.state(), addr, heard, zone, tags_text(&tags), reached, key]
 }
 
@@ -215,13 +221,15 @@ fn levels_text(levels: &[LevelView]) -> String {
 
 fn why_text(why: &WhyView) -> String {
     let since = |at: Option<u64>| at.map_or_else(|| "never".to_owned(), |ms| format!("{} ago", span(ms)));
-    let by = if why.suspected_by.is_empty() { "no member".to_owned() } else { why.suspected_by.join(", ") };
+    let suspecters =
+        if why.suspected_by.is_empty() { "no member".to_owned() } else { why.suspected_by.join(", ") };
     let mut rows = vec![
         ["declared down".to_owned(), format!("{} ago by {}", span(why.declared_ms_ago), why.declared_by)],
-        ["suspected".to_owned(), format!("{} by {by}", since(why.suspected_ms_ago))],
+        ["suspected".to_owned(), format!("{} by {suspecters}", since(why.suspected_ms_ago))],
         ["last heard".to_owned(), since(why.heard_ms_ago)],
         ["incarnation".to_owned(), why.incarnation.clone()],
     ];
+
     if let Some(left) = why.probation_ms {
         rows.push([
             "on probation".to_owned(),

@@ -1,4 +1,4 @@
-//! Writes to the store, from the arguments.
+//! Builds write requests from command-line arguments.
 
 use std::ffi::OsStr;
 
@@ -13,10 +13,10 @@ use crate::protocol::maps::WriteView;
 
 /// Returns the bytes to send or write. Warns if they are empty, which often means an unset variable in a
 /// script.
-pub(crate) fn payload(what: &str, word: &OsStr) -> Result<Vec<u8>, Failure> {
-    let payload = follow::payload(word)?;
+pub(crate) fn payload(description: &str, arg: &OsStr) -> Result<Vec<u8>, Failure> {
+    let payload = follow::payload(arg)?;
     if payload.is_empty() {
-        eprintln!("bruit: the {what} is empty");
+        eprintln!("bruit: the {description} is empty");
     }
     Ok(payload)
 }

@@ -1,4 +1,4 @@
-//! The command `aside`: what a state directory keeps of other clusters and of earlier lives. It needs no agent.
+//! `bruit archived`: lists a state directory's archives of other clusters and earlier generations.
 
 use std::io::{IsTerminal, Write, stdout};
 use std::path::Path;
@@ -13,44 +13,49 @@ use crate::base::label::quoted;
 use crate::base::output::{print, print_raw};
 use crate::base::roster::{HEAD, RosterFile};
 
-/// Prints each roster as the TOML that `bruit roster set` takes, and the keys of each map as comments above it. With a key it prints the
-/// value of that one.
+/// Prints each archived roster in the TOML format of `bruit roster set`, preceded by the archived keys as
+/// comments. With `key`, prints only that key's value.
 pub(crate) fn aside(
     state: &Path,
     cluster: Option<&str>,
     key: Option<&str>,
     json: bool,
 ) -> Result<(), Failure> {
-    let mut listed = Aside::list(state).map_err(Failure::refused)?;
+    let mut archives = Aside::list(state).map_err(Failure::refused)?;
     if let Some(wanted) = cluster {
         let is_wanted = |aside: &Aside| aside.mark == wanted || aside.cluster.as_deref() == Some(wanted);
-        let labels = listed.iter().map(label).collect::<Vec<_>>().join(", ");
-        listed.retain(is_wanted);
-        if listed.is_empty() {
-            let there = if labels.is_empty() { "none".to_owned() } else { labels };
-            let (wanted, state) = (harmless(wanted), state.display());
+        let labels = archives.iter().map(label).collect::<Vec<_>>().join(", ");
+        archives.retain(is_wanted);
+        if archives.is_empty() {
+            let available = if labels.is_empty() { "none".to_owned() } else { labels };
+            let wanted = harmless(wanted);
+            let state = state.display();
             return Err(Failure::Refused(format!(
-                "no archived state of {wanted} in {state}; available: {there}"
+                "no archived state of {wanted} in {state}; available: {available}"
             )));
         }
     }
+
     if let Some(key) = key {
-        return print_value(&listed, key, json);
+        return print_value(&archives, key, json);
     }
+
     if json {
-        print(json!({ "aside": listed.iter().map(value).collect::<Vec<_>>() }));
-    } else if listed.is_empty() {
+        print(json!({ "aside": archives.iter().map(to_json).collect::<Vec<_>>() }));
+    } else if archives.is_empty() {
         print(format_args!("# no archived state in {}", state.display()));
     } else {
-        listed.iter().for_each(|aside| print_raw(&text(aside)));
+        for aside in &archives {
+            print_raw(&text(aside));
+        }
     }
     Ok(())
 }
 
-/// Prints the value of a key: for people in a terminal, and its bytes elsewhere.
-fn print_value(listed: &[Aside], key: &str, json: bool) -> Result<(), Failure> {
+/// Prints the value of a key: escaped on a terminal, and as raw bytes otherwise.
+fn print_value(archives: &[Aside], key: &str, json: bool) -> Result<(), Failure> {
     let value_in = |aside| Some((aside, value_of(aside, key)?));
-    let found: Vec<(&Aside, &[u8])> = listed.iter().filter_map(value_in).collect();
+    let found: Vec<(&Aside, &[u8])> = archives.iter().filter_map(value_in).collect();
     let [(_, bytes)] = found.as_slice() else {
         let labels = found.iter().map(|(aside, _)| label(aside)).collect::<Vec<_>>().join(", ");
         return Err(Failure::Refused(if labels.is_empty() {
@@ -59,6 +64,7 @@ fn print_value(listed: &[Aside], key: &str, json: bool) -> Result<(), Failure> {
             format!("several archives contain the key {}; select one with --cluster: {labels}", quoted(key))
         }));
     };
+
     let value = Bytes::of(bytes);
     if json {
         print(json!({ "value": { "key": key, "value": value } }));
@@ -71,12 +77,12 @@ fn print_value(listed: &[Aside], key: &str, json: bool) -> Result<(), Failure> {
 }
 
 fn value_of<'a>(aside: &'a Aside, key: &str) -> Option<&'a [u8]> {
-    let of_map = aside.keys.iter().position(|known| known == key).and_then(|place| aside.values.get(place));
-    let of_cluster = || aside.kv.iter().find(|(known, _)| known == key).map(|(_, value)| value);
-    of_map.or_else(of_cluster).map(Vec::as_slice)
+    let in_map = aside.keys.iter().position(|known| known == key).and_then(|index| aside.values.get(index));
+    let in_kv = || aside.kv.iter().find(|(known, _)| known == key).map(|(_, value)| value);
+    in_map.or_else(in_kv).map(Vec::as_slice)
 }
 
-/// What `--cluster` takes to choose this one.
+/// Returns the `--cluster` argument that selects this archive.
 fn label(aside: &Aside) -> String {
     harmless(aside.cluster.as_ref().unwrap_or(&aside.mark))
 }
@@ -90,14 +96,18 @@ fn text(aside: &Aside) -> String {
     for path in damaged {
         text += &format!("# damaged: {}\n", path.display());
     }
+
     text += &format!("# member map keys: {}\n", keys.len());
     for key in keys {
         text += &format!("#   {}\n", harmless(key));
     }
     if !kv.is_empty() {
         text += &format!("# KV keys: {}\n", kv.len());
-        kv.iter().for_each(|(key, _)| text += &format!("#   {}\n", harmless(key)));
+        for (key, _) in kv {
+            text += &format!("#   {}\n", harmless(key));
+        }
     }
+
     match roster {
         Some(roster) => text += &RosterFile::of(roster).text(),
         None => text += "# no roster\n",
@@ -105,7 +115,7 @@ fn text(aside: &Aside) -> String {
     text
 }
 
-fn value(aside: &Aside) -> Value {
+fn to_json(aside: &Aside) -> Value {
     json!({
         "mark": aside.mark,
         "cluster": aside.cluster,

@@ -1,4 +1,4 @@
-//! `bruit config --check`: judges a file as an agent with the same variables would, and starts nothing.
+//! `bruit config --check`: validates a configuration file as the agent would, without starting a member.
 
 use std::ffi::OsString;
 use std::io;
@@ -20,37 +20,42 @@ use crate::config::{ArgsError, key_source};
 use crate::member::agent::{full_address, start_failure};
 use crate::member::plan::Plan;
 
-/// Checks a file with the variables of the agent, and prints what they set. Flags of the agent may add to it.
+/// Validates a file together with the environment, and prints the resulting settings. Required options may be
+/// missing, because the agent can still get them as flags.
 pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
-    let words = ["bruit".into(), "agent".into(), "--config".into(), OsString::from(file)];
-    let read = config::read(words.into(), &|name| std::env::var_os(name));
-    let (cli, given) = read.map_err(|wrong| match wrong {
+    let argv = ["bruit".into(), "agent".into(), "--config".into(), OsString::from(file)];
+    let read = config::read(argv.into(), &|name| std::env::var_os(name));
+    let (cli, given) = read.map_err(|error| match error {
         ArgsError::Words(error) => Failure::Usage(error.to_string()),
         ArgsError::Rest(failure) => failure,
     })?;
     let Cli { does: CliCommand::Agent(mut args), .. } = cli else {
-        unreachable!("these are the words of an agent")
+        unreachable!("the arguments select the agent command")
     };
+
     let is_named = args.dev || args.config.cluster.as_ref().is_some_and(|name| !name.is_empty());
-    let names_cluster = is_named || given.file.as_ref().is_some_and(|file| file.names("cluster"));
-    if !names_cluster {
+    let has_cluster = is_named || given.file.as_ref().is_some_and(|file| file.names("cluster"));
+    if !has_cluster {
         args.config.cluster = Some("any".to_owned());
     }
-    let plan = Plan::of(&args, &given).map_err(invalid)?;
+
+    let plan = Plan::of(&args, &given).map_err(into_usage_error)?;
     let keys = key_source::given(args.keyring.as_ref())?;
     let read = keys.map(|(keys, _)| keys.read()).transpose().map_err(StartError::from);
     let node = read
-        .and_then(|_| start(&args, &plan))
-        .map_err(|error| invalid(given.blame(start_failure(&error, &args))))?;
+        .and_then(|_| dry_run(&args, &plan))
+        .map_err(|error| into_usage_error(given.blame(start_failure(&error, &args))))?;
     check_voters(node, &plan.voters).map_err(|failure| given.blame(failure))?;
+
     let mut settings = config::in_force(&given, &plan.preset, &plan.config, &plan.extended, &[]);
     settings.retain(|setting| !setting.default);
     if json {
         print(json!({ "valid": true, "settings": settings }));
         return Ok(());
     }
+
     print(format_args!("# {} is valid", file.display()));
-    if !names_cluster {
+    if !has_cluster {
         print("# no cluster name is set, so the agent also needs --cluster NAME");
     }
     if args.state.is_none() && plan.config.broadcast.persist_seen != PersistSeen::Never {
@@ -64,13 +69,13 @@ pub(crate) fn check(file: &Path, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Gives every finding the exit code of an invalid file, including those after which an agent is restarted.
-fn invalid(failure: Failure) -> Failure {
+/// Converts a transient start-up failure into a usage error, so that all findings have the same exit code.
+fn into_usage_error(failure: Failure) -> Failure {
     if let Failure::Refused(text) = failure { Failure::Usage(text) } else { failure }
 }
 
-/// Finds what a start would refuse before it opens a socket or a directory.
-fn start(args: &AgentArgs, plan: &Plan) -> Result<Node, StartError> {
+/// Runs the start-up checks that need no socket and no state directory.
+fn dry_run(args: &AgentArgs, plan: &Plan) -> Result<Node, StartError> {
     if let Some(addr) = full_address(&plan.bind, plan.multicast.map(|(group, _)| group)) {
         let unusable = |source| StartError::Address { addr: addr.clone(), source };
         addr.to_socket_addrs().map_err(|error| match addr.parse::<Seed>() {
@@ -78,11 +83,13 @@ fn start(args: &AgentArgs, plan: &Plan) -> Result<Node, StartError> {
             Ok(_) => unusable(error),
         })?;
     }
+
     let name = &plan.identity.name;
     let id = args.id.map_or_else(|| NodeId::from_name(name), NodeId);
     let addr = args.advertise.unwrap_or_else(|| ([127, 0, 0, 1], 1).into());
     let mut boot = Boot::new(id, name.clone(), addr, 0, [0; 32]);
-    (boot.zone, boot.meta) = (args.zone.clone(), args.meta.clone().into_bytes());
+    boot.zone = args.zone.clone();
+    boot.meta = args.meta.clone().into_bytes();
     boot.tags = args.tag.iter().cloned().collect();
     Ok(Node::new_extended(boot, plan.config.clone(), plan.extended.clone(), Time::ZERO)?)
 }

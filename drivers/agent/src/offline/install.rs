@@ -1,5 +1,4 @@
-//! What an installation needs beside the program: completions for shells, and manual pages. Both come from the definition of the command
-//! line.
+//! Generates shell completions and manual pages from the clap definition.
 
 use std::path::Path;
 
@@ -18,24 +17,22 @@ pub(crate) fn completions(shell: Shell) {
     print_bytes(&text);
 }
 
-/// Prints the manual page of a command, which is given by its words.
-pub(crate) fn page(words: &[String]) -> Result<(), Failure> {
-    let mut all = Cli::command();
-    all.build();
-    let found = words.iter().try_fold(&all, |command: &Command, word| command.find_subcommand(word));
+/// Prints the manual page of a subcommand, such as `["kv", "put"]`.
+pub(crate) fn page(path: &[String]) -> Result<(), Failure> {
+    let mut root = Cli::command();
+    root.build();
+    let found = path.iter().try_fold(&root, |command: &Command, name| command.find_subcommand(name));
     let command = found.ok_or_else(|| {
-        Failure::Usage(format!(
-            "unknown command `bruit {}`; `bruit help` lists the commands",
-            words.join(" ")
-        ))
+        Failure::Usage(format!("unknown command `bruit {}`; `bruit help` lists the commands", path.join(" ")))
     })?;
+
     let mut text = Vec::new();
     Man::new(command.clone()).render(&mut text).map_err(Failure::refused)?;
     print_bytes(&text);
     Ok(())
 }
 
-/// Writes all manual pages into a directory, which is made if it is missing.
+/// Writes all manual pages into a directory, which is created if necessary.
 pub(crate) fn pages(dir: &Path) -> Result<(), Failure> {
     let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(Cli::command(), dir));
     written.map_err(|error| Failure::Refused(format!("cannot write to {}: {error}", dir.display())))?;

@@ -1,4 +1,4 @@
-//! `bruit keygen`: a new key, or one that follows from a passphrase.
+//! `bruit keygen`: generates a random encryption key, or derives a key from a passphrase.
 
 use std::path::Path;
 
@@ -10,7 +10,8 @@ use crate::base::output::print;
 use crate::config::key_source::must_be_a_path;
 use crate::offline::passphrase;
 
-/// Makes a key, and adds it to a file or prints it. With a cluster the key follows from a passphrase.
+/// Generates a key, and adds it to a file or prints it. If `cluster` is set, the key is derived from a
+/// passphrase.
 pub(crate) fn keygen(
     add: Option<&Path>,
     cluster: Option<&str>,
@@ -18,10 +19,11 @@ pub(crate) fn keygen(
     json: bool,
 ) -> Result<(), Failure> {
     let key = match cluster {
-        Some(cluster) => passphrase::ask().and_then(|words| passphrase::key(&words, as_typed, cluster))?,
+        Some(cluster) => passphrase::read().and_then(|phrase| passphrase::key(&phrase, as_typed, cluster))?,
         None => new_key().map_err(Failure::refused)?,
     };
     let id = key.id();
+
     let Some(path) = add else {
         if json {
             print(json!({ "id": id.to_string(), "key": key.reveal() }));
@@ -31,6 +33,7 @@ pub(crate) fn keygen(
         }
         return Ok(());
     };
+
     must_be_a_path(path).map_err(Failure::Usage)?;
     KeyFile::new(path).add(&key).map_err(Failure::refused)?;
     if json {

@@ -1,4 +1,4 @@
-//! Keys from words that people remember, for `bruit keygen --passphrase`. Agents know only keys.
+//! Key derivation for `bruit keygen --passphrase`. Agents accept only keys, not passphrases.
 
 use std::io::{IsTerminal, Read, stdin};
 
@@ -11,14 +11,14 @@ use crate::base::failure::Failure;
 
 /// The minimum number of characters. An attacker who has recorded a datagram can guess passphrases offline.
 const CHARS_MIN: usize = 16;
-/// The bytes of a piped passphrase that count. Changing the limit would change existing keys.
+/// The length at which a piped passphrase is truncated. Changing the limit would change existing keys.
 const PIPED_BYTES_MAX: u16 = 4_096;
-/// What a try costs: 64 MiB and three passes.
+/// The Argon2 cost of each guess: 64 MiB and three passes.
 const MEMORY_KIB: u32 = 64 * 1_024;
 const PASSES: u32 = 3;
 
-/// Reads a passphrase: from a terminal twice and without showing it, otherwise the first line.
-pub(crate) fn ask() -> Result<Zeroizing<String>, Failure> {
+/// Reads a passphrase. On a terminal, prompts twice without echo; otherwise reads the first line of input.
+pub(crate) fn read() -> Result<Zeroizing<String>, Failure> {
     let failed = |error: std::io::Error| Failure::Refused(format!("cannot read the passphrase: {error}"));
     if !stdin().is_terminal() {
         let mut text = Zeroizing::new(String::with_capacity(PIPED_BYTES_MAX.into()));
@@ -35,39 +35,42 @@ pub(crate) fn ask() -> Result<Zeroizing<String>, Failure> {
         }
         return Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()));
     }
+
     let read = |prompt| rpassword::prompt_password(prompt).map(Zeroizing::new).map_err(failed);
-    let words = read("Passphrase: ")?;
-    if read("Repeat passphrase: ")? == words {
-        Ok(words)
+    let phrase = read("Passphrase: ")?;
+    if read("Repeat passphrase: ")? == phrase {
+        Ok(phrase)
     } else {
         Err(Failure::Usage("the passphrases do not match".to_owned()))
     }
 }
 
-/// The key that follows from a passphrase in a cluster of this name. Systems write a letter with a mark in two ways, which look the same: unless
-/// they are taken as typed, both give one key.
-pub(crate) fn key(words: &str, as_typed: bool, cluster: &str) -> Result<Key, Failure> {
-    let mut composed = Zeroizing::new(String::with_capacity(words.len() * 3));
+/// Derives a key from a passphrase and a cluster name. Unless `as_typed` is set, the passphrase is normalised
+/// to Unicode NFC, because systems encode accented letters differently.
+pub(crate) fn key(phrase: &str, as_typed: bool, cluster: &str) -> Result<Key, Failure> {
+    let mut composed = Zeroizing::new(String::with_capacity(phrase.len() * 3));
     if as_typed {
-        composed.push_str(words);
+        composed.push_str(phrase);
     } else {
-        composed.extend(words.nfc());
+        composed.extend(phrase.nfc());
     }
-    let words = &*composed;
-    let chars = words.chars().count();
+    let phrase = &*composed;
+
+    let chars = phrase.chars().count();
     if chars < CHARS_MIN {
         return Err(Failure::Usage(format!(
             "passphrase too short: {chars} characters, minimum {CHARS_MIN}; use five random words, for \
              example"
         )));
     }
+
     let refused = |error: argon2::Error| Failure::Refused(format!("cannot generate the key: {error}"));
     let params = Params::new(MEMORY_KIB, PASSES, 1, None).map_err(refused)?;
-    // A salt has at least 8 bytes, and a name may be shorter.
+    // Argon2 needs a salt of at least 8 bytes, and a cluster name may be shorter.
     let salt = format!("bruit key of {cluster}");
     let mut bytes = Zeroizing::new([0; 32]);
     let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
-    argon.hash_password_into(words.as_bytes(), salt.as_bytes(), &mut *bytes).map_err(refused)?;
+    argon.hash_password_into(phrase.as_bytes(), salt.as_bytes(), &mut *bytes).map_err(refused)?;
     Key::new(*bytes).map_err(Failure::refused)
 }
 
@@ -76,15 +79,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_passphrase_gives_one_key_in_each_cluster() {
-        let id = |words: &str, cluster| key(words, false, cluster).expect("a key").id().to_string();
-        let words = "correct horse battery staple";
-        assert_eq!(id(words, "shop"), id(words, "shop"));
-        assert_ne!(id(words, "shop"), id(words, "demo"));
-        let [one, two] = ["sch\u{f6}ne neue welt 1932", "scho\u{308}ne neue welt 1932"];
-        assert_eq!(id(one, "shop"), id(two, "shop"));
-        let typed = key(two, true, "shop").expect("a key").id().to_string();
-        assert_ne!(typed, id(one, "shop"));
+    fn derived_key_depends_only_on_cluster_and_normalised_passphrase() {
+        let id = |phrase: &str, cluster| key(phrase, false, cluster).expect("a key").id().to_string();
+        let phrase = "correct horse battery staple";
+        assert_eq!(id(phrase, "shop"), id(phrase, "shop"));
+        assert_ne!(id(phrase, "shop"), id(phrase, "demo"));
+
+        let [composed, decomposed] = ["sch\u{f6}ne neue welt 1932", "scho\u{308}ne neue welt 1932"];
+        assert_eq!(id(composed, "shop"), id(decomposed, "shop"));
+        let typed = key(decomposed, true, "shop").expect("a key").id().to_string();
+        assert_ne!(typed, id(composed, "shop"));
         assert!(matches!(key("short", false, "shop"), Err(Failure::Usage(_))));
     }
 }

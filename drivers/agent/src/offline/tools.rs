@@ -16,13 +16,15 @@ use crate::config::ConfigFile;
 pub(crate) fn estimate(args: &EstimateArgs, file: Option<&ConfigFile>, json: bool) -> Result<(), Failure> {
     let (config, extended) = crate::config::load(&args.config, file)?;
     let estimate = Estimate::new_extended(&config, &extended, args.nodes);
-    let most = config.membership.members_max;
-    if args.nodes > most {
+
+    let members_max = config.membership.members_max;
+    if args.nodes > members_max {
         eprintln!(
-            "bruit: membership.members_max is {most}; raise it for a cluster of {} members",
+            "bruit: membership.members_max is {members_max}; raise it for a cluster of {} members",
             args.nodes
         );
     }
+
     if json {
         print(json!({
             "nodes": args.nodes,
@@ -40,16 +42,17 @@ pub(crate) fn estimate(args: &EstimateArgs, file: Option<&ConfigFile>, json: boo
         }));
         return Ok(());
     }
-    let row = |what: &str, value: String| [what.to_owned(), value];
+
+    let row = |label: &str, value: String| [label.to_owned(), value];
     let rows = [
-        row("time to first suspicion of a crash (average)", shown(estimate.first_suspicion)),
-        row("time to probe every member (maximum)", shown(estimate.probed_within)),
-        row("suspicion timeout (minimum)", shown(estimate.suspicion_min)),
-        row("suspicion timeout (maximum)", shown(estimate.suspicion_max)),
-        row("time for an update to reach all members", shown(estimate.spread)),
-        row("time until all members detect a crash (average)", shown(estimate.known_by_all)),
-        row("time for an isolated member to detect quorum loss", shown(estimate.quorum_doubted)),
-        row("leader failover time with leases (average)", shown(estimate.leader_replaced)),
+        row("time to first suspicion of a crash (average)", format_duration(estimate.first_suspicion)),
+        row("time to probe every member (maximum)", format_duration(estimate.probed_within)),
+        row("suspicion timeout (minimum)", format_duration(estimate.suspicion_min)),
+        row("suspicion timeout (maximum)", format_duration(estimate.suspicion_max)),
+        row("time for an update to reach all members", format_duration(estimate.spread)),
+        row("time until all members detect a crash (average)", format_duration(estimate.known_by_all)),
+        row("time for an isolated member to detect quorum loss", format_duration(estimate.quorum_doubted)),
+        row("leader failover time with leases (average)", format_duration(estimate.leader_replaced)),
         row("transmissions of an update per member", format!("{} times", estimate.transmissions)),
         row("steady-state traffic per member", format!("{} B/s", estimate.settled_bytes_per_second)),
         row(
@@ -61,8 +64,8 @@ pub(crate) fn estimate(args: &EstimateArgs, file: Option<&ConfigFile>, json: boo
     Ok(())
 }
 
-/// A duration in a few digits.
-fn shown(duration: std::time::Duration) -> String {
+/// Formats a duration with few significant digits.
+fn format_duration(duration: std::time::Duration) -> String {
     if duration.as_secs() < 60 { format!("{duration:.1?}") } else { span(millis(duration)) }
 }
 
@@ -72,34 +75,40 @@ pub(crate) fn replay(args: &ReplayArgs, json: bool) -> Result<(), Failure> {
     let keys = args.keyring.iter().map(|path| KeyFile::new(path).read()).collect::<Result<Vec<_>, _>>();
     let keys = keys.map_err(|error| Failure::Usage(format!("--keyring: {error}")))?;
     let keys = keys.into_iter().reduce(|keys, more| keys.and(&more));
+
     let result = replay_or_list_with(&args.dir, keys.clone(), |item| {
         if args.events {
             print(item_line(&item, keys.as_ref(), json));
         }
     });
-    let (report, others) = result.map_err(Failure::refused)?;
+    let (report, not_replayed) = result.map_err(Failure::refused)?;
     if !args.events
         && report.segments == 0
-        && let Some(other) = others.first()
+        && let Some(listing) = not_replayed.first()
     {
-        return Err(Failure::refused(other.reason()));
+        return Err(Failure::refused(listing.reason()));
     }
+
     if json {
-        print(report_json(&report, &others));
+        print(report_json(&report, &not_replayed));
         return Ok(());
     }
     if report.segments > 0 {
-        let (events, segments, boots) = (report.events, report.segments, report.boots);
+        let events = report.events;
+        let segments = report.segments;
+        let boots = report.boots;
         print(format_args!(
             "{events} events in {segments} segments of {boots} boots replayed with identical actions"
         ));
         print(format_args!("hash {:016x}", report.hash));
     }
-    for other in &others {
-        let (events, reason) = (other.events, other.reason());
-        if other.version.is_empty() {
-            let is_left_out = matches!(reason, JournalError::Damaged { .. } | JournalError::Scopes(_));
-            print(format_args!("{}{reason}", if is_left_out { "skipped: " } else { "" }));
+
+    for listing in &not_replayed {
+        let events = listing.events;
+        let reason = listing.reason();
+        if listing.version.is_empty() {
+            let is_skipped = matches!(reason, JournalError::Damaged { .. } | JournalError::Scopes(_));
+            print(format_args!("{}{reason}", if is_skipped { "skipped: " } else { "" }));
             continue;
         }
         let listed = if args.events { "listed but not replayed" } else { "not replayed" };
@@ -108,7 +117,7 @@ pub(crate) fn replay(args: &ReplayArgs, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-fn report_json(report: &Report, others: &[Listing]) -> Value {
+fn report_json(report: &Report, not_replayed: &[Listing]) -> Value {
     let mut json = json!({
         "segments": report.segments,
         "boots": report.boots,
@@ -116,25 +125,25 @@ fn report_json(report: &Report, others: &[Listing]) -> Value {
         "torn": report.torn,
         "hash": format!("{:016x}", report.hash),
     });
-    if !others.is_empty() {
-        json["not_replayed"] = others.iter().map(other_json).collect();
+    if !not_replayed.is_empty() {
+        json["not_replayed"] = not_replayed.iter().map(listing_json).collect();
     }
     json
 }
 
-fn other_json(other: &Listing) -> Value {
+fn listing_json(listing: &Listing) -> Value {
     json!({
-        "segment": other.segment,
-        "version": other.version,
-        "events": other.events,
-        "unreadable": other.unreadable,
-        "torn": other.torn,
-        "hash": format!("{:016x}", other.hash),
-        "reason": other.reason().to_string(),
+        "segment": listing.segment,
+        "version": listing.version,
+        "events": listing.events,
+        "unreadable": listing.unreadable,
+        "torn": listing.torn,
+        "hash": format!("{:016x}", listing.hash),
+        "reason": listing.reason().to_string(),
     })
 }
 
-/// The line of an event. One that was only listed has no number of actions.
+/// Formats a journal event. Only a replayed event has an action count.
 fn item_line(item: &Item<'_>, keys: Option<&Keyring>, json: bool) -> String {
     let (segment, number, now, event, actions) = match item {
         Item::Replayed(step) => {
@@ -143,6 +152,7 @@ fn item_line(item: &Item<'_>, keys: Option<&Keyring>, json: bool) -> String {
         Item::Listed(entry) => (entry.segment, entry.number, entry.now, entry.event.as_ref(), None),
     };
     let event = event.map(|event| event_text(event, keys));
+
     if json {
         let at_ms = now.map(Time::as_millis);
         let mut line = json!({ "segment": segment, "number": number, "at_ms": at_ms, "event": event });
@@ -151,6 +161,7 @@ fn item_line(item: &Item<'_>, keys: Option<&Keyring>, json: bool) -> String {
         }
         return line.to_string();
     }
+
     let now = now.map_or_else(|| "?".to_owned(), |now| now.to_string());
     let event = event.as_deref().unwrap_or("cannot be decoded by this version");
     let actions = actions.map_or_else(String::new, |actions| format!("  ({actions} actions)"));

@@ -1,4 +1,4 @@
-//! What `bruit top` holds between two looks at the agent.
+//! The UI state of `bruit top`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -8,45 +8,45 @@ use crate::protocol::probation::ListedView;
 
 use super::TopView;
 
-/// The last round trip to a member.
+/// The result of the latest ping to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RoundTrip {
     Took(Duration),
-    Silent,
+    TimedOut,
 }
 
 /// The order of the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
-    /// Those that need a look first.
-    Trouble,
+    /// Suspect and down members first, and then the members with the most recent changes.
+    UnhealthyFirst,
     Name,
 }
 
-/// After this time without an answer the table counts as old.
-const SILENT_AFTER: Duration = Duration::from_secs(3);
+/// The table is marked as stale after this time without a response.
+const STALE_AFTER: Duration = Duration::from_secs(3);
 
-/// Whether the table shows the present.
+/// The state of the connection to the agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Contact {
+pub(super) enum AgentStatus {
     Live,
-    /// The agent has not answered for so long.
-    Silent(Duration),
-    /// The agent has gone, or refuses to answer, for this reason.
-    Lost(String),
+    /// The agent has not responded for this long.
+    Unresponsive(Duration),
+    /// The agent has exited or has refused the request, for this reason.
+    Disconnected(String),
 }
 
-/// The last answer of the agent, and the place in the table.
+/// The agent's latest response, and the scroll position.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) view: TopView,
     pub(super) order: Order,
-    pub(super) contact: Contact,
-    seen: Instant,
+    pub(super) agent_status: AgentStatus,
+    updated_at: Instant,
     round_trips: BTreeMap<String, RoundTrip>,
     /// The number of rows above the first one on the screen.
-    first: usize,
-    /// The number of rows on the screen, as the last drawing has found it.
+    scroll_offset: usize,
+    /// The number of member rows that fitted on the screen at the latest redraw.
     rows: usize,
 }
 
@@ -54,44 +54,44 @@ impl State {
     pub(super) fn new(view: TopView) -> Self {
         let mut state = Self {
             view,
-            order: Order::Trouble,
-            contact: Contact::Live,
-            seen: Instant::now(),
+            order: Order::UnhealthyFirst,
+            agent_status: AgentStatus::Live,
+            updated_at: Instant::now(),
             round_trips: BTreeMap::new(),
-            first: 0,
+            scroll_offset: 0,
             rows: 0,
         };
         state.sort();
         state
     }
 
-    pub(super) fn see(&mut self, view: TopView) {
+    pub(super) fn update(&mut self, view: TopView) {
         self.view = view;
-        self.contact = Contact::Live;
-        self.seen = Instant::now();
+        self.agent_status = AgentStatus::Live;
+        self.updated_at = Instant::now();
         self.round_trips.retain(|id, _| self.view.members.iter().any(|listed| listed.member.id == *id));
         self.sort();
     }
 
-    /// Notes that the agent does not answer for this reason.
-    pub(super) fn lose(&mut self, reason: String) {
-        self.contact = Contact::Lost(reason);
+    /// Records why the agent cannot be polled.
+    pub(super) fn set_disconnected(&mut self, reason: String) {
+        self.agent_status = AgentStatus::Disconnected(reason);
     }
 
-    /// Looks whether the last answer is too old.
-    pub(super) fn look(&mut self, now: Instant) {
-        let silent = now.saturating_duration_since(self.seen);
-        if silent >= SILENT_AFTER && !matches!(self.contact, Contact::Lost(_)) {
-            self.contact = Contact::Silent(silent);
+    /// Marks the agent as unresponsive if its latest response is too old.
+    pub(super) fn check_staleness(&mut self, now: Instant) {
+        let age = now.saturating_duration_since(self.updated_at);
+        if age >= STALE_AFTER && !matches!(self.agent_status, AgentStatus::Disconnected(_)) {
+            self.agent_status = AgentStatus::Unresponsive(age);
         }
     }
 
-    pub(super) fn note(&mut self, id: String, round_trip: RoundTrip) {
+    pub(super) fn record_round_trip(&mut self, id: String, round_trip: RoundTrip) {
         self.round_trips.insert(id, round_trip);
     }
 
     pub(super) fn round_trip(&self, listed: &ListedView) -> Option<RoundTrip> {
-        self.round_trips.get(&listed.member.id).copied().filter(|_| is_live(listed))
+        if is_live(listed) { self.round_trips.get(&listed.member.id).copied() } else { None }
     }
 
     pub(super) fn changes(&self, listed: &ListedView) -> u32 {
@@ -99,45 +99,45 @@ impl State {
     }
 
     pub(super) fn change_order(&mut self) {
-        self.order = if self.order == Order::Trouble { Order::Name } else { Order::Trouble };
-        self.first = 0;
+        self.order = if self.order == Order::UnhealthyFirst { Order::Name } else { Order::UnhealthyFirst };
+        self.scroll_offset = 0;
         self.sort();
     }
 
     fn sort(&mut self) {
         let TopView { members, changes, .. } = &mut self.view;
-        members.sort_by(|ListedView { member: one, .. }, ListedView { member: other, .. }| {
-            (&one.name, &one.id).cmp(&(&other.name, &other.id))
+        members.sort_by(|ListedView { member: a, .. }, ListedView { member: b, .. }| {
+            (&a.name, &a.id).cmp(&(&b.name, &b.id))
         });
-        if self.order == Order::Trouble {
-            let lately = |listed: &ListedView| changes.get(&listed.member.id).copied().unwrap_or(0);
-            members.sort_by_key(|listed| (rank(listed), Reverse(lately(listed))));
+        if self.order == Order::UnhealthyFirst {
+            let change_count = |listed: &ListedView| changes.get(&listed.member.id).copied().unwrap_or(0);
+            members.sort_by_key(|listed| (rank(listed), Reverse(change_count(listed))));
         }
     }
 
-    pub(super) fn scroll(&mut self, by: isize) {
-        self.first = self.first.saturating_add_signed(by).min(self.last_first());
+    pub(super) fn scroll(&mut self, delta: isize) {
+        self.scroll_offset = self.scroll_offset.saturating_add_signed(delta).min(self.scroll_offset_max());
     }
 
     pub(super) fn scroll_page(&mut self, pages: isize) {
         self.scroll(pages * isize::try_from(self.rows.max(1)).unwrap_or(1));
     }
 
-    fn last_first(&self) -> usize {
+    fn scroll_offset_max(&self) -> usize {
         self.view.members.len().saturating_sub(self.rows)
     }
 
-    /// The members that fit so many rows, and the number of the first one, counted from 0.
+    /// Returns the index of the first visible member, and the members that fit into `rows` rows.
     pub(super) fn visible(&mut self, rows: usize) -> (usize, &[ListedView]) {
         self.rows = rows;
-        self.first = self.first.min(self.last_first());
-        let end = (self.first + rows).min(self.view.members.len());
-        (self.first, &self.view.members[self.first..end])
+        self.scroll_offset = self.scroll_offset.min(self.scroll_offset_max());
+        let end = (self.scroll_offset + rows).min(self.view.members.len());
+        (self.scroll_offset, &self.view.members[self.scroll_offset..end])
     }
 
     /// The ids of the members on the screen that can be pinged.
     pub(super) fn on_screen(&self) -> Vec<String> {
-        let visible = self.view.members.iter().skip(self.first).take(self.rows);
+        let visible = self.view.members.iter().skip(self.scroll_offset).take(self.rows);
         let pinged = visible.filter(|listed| !listed.member.oneself && is_live(listed));
         pinged.map(|listed| listed.member.id.clone()).collect()
     }

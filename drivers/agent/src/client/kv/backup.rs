@@ -14,8 +14,8 @@ use crate::base::input;
 use crate::base::label::{abridged, quoted};
 use crate::protocol::maps::WriteView;
 
-/// The bytes that an entry counts in addition to its key and value.
-const ENTRY_BYTES: usize = 32;
+/// The size overhead of an entry, in addition to its key and value.
+const ENTRY_OVERHEAD_BYTES: usize = 32;
 /// The maximum length of a line. The largest entry fits even if JSON escapes every byte.
 const LINE_BYTES_MAX: u64 = 1 << 20;
 /// The maximum size of all entries, which is the largest `store.quota_bytes`.
@@ -58,7 +58,8 @@ impl Backup {
     }
 
     fn read_lines(mut input: impl BufRead) -> Result<Self, String> {
-        let (mut backup, mut number) = (Self::default(), 1);
+        let mut backup = Self::default();
+        let mut number = 1;
         while let Some(text) = next_line(&mut input).map_err(|error| format!("line {number}: {error}"))? {
             // Decoding turns a lone carriage return into a line break.
             for line in text.lines() {
@@ -85,9 +86,10 @@ impl Backup {
         if key.is_empty() {
             return Err("the key is empty".to_owned());
         }
-        let value = bytes_of(value.ok_or("the value is missing")?)?;
+        let value = parse_value(value.ok_or("the value is missing")?)?;
+
         let len = value.to_vec().ok_or("the value is not hexadecimal")?.len();
-        let bytes = ENTRY_BYTES + key.len() + len;
+        let bytes = ENTRY_OVERHEAD_BYTES + key.len() + len;
         if key.len() > KEY_BYTES_MAX || bytes > WRITE_BYTES_MAX {
             return Err(format!(
                 "key or value too long: the key is {} bytes and the value is {len} bytes",
@@ -98,12 +100,14 @@ impl Backup {
         if self.bytes > TOTAL_BYTES_MAX {
             return Err("input too large: the entries exceed 1 GiB, the largest store.quota_bytes".to_owned());
         }
+
         // An export contains versions, but an import assigns new ones.
         for field in others.into_keys().filter(|field| field != "version") {
             if self.unknown.len() < WARNINGS_MAX {
                 self.unknown.entry(field).or_insert(number);
             }
         }
+
         self.writes.push(WriteView {
             key,
             value: Some(value),
@@ -140,7 +144,7 @@ fn next_line(input: &mut impl BufRead) -> Result<Option<String>, String> {
     (len > 0).then(|| decode(&line)).transpose()
 }
 
-fn bytes_of(value: Value) -> Result<Bytes, &'static str> {
+fn parse_value(value: Value) -> Result<Bytes, &'static str> {
     if let Value::String(text) = value {
         return Ok(Bytes::Text(text));
     }
@@ -150,18 +154,19 @@ fn bytes_of(value: Value) -> Result<Bytes, &'static str> {
 /// Splits writes into batches that the agent accepts in one request.
 pub(super) fn batches(writes: Vec<WriteView>) -> Vec<Vec<WriteView>> {
     let mut batches: Vec<Vec<WriteView>> = Vec::new();
-    let mut room = 0;
+    let mut free_bytes = 0;
+
     for write in writes {
         let value = write.value.as_ref().and_then(Bytes::to_vec).map_or(0, |value| value.len());
-        let bytes = ENTRY_BYTES + write.key.len() + value;
-        match batches.last_mut().filter(|_| bytes <= room) {
-            Some(batch) => batch.push(write),
-            None => {
+        let bytes = ENTRY_OVERHEAD_BYTES + write.key.len() + value;
+        match batches.last_mut() {
+            Some(batch) if bytes <= free_bytes => batch.push(write),
+            Some(_) | None => {
                 batches.push(vec![write]);
-                room = WRITE_BYTES_MAX;
+                free_bytes = WRITE_BYTES_MAX;
             }
         }
-        room -= bytes;
+        free_bytes -= bytes;
     }
     batches
 }
@@ -178,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exported_line_is_imported_unchanged_and_without_a_warning() {
+    fn exported_line_is_imported_unchanged_without_warnings() {
         let value = Some(Bytes::of(b"\xff\n"));
         let view = KvView { key: "k".into(), value: value.clone(), version: "1.2".into(), life_ms: Some(5) };
         let backup = read(&serde_json::to_string(&view).expect("plain data")).expect("valid");
@@ -187,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_string_is_a_value_in_every_encoding() {
+    fn string_values_are_imported_from_utf8_and_utf16() {
         let text = format!("\u{feff}{EXAMPLE}\r\n\r\n{EXAMPLE}\r{EXAMPLE}");
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.as_bytes(), &utf16] {
@@ -197,14 +202,16 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_field_gets_one_warning() {
+    fn unknown_field_gets_one_warning() {
         let backup = read(&"\n{\"key\":\"k\",\"value\":\"v\",\"ttl_ms\":1}".repeat(3)).expect("valid");
         let warnings: Vec<_> = backup.warnings().collect();
-        assert!(matches!(&warnings[..], [one] if one.contains("\"ttl_ms\" is ignored (first in line 2)")));
+        assert!(
+            matches!(&warnings[..], [warning] if warning.contains("\"ttl_ms\" is ignored (first in line 2)"))
+        );
     }
 
     #[test]
-    fn an_invalid_or_endless_line_is_refused_with_its_number() {
+    fn invalid_or_endless_line_is_rejected_with_its_line_number() {
         for (text, reason) in [
             ("\n{\"key\":\"k\"}", "line 2: the value is missing"),
             ("{\"key\":\"k\",\"value\":1}", "must be a string"),
@@ -213,6 +220,7 @@ mod tests {
         ] {
             assert!(read(text).is_err_and(|error| error.contains(reason)), "{text}");
         }
+
         let endless = Backup::read(BufReader::new(io::repeat(0)));
         assert!(endless.is_err_and(|error| error.starts_with("line 1: line too long")));
     }

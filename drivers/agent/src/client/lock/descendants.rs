@@ -8,28 +8,33 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::hidden;
 use crate::base::process::Stat;
 
-/// Sends `signals` to all descendants, except those in `spared` and below them. Returns the ones that ran.
+/// Sends `signals` to all descendants, except the subtrees rooted at `spared`. Returns the ids of the
+/// descendants that were running.
 ///
-/// The newest process comes first and is signalled immediately, to catch one that forks and exits in a loop.
+/// The newest process is signalled first and without delay, to catch a process that forks and exits in a
+/// loop.
 pub(super) fn signal(signals: &[Signal], spared: &BTreeSet<i32>) -> BTreeSet<i32> {
-    // The search precedes all signals, so that a cleanup command that a handler starts is not signalled.
+    // Processes are listed before any signal is sent, to spare cleanup commands that signal handlers start.
     let hidden = hidden::descendants();
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut others: Vec<i32> = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
-    others.extend(hidden.keys());
-    others.retain(|pid| !spared.contains(pid));
-    others.sort_unstable_by(|one, other| other.cmp(one));
-    others.dedup();
+    let mut candidates: Vec<i32> =
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+    candidates.extend(hidden.keys());
+    candidates.retain(|pid| !spared.contains(pid));
+    candidates.sort_unstable_by(|a, b| b.cmp(a));
+    candidates.dedup();
 
-    let mut family = BTreeSet::from([std::process::id().cast_signed()]);
+    let mut tree = BTreeSet::from([std::process::id().cast_signed()]);
     let mut running = BTreeSet::new();
-    // Returns whether a process is not known to be a descendant.
+    // Signals a known descendant. Returns `true` for any other process, which must be visited again.
     let mut visit = |pid: i32, stat: Stat| {
-        if !family.contains(&stat.parent) {
+        if !tree.contains(&stat.parent) {
             return true;
         }
-        family.insert(pid);
-        running.extend(stat.runs.then_some(pid));
+        tree.insert(pid);
+        if stat.runs {
+            running.insert(pid);
+        }
         for (pid, signal) in Pid::from_raw(pid).into_iter().cycle().zip(signals) {
             let _ = kill_process(pid, *signal);
         }
@@ -37,14 +42,15 @@ pub(super) fn signal(signals: &[Signal], spared: &BTreeSet<i32>) -> BTreeSet<i32
     };
 
     let stat = |pid| Stat::of(pid).or_else(|| hidden.get(&pid).copied());
-    let read = others.into_iter().filter_map(|pid| Some((pid, stat(pid)?)));
-    let mut rest: Vec<_> = read.filter(|(pid, stat)| visit(*pid, *stat)).collect();
+    let read = candidates.into_iter().filter_map(|pid| Some((pid, stat(pid)?)));
+    let mut unresolved: Vec<_> = read.filter(|(pid, stat)| visit(*pid, *stat)).collect();
+
     // Parents usually have lower ids, so one pass in ascending order finds most of the tree.
-    rest.reverse();
+    unresolved.reverse();
     loop {
-        let before = rest.len();
-        rest.retain(|(pid, stat)| visit(*pid, *stat));
-        if rest.len() == before {
+        let before = unresolved.len();
+        unresolved.retain(|(pid, stat)| visit(*pid, *stat));
+        if unresolved.len() == before {
             return running;
         }
     }

@@ -11,7 +11,7 @@ use super::{internal::WITNESS, witness};
 use super::{job, supervisor};
 use crate::base::failure::Failure;
 
-/// Runs an internal process, if the arguments name one.
+/// Runs an internal process if the arguments select one, and otherwise returns `None`.
 pub(crate) fn run_internal() -> Option<Result<(), Failure>> {
     let mut args = env::args_os().skip(1);
     let name = args.next().filter(|marker| marker == MARKER).and(args.next())?.into_string().ok()?;
@@ -22,6 +22,7 @@ pub(crate) fn run_internal() -> Option<Result<(), Failure>> {
         WITNESS => witness::run,
         _ => return None,
     };
+
     let _ = fs::write("/proc/self/comm", &name);
     let inherited = Inherited::list().unwrap_or_default();
     let wrapper = stdin().as_fd().try_clone_to_owned().map(UnixStream::from);

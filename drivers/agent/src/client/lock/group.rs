@@ -21,10 +21,10 @@ use super::terminal::Terminal;
 use super::timer::{self, now};
 use super::{Job, Outcome};
 
-/// How often pending signals, or the end of a killed process group, are checked.
-const CHECKS_EVERY_MS: u8 = 20;
-/// How long to wait for a group after SIGKILL. Zombies that nobody collects would keep it forever.
-const KILLS_FOR: Duration = Duration::from_secs(1);
+/// The interval for polling pending signals, and for checking whether a killed process group has exited.
+const POLL_INTERVAL_MS: u8 = 20;
+/// How long to wait for a process group after SIGKILL. Unreaped zombies could keep the group alive forever.
+const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the job under a supervisor, and returns once its process group is gone.
 pub(super) fn run(session: Session, job: Job, init_signals: InitSignals) -> Outcome {
@@ -35,6 +35,7 @@ pub(super) fn run(session: Session, job: Job, init_signals: InitSignals) -> Outc
             return supervisor::not_started(&error);
         }
     };
+
     let outcome = match Report::read(&socket) {
         Some(Report::Started(group)) => {
             let terminal = Terminal::open(group);
@@ -48,6 +49,7 @@ pub(super) fn run(session: Session, job: Job, init_signals: InitSignals) -> Outc
         Some(Report::Ended(outcome)) => Some(outcome),
         Some(Report::Stopped(_)) | None => None,
     };
+
     let _ = child.wait();
     outcome.unwrap_or_else(|| {
         session.release();
@@ -73,7 +75,8 @@ fn supervise(
         for signal in signals.pending().filter_map(|signal| u8::try_from(signal).ok()) {
             let _ = supervisor.write_all(&[signal, 0]);
         }
-        if timer::wait([supervisor.as_fd()], CHECKS_EVERY_MS.into()) {
+
+        if timer::wait([supervisor.as_fd()], POLL_INTERVAL_MS.into()) {
             match (Report::read(supervisor)?, terminal) {
                 (Report::Ended(outcome), _) => return Some(outcome),
                 (Report::Stopped(signal), Some(terminal)) => terminal.on_stop(signal),
@@ -84,8 +87,8 @@ fn supervise(
 }
 
 fn kill(group: Pid) {
-    let deadline = now() + KILLS_FOR;
+    let deadline = now() + KILL_TIMEOUT;
     while Scope::Group.signal(group, &[Signal::KILL]) && now() < deadline {
-        timer::wait([], CHECKS_EVERY_MS.into());
+        timer::wait([], POLL_INTERVAL_MS.into());
     }
 }

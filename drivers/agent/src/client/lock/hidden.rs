@@ -15,18 +15,18 @@ use crate::base::process::Stat;
 
 /// Returns false if `/proc` hides processes and the kernel has no `children` files (`CONFIG_PROC_CHILDREN`).
 pub(super) fn can_be_found() -> bool {
-    let hides = |mount: &str| mount.contains(" /proc ") && mount.contains("hidepid=");
+    let has_hidepid = |mount: &str| mount.contains(" /proc ") && mount.contains("hidepid=");
     Path::new("/proc/thread-self/children").exists()
-        || !fs::read_to_string("/proc/self/mounts").unwrap_or_default().lines().any(hides)
+        || !fs::read_to_string("/proc/self/mounts").unwrap_or_default().lines().any(has_hidepid)
 }
 
 /// Returns the hidden children of this process and of its visible descendants.
 pub(super) fn descendants() -> BTreeMap<i32, Stat> {
-    let own = std::process::id().cast_signed();
+    let own_pid = std::process::id().cast_signed();
     let mut hidden = BTreeMap::new();
     let mut seen = BTreeSet::new();
 
-    let mut parents = vec![own];
+    let mut parents = vec![own_pid];
     while let Some(parent) = parents.pop() {
         for child in children(parent).into_iter().filter(|child| seen.insert(*child)) {
             if Stat::of(child).is_some() {
@@ -37,11 +37,11 @@ pub(super) fn descendants() -> BTreeMap<i32, Stat> {
         }
     }
 
-    // A process that exited during the search has left its children to this one. They count as running, so
-    // that the caller searches again for any children of theirs.
-    for orphan in children(own) {
+    // This process has adopted the children of any process that exited during the search. These orphans count
+    // as running, so that the caller repeats the search and finds their children.
+    for orphan in children(own_pid) {
         if !seen.contains(&orphan) && Stat::of(orphan).is_none() {
-            hidden.insert(orphan, Stat { parent: own, runs: true });
+            hidden.insert(orphan, Stat { parent: own_pid, runs: true });
         }
     }
     hidden
@@ -57,7 +57,7 @@ fn children(parent: i32) -> Vec<i32> {
     children
 }
 
-/// Returns whether a process exists and is not known to be a zombie. Only its parent can know that.
+/// Returns whether a process exists and is not known to be a zombie. Only the parent can detect a zombie.
 fn may_run(pid: i32) -> bool {
     let Some(pid) = Pid::from_raw(pid) else { return false };
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;

@@ -1,5 +1,5 @@
-//! The internal processes of `bruit lock`. Each is this program again, with a hidden first argument, because
-//! running code between `fork` and `exec` would need `unsafe`.
+//! The internal processes of `bruit lock`. Each one re-executes this binary with a hidden first argument,
+//! because running code between `fork` and `exec` would need `unsafe`.
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -26,7 +26,8 @@ pub(super) fn command(name: &str) -> Command {
         command = Command::new(OWN_EXECUTABLE);
         command.arg0(name).args(loader_arguments());
     } else {
-        // Without `/proc`, Linux has only the first argument. The child keeps it, to start the next process.
+        // Without `/proc`, `current_exe` fails on Linux, which leaves `argv[0]`. The child's `argv[0]` is not
+        // replaced, because the child needs it to start the next process.
         let first_argument = |_| env::args_os().next().unwrap_or_default().into();
         command = Command::new(env::current_exe().unwrap_or_else(first_argument));
     }
@@ -39,27 +40,27 @@ pub(super) fn command(name: &str) -> Command {
 /// There are none unless the program was started as `ld.so bruit`, where `/proc/self/exe` is the loader.
 fn loader_arguments() -> Vec<OsString> {
     let line = fs::read("/proc/self/cmdline").unwrap_or_default();
-    let words = line.strip_suffix(&[0]).unwrap_or(&line).split(|byte| *byte == 0);
+    let args = line.strip_suffix(&[0]).unwrap_or(&line).split(|byte| *byte == 0);
 
-    let consumed = words.clone().count().saturating_sub(env::args_os().len());
-    words.skip(1).take(consumed).map(|word| OsStr::from_bytes(word).to_owned()).collect()
+    let consumed = args.clone().count().saturating_sub(env::args_os().len());
+    args.skip(1).take(consumed).map(|arg| OsStr::from_bytes(arg).to_owned()).collect()
 }
 
-/// Starts an internal process with exactly the signal dispositions of this one.
+/// Starts an internal process that inherits exactly the current signal dispositions.
 pub(super) fn spawn(command: impl Fn() -> io::Result<Command>) -> io::Result<Child> {
-    // Naming the group makes std use `fork`. The `posix_spawn` of glibc leaves two signals ignored. A user
-    // namespace without a mapping for the group rejects it.
+    // glibc's `posix_spawn` leaves two signals ignored, and setting the group id makes std use `fork`
+    // instead. The fallback is for user namespaces that have no mapping for the group id.
     command()?.gid(rustix::process::getegid().as_raw()).spawn().or_else(|_| command()?.spawn())
 }
 
-/// The descriptors above standard error that this process has inherited. Only the job should keep them, so that
-/// a reader sees the end of a pipe as soon as the job closes it.
+/// The descriptors above standard error that this process has inherited. Only the job should keep them, so
+/// that a reader sees the end of a pipe as soon as the job closes it.
 #[derive(Debug, Default)]
 pub(super) struct Inherited(Vec<RawFd>);
 
 impl Inherited {
-    /// Must be called before the process opens anything. Returns `None` unless `/proc` is mounted for this PID
-    /// namespace.
+    /// Must be called before the process opens anything. Returns `None` unless `/proc` is mounted for this
+    /// PID namespace.
     pub(super) fn list() -> Option<Self> {
         fs::read_link("/proc/self").ok().filter(|pid| pid.as_os_str() == &*std::process::id().to_string())?;
         let entries = fs::read_dir("/proc/self/fd").ok()?.flatten();
@@ -72,13 +73,16 @@ impl Inherited {
 
     /// Closes these descriptors, standard input and standard output.
     pub(super) fn close(self) {
-        self.0.into_iter().for_each(|fd| _ = nix::unistd::close(fd));
+        for fd in self.0 {
+            let _ = nix::unistd::close(fd);
+        }
         if let Ok(null) = null() {
-            let _ = (rustix::stdio::dup2_stdin(&null), rustix::stdio::dup2_stdout(&null));
+            let _ = rustix::stdio::dup2_stdin(&null);
+            let _ = rustix::stdio::dup2_stdout(&null);
         }
     }
 
-    /// Closes standard error as well.
+    /// Like [`Self::close`], but also closes standard error.
     pub(super) fn close_with_stderr(self) {
         self.close();
         let _ = null().map(rustix::stdio::dup2_stderr);

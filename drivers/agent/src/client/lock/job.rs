@@ -15,7 +15,8 @@ use crate::base::failure::Failure;
 /// are not enough, because a command that has run can return them too.
 pub(super) const EXEC_FAILED: Signal = Signal::SIGALRM;
 
-/// Returns the command that starts a job as a child of this process. `blocked` are the caller's blocked signals.
+/// Returns the command that starts a job as a child of this process. `blocked` are the caller's blocked
+/// signals.
 pub(super) fn command(job: &Job, blocked: &[i32]) -> Command {
     let blocked: Vec<String> = blocked.iter().map(i32::to_string).collect();
     let mut command = internal::command(internal::JOB);
@@ -29,16 +30,22 @@ pub(super) fn exec(mut args: impl Iterator<Item = OsString>) -> Result<(), Failu
         let list = args.next().unwrap_or_default();
         list.to_string_lossy().split(',').filter_map(|number| number.parse().ok()).collect()
     };
-    let (supervisor, blocked) = (numbers(), numbers());
+    let supervisor = numbers();
+    let blocked = numbers();
+
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .map_err(Failure::refused)?;
-    // The supervisor may have died before that call.
-    let program = args.next().filter(|_| supervisor == [Pid::as_raw(getppid())]);
-    let program = program.ok_or(Failure::Exit(LOCK_REFUSED, String::new()))?;
+    // The supervisor may have died before the parent-death signal was set.
+    let program = match args.next() {
+        Some(program) if supervisor == [Pid::as_raw(getppid())] => program,
+        Some(_) | None => return Err(Failure::Exit(LOCK_REFUSED, String::new())),
+    };
+
     let unblocked: SigSet =
         Signal::iterator().filter(|signal| !blocked.contains(&(*signal as i32))).collect();
     unblocked.thread_unblock().map_err(Failure::refused)?;
+
     let error = Command::new(&program).args(args).exec();
     if supervisor == [Pid::as_raw(getppid())] {
         let _ = signal::kill(unistd::getppid(), EXEC_FAILED);

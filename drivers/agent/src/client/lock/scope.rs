@@ -1,4 +1,4 @@
-//! Which processes belong to a job, and how the supervisor signals them.
+//! Defines which processes belong to a job, and signals them.
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};

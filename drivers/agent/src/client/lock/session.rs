@@ -24,13 +24,14 @@ use crate::protocol::refusal::Refusal;
 use crate::protocol::{Reply, Request, Response};
 
 /// How long to wait for the agent to confirm a release or a process group.
-const CONFIRMS_WITHIN: Duration = Duration::from_secs(1);
-/// The agent ends `--wait` itself. The client gives up this much later.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+/// The agent enforces `--wait`. The client's own timeout is longer by this margin.
 const WAIT_MARGIN: Duration = Duration::from_secs(1);
-/// When the client gives up `--try`. The agent waits up to three seconds for the leader.
-const TRIES_FOR: Duration = Duration::from_secs(5);
-/// A working agent confirms a lock more often than this, and more often than `ends_ms`.
-const SILENT_FOR: Duration = Duration::from_millis(1_500);
+/// The client's timeout for `--try`. The agent waits up to three seconds for the leader.
+const TRY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The agent counts as unresponsive if it has not confirmed the lock for this long, or for `ends_ms` if
+/// shorter.
+const SILENCE_THRESHOLD: Duration = Duration::from_millis(1_500);
 
 /// A held lock.
 #[derive(Debug)]
@@ -39,19 +40,19 @@ pub(super) struct Session {
     pub(super) state: State,
 }
 
-/// Everything that the agent has sent. The supervisor continues with a copy.
+/// The protocol state of a session. The wrapper passes a copy to the supervisor.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct State {
     control: Option<PathBuf>,
-    /// Whether the agent is of release 0.1.1. It takes no `AcceptLock`, and closing the connection releases.
+    /// Whether the agent runs release 0.1.1, which has no `AcceptLock` and releases the lock on disconnect.
     is_legacy: bool,
-    /// With `--try` or `--wait`, the time from which the job must not start.
+    /// The deadline of `--try` or `--wait`, after which the job must not start.
     start_by: Option<Duration>,
     unread: Vec<u8>,
     grant: Option<LockedView>,
     /// When the grant was accepted. The agent counts its deadlines from then.
     accepted: Duration,
-    /// Until when the lock is valid; `None` until the agent has confirmed the grant.
+    /// When the lock expires; `None` until the agent has confirmed the grant.
     deadline: Option<Duration>,
     last_heard: Duration,
     /// The response that ended the request, if there is one.
@@ -65,13 +66,15 @@ impl Session {
     /// Waits until the lock is held and its deadline is known.
     pub(super) fn acquire(request: LockRequest, control: Option<PathBuf>) -> Result<Self, Failure> {
         let wait = request.wait_ms.map(|ms| Duration::from_millis(ms) + WAIT_MARGIN);
-        let start_by = if request.attempt { Some(TRIES_FOR) } else { wait }.map(|limit| now() + limit);
+        let start_by = if request.attempt { Some(TRY_TIMEOUT) } else { wait }.map(|limit| now() + limit);
         let state = State { control, start_by, ..State::default() };
         match Self::request(&request, state.clone()) {
             Err(Failure::Refused(refusal))
                 if refusal.starts_with("cannot read the request: unknown field") => {}
             result => return result.map_err(|failure| earlier(failure, "locks")),
         }
+
+        // The agent does not know one of the optional fields, so fall back to the protocol of release 0.1.1.
         if request.ttl_ms.is_some() {
             let text = "the agent runs an older version that does not support --ttl; upgrade and restart the \
                         agent, or omit --ttl";
@@ -82,6 +85,8 @@ impl Session {
                         restart the agent, or omit --min-hold and end the command with a `sleep`";
             return Err(Failure::Refused(text.to_owned()));
         }
+
+        // That protocol has no `inside` field, so the client must detect a nested request itself.
         let variable = std::env::var_os;
         let is_same_agent = variable("BRUIT_CONTROL").map(PathBuf::from) == state.control;
         if is_same_agent && variable("BRUIT_LOCK").is_some_and(|name| name == *request.name) {
@@ -90,27 +95,31 @@ impl Session {
                 "cannot take lock {name}: this command already runs under it"
             )));
         }
+
         let request = LockRequest { accept: false, inside: Vec::new(), ..request };
         Self::request(&request, State { is_legacy: true, ..state })
     }
 
     fn request(request: &LockRequest, state: State) -> Result<Self, Failure> {
         let timer = Timer::new().map_err(Failure::refused)?;
-        let stream = connect_by(state.control.clone(), state.start_by).ok_or_else(|| overdue(request))??;
+        let stream = connect_with_deadline(state.control.clone(), state.start_by)
+            .ok_or_else(|| timeout_failure(request))??;
         send(&stream, &Request::Lock(request.clone()))?;
         stream.set_nonblocking(true).map_err(Failure::refused)?;
+
         let mut session = Self { stream, state };
         while session.update() {
             if session.is_overdue() {
                 // The agent may be stopped, so its confirmation is not awaited.
                 session.send_release(&Request::ReleaseLock { unused: true });
-                return Err(overdue(request));
+                return Err(timeout_failure(request));
             }
             if session.state.deadline.is_some() {
                 return Ok(session);
             }
             timer.wait([session.source()], session.state.start_by);
         }
+
         Err(match session.state.last.clone() {
             Some(Response::Ok(Reply::LockBusy { text })) => Failure::Exit(BUSY, text),
             Some(Response::Refused(Refusal { text, .. })) => Failure::Refused(text),
@@ -126,12 +135,12 @@ impl Session {
         self.state.deadline.unwrap_or_default()
     }
 
-    /// When to kill a job that is told to stop now.
+    /// Returns when to send SIGKILL to a job that receives SIGTERM now.
     pub(super) fn kill_time(&self) -> Duration {
         now().min(self.deadline()) + Duration::from_millis(self.grant().ends_ms)
     }
 
-    /// The socket, for as long as the agent may send something.
+    /// Returns the socket to poll, or `None` once the agent has closed it.
     pub(super) fn source(&self) -> Option<BorrowedFd<'_>> {
         (!self.state.is_closed).then(|| self.stream.as_fd())
     }
@@ -146,8 +155,8 @@ impl Session {
         self.state.is_legacy
     }
 
-    /// Reads everything that has arrived, so that nobody acts on a grant that is followed by a loss. Returns
-    /// whether the lock is still held or awaited. Once it has returned `false`, it always does.
+    /// Processes all pending responses, so that the caller never acts on a grant whose loss is already
+    /// queued. Returns whether the lock is still held or awaited. The result `false` is final.
     pub(super) fn update(&mut self) -> bool {
         let mut buffer = [0; 4_096];
         while !self.state.is_closed {
@@ -157,12 +166,16 @@ impl Session {
                 Ok(len) => self.state.unread.extend_from_slice(&buffer[..len]),
             }
         }
+
         let complete = self.state.unread.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
         let lines: Vec<u8> = self.state.unread.drain(..complete).collect();
-        // A later release may send replies that this one does not know.
+        // Unknown replies are skipped, because a later release may add some.
         let responses =
             lines.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
-        responses.for_each(|response| self.on_response(response));
+        for response in responses {
+            self.on_response(response);
+        }
+
         let state = &mut self.state;
         state.has_expired |= state.deadline.is_some_and(|deadline| deadline <= now());
         !state.has_expired && !state.is_closed && state.last.is_none()
@@ -171,10 +184,12 @@ impl Session {
     fn on_response(&mut self, response: Response) {
         let state = &mut self.state;
         state.last_heard = now();
+
         match response {
             Response::Ok(Reply::LockWaits { text }) => warn_if_writable(&text),
             Response::Ok(Reply::Locked(grant)) => {
-                (state.grant, state.accepted) = (Some(grant), now());
+                state.grant = Some(grant);
+                state.accepted = now();
                 if !state.is_legacy {
                     // If this fails, the next read finds the connection closed.
                     let _ = send(&self.stream, &Request::AcceptLock {});
@@ -189,24 +204,25 @@ impl Session {
         }
     }
 
-    /// Asks the agent to watch a process group. Without that, it keeps the lock of a vanished client only for
-    /// the time to stop.
+    /// Asks the agent to keep the lock while a process group exists. Otherwise the agent keeps the lock of a
+    /// disconnected client only for the grace period.
     pub(super) fn register_group(&self, group: Option<i32>) {
         let request = Request::GuardLock { user: self.grant().user, group };
         let _ = connect(self.state.control.clone())
-            .and_then(|stream| Agent::ask(&stream, &request)?.reply(Some(CONFIRMS_WITHIN)));
+            .and_then(|stream| Agent::ask(&stream, &request)?.reply(Some(CONFIRM_TIMEOUT)));
     }
 
-    /// Declares that no process of the job is left. Returns why the lock was lost, in case it was.
+    /// Releases the lock after all processes of the job have exited. Returns the message to print if the lock
+    /// was lost.
     pub(super) fn release(self) -> String {
-        self.end(&Request::ReleaseLock { unused: false })
+        self.release_and_close(&Request::ReleaseLock { unused: false })
     }
 
-    /// Declares that the command was not started, which cancels `--min-hold`. Returns the reason, in case the
-    /// lock was lost or came too late.
+    /// Releases the lock without having started the command, which cancels `--min-hold`. Returns the message
+    /// to print if the lock was lost or was granted too late.
     pub(super) fn release_unused(self) -> String {
         let is_late = self.is_overdue();
-        let reason = self.end(&Request::ReleaseLock { unused: true });
+        let reason = self.release_and_close(&Request::ReleaseLock { unused: true });
         if is_late { "the time limit of --try or --wait has passed".to_owned() } else { reason }
     }
 
@@ -215,12 +231,15 @@ impl Session {
         !self.state.is_legacy && send(&self.stream, release).is_ok()
     }
 
-    fn end(mut self, release: &Request) -> String {
-        let ends = self.state.grant.as_ref().map_or(SILENT_FOR, |grant| Duration::from_millis(grant.ends_ms));
-        let was_silent = self.state.last_heard + SILENT_FOR.min(ends) < now().min(self.deadline());
+    fn release_and_close(mut self, release: &Request) -> String {
+        let kill_delay =
+            self.state.grant.as_ref().map_or(SILENCE_THRESHOLD, |grant| Duration::from_millis(grant.ends_ms));
+        let was_silent =
+            self.state.last_heard + SILENCE_THRESHOLD.min(kill_delay) < now().min(self.deadline());
         let was_closed = self.state.is_closed;
+
         if self.send_release(release) {
-            let deadline = now() + CONFIRMS_WITHIN;
+            let deadline = now() + CONFIRM_TIMEOUT;
             while !self.state.is_released && !self.state.is_closed && now() < deadline {
                 timer::wait(
                     self.source(),
@@ -229,8 +248,10 @@ impl Session {
                 self.update();
             }
         }
-        // Other processes of `bruit lock` have copies of the socket.
+
+        // Dropping the socket would not close it, because other processes of `bruit lock` have copies.
         let _ = self.stream.shutdown(Shutdown::Both);
+
         let cause = match self.state.last {
             Some(Response::Ok(Reply::LockLost { text }) | Response::Refused(Refusal { text, .. })) => {
                 return text.trim_end_matches("; ending the command").to_owned();
@@ -241,19 +262,23 @@ impl Session {
         };
         self.state
             .grant
-            .map_or_else(|| cause.to_owned(), |it| format!("lost lock {}: {cause}", harmless(&it.lock)))
+            .map_or_else(|| cause.to_owned(), |grant| format!("lost lock {}: {cause}", harmless(&grant.lock)))
     }
 }
 
 /// Connects to the agent, or returns `None` at `deadline`. Connecting blocks once the backlog of a stopped
 /// agent is full.
-fn connect_by(control: Option<PathBuf>, deadline: Option<Duration>) -> Option<Result<UnixStream, Failure>> {
+fn connect_with_deadline(
+    control: Option<PathBuf>,
+    deadline: Option<Duration>,
+) -> Option<Result<UnixStream, Failure>> {
     let Some(deadline) = deadline else { return Some(connect(control)) };
     let (sender, receiver) = mpsc::channel();
     let connecting = match thread::Builder::new().spawn(move || drop(sender.send(connect(control)))) {
         Ok(connecting) => connecting,
         Err(error) => return Some(Err(Failure::refused(error))),
     };
+
     let connected = receiver.recv_timeout(deadline.saturating_sub(now())).ok()?;
     // A second thread would receive the signals that the wrapper blocks.
     let _ = connecting.join();
@@ -261,7 +286,7 @@ fn connect_by(control: Option<PathBuf>, deadline: Option<Duration>) -> Option<Re
 }
 
 /// The failure of a request that was not decided within its time limit.
-fn overdue(request: &LockRequest) -> Failure {
+fn timeout_failure(request: &LockRequest) -> Failure {
     let (code, option) = if request.attempt { (LOCK_REFUSED, "--try") } else { (BUSY, "--wait") };
     let text = format!(
         "cannot take lock {}: timed out ({option}); the agent or this process may be stopped or overloaded, so \

@@ -23,7 +23,7 @@ pub(super) fn is_init() -> bool {
     std::process::id() == 1
 }
 
-/// Until this is dropped, PID 1 exits with 128 + n on a forwarded signal that would kill any other process.
+/// A guard that emulates the default action of forwarded signals for PID 1, by exiting with 128 + the signal.
 pub(super) struct InitSignals(Arc<AtomicBool>);
 
 impl InitSignals {
@@ -48,7 +48,7 @@ impl Drop for InitSignals {
     }
 }
 
-/// Becomes readable when one of some signals arrives.
+/// A self-pipe that becomes readable when a registered signal arrives.
 pub(super) struct SignalPipe(UnixStream);
 
 impl SignalPipe {
@@ -58,7 +58,7 @@ impl SignalPipe {
         for signal in signals {
             signal_hook::low_level::pipe::register(signal, writer.try_clone()?)?;
         }
-        // Without any signal, the reader must not see the end of the pipe.
+        // The writer is leaked, so that the reader does not see end of file if `signals` is empty.
         std::mem::forget(writer);
         Ok(Self(reader))
     }

@@ -1,4 +1,4 @@
-//! Messages of `bruit lock`. They are dropped if standard error is full, so that it never blocks the client.
+//! Messages of `bruit lock`. They are dropped if standard error is full, so that the client never blocks.
 
 use std::io::stderr;
 use std::os::fd::AsFd as _;
@@ -9,7 +9,7 @@ use crate::base::failure::Failure;
 use crate::base::output::warn;
 
 /// How long the last message of a process waits for a slow reader.
-const LAST_MESSAGE_WITHIN_MS: u16 = 1_000;
+const LAST_MESSAGE_TIMEOUT_MS: u16 = 1_000;
 
 /// Prints a message unless that would block.
 pub(super) fn warn_if_writable(text: &str) {
@@ -20,7 +20,7 @@ pub(super) fn warn_if_writable(text: &str) {
 
 /// Returns the failure that exits with `code`. It omits the message if printing it would block.
 pub(super) fn exit_failure(code: u8, text: String) -> Failure {
-    let is_printable = !text.is_empty() && is_writable(LAST_MESSAGE_WITHIN_MS.into());
+    let is_printable = !text.is_empty() && is_writable(LAST_MESSAGE_TIMEOUT_MS.into());
     Failure::Exit(code, if is_printable { text } else { String::new() })
 }
 

@@ -30,17 +30,16 @@ use super::signals::SignalPipe;
 use super::timer::{Timer, now};
 use super::{Job, Outcome, job};
 
-/// How often descendants that survive SIGKILL are searched for again.
-const KILLS_EVERY: Duration = Duration::from_millis(200);
-/// Nothing reports the end of a process group, so it is checked this often after its first process has
-/// exited.
-const CHECKS_GROUP_EVERY: Duration = Duration::from_millis(20);
-/// How long the processes that a command leaves behind, such as that of `> >(tee log)`, may take to finish.
+/// The interval at which SIGKILL is repeated while descendants remain.
+const KILL_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval for polling a process group after its leader has exited. No event reports an empty group.
+const GROUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The grace period for background processes, such as `> >(tee log)`, after the command has exited.
 const GRACE_AFTER_EXIT: Duration = Duration::from_secs(2);
-/// The same if a signal has killed the command. Its sender expects the job to end promptly.
+/// The grace period after a signal has killed the command. The sender expects the job to end promptly.
 const GRACE_AFTER_SIGNAL: Duration = Duration::from_millis(200);
 
-/// What the wrapper sends first, after the descriptors of the connection and of standard input.
+/// The wrapper's first message. It follows the descriptors of the lock's connection and of standard input.
 #[derive(Debug, Serialize, Deserialize)]
 struct Setup {
     job: Job,
@@ -50,7 +49,7 @@ struct Setup {
     blocked: Vec<i32>,
 }
 
-/// What the supervisor sends to the wrapper.
+/// A message from the supervisor to the wrapper.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Report {
     /// The job runs, and its first process has this id.
@@ -66,7 +65,7 @@ impl Report {
         Self::deserialize(&mut serde_json::Deserializer::from_reader(supervisor)).ok()
     }
 
-    /// Sends this report. The wrapper may be gone.
+    /// Sends this report. Errors are ignored, because the wrapper may have exited.
     fn send(&self, mut wrapper: &UnixStream) {
         let _ = wrapper.write_all(&serde_json::to_vec(self).expect("a report is JSON"));
     }
@@ -82,12 +81,15 @@ pub(super) fn killed() -> Outcome {
 
 /// Starts a supervisor, which waits for [`set_up`] on the returned socket.
 pub(super) fn spawn(job: &Job, scope: Scope) -> io::Result<(UnixStream, Child)> {
-    let (socket, theirs) = UnixStream::pair()?;
+    let (socket, child_socket) = UnixStream::pair()?;
     let child = internal::spawn(|| {
         let mut command = internal::command(internal::SUPERVISOR);
-        command.stdin(OwnedFd::from(theirs.try_clone()?)).envs(job.variables.iter().map(|(k, v)| (k, v)));
+        command
+            .stdin(OwnedFd::from(child_socket.try_clone()?))
+            .envs(job.variables.iter().map(|(k, v)| (k, v)));
         if scope == Scope::Group {
-            // It stays in the session. Otherwise the job's group would be orphaned, and could not be stopped.
+            // The supervisor stays in the session. Otherwise the job's process group would be orphaned, and
+            // could not be suspended.
             command.process_group(0);
         }
         Ok(command)
@@ -95,8 +97,8 @@ pub(super) fn spawn(job: &Job, scope: Scope) -> io::Result<(UnixStream, Child)> 
     Ok((socket, child))
 }
 
-/// Sends the supervisor its task. It responds with [`Report`]s. While the job runs, it takes two bytes for
-/// each signal: its number, and whether the caller's group has received it.
+/// Sends the job to the supervisor, which responds with [`Report`]s. Afterwards the wrapper sends two bytes
+/// for each signal: the signal number, and whether the caller's whole process group received it.
 pub(super) fn set_up(
     mut socket: &UnixStream,
     session: &Session,
@@ -110,6 +112,7 @@ pub(super) fn set_up(
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&descriptors));
     sendmsg(socket, &[IoSlice::new(&[0])], &mut control, SendFlags::empty())?;
+
     let blocked = blocked.iter().map(|signal| signal as i32).collect();
     let mut line = serde_json::to_vec(&Setup { job, scope, state: session.state.clone(), blocked })?;
     line.push(b'\n');
@@ -124,10 +127,14 @@ fn receive_setup(wrapper: &UnixStream) -> io::Result<(Setup, [OwnedFd; 2])> {
     if let Some(RecvAncillaryMessage::ScmRights(received)) = control.drain().next() {
         descriptors.extend(received);
     }
-    // macOS has no flag for this in `recvmsg`.
-    descriptors.iter().try_for_each(|descriptor| fcntl_setfd(descriptor, FdFlags::CLOEXEC))?;
+
+    // macOS has no `MSG_CMSG_CLOEXEC`.
+    for descriptor in &descriptors {
+        fcntl_setfd(descriptor, FdFlags::CLOEXEC)?;
+    }
     let descriptors =
         descriptors.try_into().map_err(|_| io::Error::other("the lock's connection is missing"))?;
+
     // The wrapper sends nothing more until the job runs, so the buffer holds only this line.
     let mut line = Vec::new();
     BufReader::new(wrapper).read_until(b'\n', &mut line)?;
@@ -137,9 +144,11 @@ fn receive_setup(wrapper: &UnixStream) -> io::Result<(Setup, [OwnedFd; 2])> {
 pub(super) fn run(wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
     signal::Signal::iterator().collect::<SigSet>().thread_block()?;
     // Without a handler, an ignored SIGCHLD would discard the job's exit status.
-    let (exits, timer) = (SignalPipe::new([signal_hook::consts::SIGCHLD])?, Timer::new()?);
+    let exits = SignalPipe::new([signal_hook::consts::SIGCHLD])?;
+    let timer = Timer::new()?;
     #[cfg(target_os = "linux")]
     process::set_child_subreaper(Some(process::getpid()))?;
+
     let (Setup { job, scope, state, blocked }, [stream, stdin]) = receive_setup(&wrapper)?;
     let mut session = Session { stream: stream.into(), state };
     // The wrapper may have been stopped since the grant.
@@ -147,27 +156,32 @@ pub(super) fn run(wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
         Report::Ended(Outcome::NotStarted(session.release_unused())).send(&wrapper);
         return Ok(());
     }
-    // rustix assumes a positive id, but a group from outside the PID namespace is 0.
+
+    // This uses nix because rustix assumes a positive id, but a group outside the PID namespace has id 0.
     let group = unistd::getpgrp();
     let job = start_job(&job, scope, &blocked, stdin)?;
     inherited.close_with_stderr();
+
     // The handler is installed after the start, so that the job inherits the caller's disposition.
     let exec_failed = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(job::EXEC_FAILED as i32, Arc::clone(&exec_failed))?;
     (signal::Signal::SIGCHLD | job::EXEC_FAILED).thread_unblock()?;
+
     Report::Started(job.as_raw_nonzero().get()).send(&wrapper);
     wrapper.set_nonblocking(true)?;
     if scope == Scope::Group {
         session.register_group(Some(job.as_raw_nonzero().get()));
     }
+
     let mut supervisor = Supervisor { job, scope, group, exit: None, wrapper: Some(wrapper) };
-    let ending = supervisor.supervise(&mut session, &exits, &timer);
+    let termination = supervisor.supervise(&mut session, &exits, &timer);
+
     let reason =
         if exec_failed.load(Ordering::SeqCst) { session.release_unused() } else { session.release() };
-    supervisor.report(&Report::Ended(match (ending, supervisor.exit) {
-        (Ending::Complete, Some(exit)) => Outcome::Exited(exit.status),
-        (Ending::LeftProcesses, Some(exit)) => Outcome::LeftProcesses(exit.status),
-        (Ending::Lost, _) | (_, None) => Outcome::Lost(reason),
+    supervisor.report(&Report::Ended(match (termination, supervisor.exit) {
+        (Termination::Complete, Some(exit)) => Outcome::Exited(exit.status),
+        (Termination::LeftProcesses, Some(exit)) => Outcome::LeftProcesses(exit.status),
+        (Termination::Lost, _) | (_, None) => Outcome::Lost(reason),
     }));
     Ok(())
 }
@@ -182,6 +196,7 @@ fn start_job(job: &Job, scope: Scope, blocked: &[i32], stdin: OwnedFd) -> io::Re
         }
         Ok(command)
     })?;
+
     if scope != Scope::Group {
         // Not `setpgid`: a parent in the same session would keep the caller's group from being orphaned.
         process::setsid()?;
@@ -191,7 +206,7 @@ fn start_job(job: &Job, scope: Scope, blocked: &[i32], stdin: OwnedFd) -> io::Re
 
 /// How the supervision of a job ended.
 #[derive(Clone, Copy)]
-enum Ending {
+enum Termination {
     Complete,
     /// Processes had to be stopped after the first one had exited.
     LeftProcesses,
@@ -204,13 +219,13 @@ enum Ending {
 struct Exit {
     status: i32,
     /// When the remaining processes are stopped.
-    grace_ends: Duration,
+    grace_deadline: Duration,
 }
 
 impl Exit {
     fn new(status: i32) -> Self {
         let has_code = ExitStatus::from_raw(status).code().is_some();
-        Self { status, grace_ends: now() + if has_code { GRACE_AFTER_EXIT } else { GRACE_AFTER_SIGNAL } }
+        Self { status, grace_deadline: now() + if has_code { GRACE_AFTER_EXIT } else { GRACE_AFTER_SIGNAL } }
     }
 }
 
@@ -227,34 +242,38 @@ struct Supervisor {
 
 impl Supervisor {
     /// Returns when no process of the job is left.
-    fn supervise(&mut self, session: &mut Session, exits: &SignalPipe, timer: &Timer) -> Ending {
-        let (mut ending, mut kill_at) = (Ending::Complete, None);
+    fn supervise(&mut self, session: &mut Session, exits: &SignalPipe, timer: &Timer) -> Termination {
+        let mut termination = Termination::Complete;
+        let mut kill_at = None;
         loop {
             exits.take();
             let is_held = session.update();
             if !self.reap() {
-                return ending;
+                return termination;
             }
             self.forward_signals();
             if !is_held && self.exit.is_none() {
-                ending = Ending::Lost;
+                termination = Termination::Lost;
             }
-            let grace_ends = self.exit.map_or(Duration::MAX, |exit| exit.grace_ends);
-            if kill_at.is_none() && (!is_held || grace_ends <= now() || self.wrapper.is_none()) {
+
+            let grace_deadline = self.exit.map_or(Duration::MAX, |exit| exit.grace_deadline);
+            if kill_at.is_none() && (!is_held || grace_deadline <= now() || self.wrapper.is_none()) {
                 kill_at = Some(session.kill_time());
                 if self.scope.signal(self.job, &[Signal::TERM, Signal::CONT]) && self.exit.is_some() {
-                    ending = Ending::LeftProcesses;
+                    termination = Termination::LeftProcesses;
                 }
             }
-            let mut wake_at = kill_at.unwrap_or_else(|| session.deadline().min(grace_ends));
+
+            let mut wake_at = kill_at.unwrap_or_else(|| session.deadline().min(grace_deadline));
             if kill_at.is_some_and(|at| at <= now()) {
                 // Each exit wakes this loop for another round.
                 self.scope.signal(self.job, &[Signal::KILL]);
-                wake_at = now() + KILLS_EVERY;
+                wake_at = now() + KILL_INTERVAL;
             }
             if self.scope == Scope::Group && self.exit.is_some() {
-                wake_at = wake_at.min(now() + CHECKS_GROUP_EVERY);
+                wake_at = wake_at.min(now() + GROUP_POLL_INTERVAL);
             }
+
             let wrapper = self.wrapper.as_ref().map(UnixStream::as_fd);
             timer.wait([Some(exits.as_fd()), wrapper, session.source()], Some(wake_at));
         }
@@ -265,6 +284,7 @@ impl Supervisor {
         let is_group = self.scope == Scope::Group;
         let options =
             if is_group { WaitOptions::NOHANG | WaitOptions::UNTRACED } else { WaitOptions::NOHANG };
+
         let has_children = loop {
             match process::wait(options) {
                 Ok(Some((pid, status))) if pid == self.job && self.exit.is_none() => {
@@ -278,6 +298,7 @@ impl Supervisor {
                 Ok(None) | Err(_) => break true,
             }
         };
+
         if is_group { self.exit.is_none() || group_exists(self.job) } else { has_children }
     }
 
@@ -299,8 +320,12 @@ impl Supervisor {
                     let group = unistd::getpgid(Some(unistd::Pid::from_raw(self.job.as_raw_nonzero().get())));
                     let has_arrived = went_to_group != 0 && group == Ok(self.group);
                     let signal = Signal::from_named_raw(signal.into());
-                    let _ = match signal.filter(|_| !has_arrived && self.exit.is_none()) {
-                        // These usually come from the terminal, which signals a whole group.
+                    if has_arrived || self.exit.is_some() {
+                        continue;
+                    }
+
+                    let _ = match signal {
+                        // These signals usually come from the terminal, which sends them to a whole group.
                         Some(signal @ (Signal::INT | Signal::QUIT)) if self.scope == Scope::Group => {
                             process::kill_process_group(self.job, signal)
                         }

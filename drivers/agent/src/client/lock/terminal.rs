@@ -10,8 +10,9 @@ use nix::sys::signal::{self, SigSet, SigmaskHow, Signal};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
 use rustix::fs::{FileType, fstat};
 
-/// An orphaned process group cannot be stopped. Its job then retries the terminal this often.
-const RETRIES_EVERY: Duration = Duration::from_millis(100);
+/// The interval at which the job retries the terminal if the caller's group is orphaned and cannot be
+/// suspended.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The controlling terminal. Dropping this returns it to the caller's process group.
 pub(super) struct Terminal {
@@ -20,12 +21,13 @@ pub(super) struct Terminal {
 }
 
 impl Terminal {
-    /// Returns `None` without a terminal. In a pipeline, the job gets the terminal only once it uses it,
-    /// because another command such as a pager may need it.
+    /// Returns `None` without a terminal. In a pipeline, the job moves to the foreground only when it
+    /// accesses the terminal, because another command, such as a pager, may need the terminal.
     pub(super) fn open(job: i32) -> Option<Self> {
         let device =
             File::open("/dev/tty").map(OwnedFd::from).or_else(|_| stdin().as_fd().try_clone_to_owned());
         let terminal = Self { device: device.ok().filter(OwnedFd::is_terminal)?, job: Pid::from_raw(job) };
+
         let is_piped =
             fstat(stdout()).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo);
         if stdin().is_terminal() && !is_piped {
@@ -43,7 +45,7 @@ impl Terminal {
                 if self.is_foreground(getpgrp()) || self.is_foreground(self.job) => {}
             Ok(signal @ (Signal::SIGTTIN | Signal::SIGTTOU)) => {
                 self.stop_caller(signal);
-                thread::sleep(RETRIES_EVERY);
+                thread::sleep(RETRY_INTERVAL);
             }
             Ok(_) | Err(_) => return,
         }
@@ -54,7 +56,7 @@ impl Terminal {
         tcgetpgrp(&self.device) == Ok(group)
     }
 
-    /// Continues the job, in the foreground if the caller is there.
+    /// Resumes the job, and moves it to the foreground if the caller's group is in the foreground.
     fn resume_job(&self) {
         if self.is_foreground(getpgrp()) {
             let _ = tcsetpgrp(&self.device, self.job);
@@ -63,12 +65,12 @@ impl Terminal {
     }
 
     fn stop_caller(&self, signal: Signal) {
-        self.take_back();
+        self.restore_foreground();
         let _ = signal::kill(Pid::from_raw(0), signal);
     }
 
-    fn take_back(&self) {
-        // A background process would be stopped for `tcsetpgrp`.
+    fn restore_foreground(&self) {
+        // SIGTTOU is blocked, because it would suspend a background process that calls `tcsetpgrp`.
         if self.is_foreground(self.job)
             && let Ok(mask) = SigSet::from(Signal::SIGTTOU).thread_swap_mask(SigmaskHow::SIG_BLOCK)
         {
@@ -80,6 +82,6 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        self.take_back();
+        self.restore_foreground();
     }
 }

@@ -1,4 +1,4 @@
-//! Deadlines on a clock that counts suspend. All processes of `bruit lock` share this clock.
+//! Deadlines on a clock that keeps running during system suspend. All processes of `bruit lock` share it.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -43,11 +43,12 @@ impl Timer {
     ) {
         use std::os::fd::AsFd as _;
 
-        // Zero disarms the timer. The timeout of `poll` would not count suspend.
+        // A timerfd is used because the timeout of `poll` pauses during suspend. A zero value disarms it.
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
         let it_value = deadline.and_then(|deadline| deadline.try_into().ok()).unwrap_or(zero);
         let setting = Itimerspec { it_interval: zero, it_value };
         time::timerfd_settime(&self.0, TimerfdTimerFlags::ABSTIME, &setting).expect("the time is valid");
+
         wait(sources.into_iter().flatten().chain([self.0.as_fd()]), PollTimeout::NONE);
     }
 }

@@ -16,12 +16,12 @@ use rustix::process::{self, Pid, kill_process};
 use super::internal::{self, Inherited, WITNESS};
 use super::timer;
 
-/// A service manager signals the processes of a service one after the other, within this many milliseconds.
-const ARRIVES_WITHIN_MS: u8 = 50;
+/// How long the witness waits for a signal, because a service manager signals processes one at a time.
+const SIGNAL_TIMEOUT_MS: u8 = 50;
 /// The wrapper forwards a signal if the witness has not responded within this time.
-const RESPONDS_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The wrapper's handle of the witness, which ends when this is dropped.
+/// The wrapper's handle to the witness process. Dropping the handle kills the process.
 pub(super) struct Witness {
     child: Child,
     socket: UnixStream,
@@ -30,15 +30,15 @@ pub(super) struct Witness {
 impl Witness {
     /// Starts the witness. It inherits the forwarded signals as blocked.
     pub(super) fn start() -> io::Result<Self> {
-        let (socket, theirs) = UnixStream::pair()?;
-        socket.set_read_timeout(Some(RESPONDS_WITHIN))?;
-        let child = internal::command(WITNESS).stdin(OwnedFd::from(theirs)).spawn()?;
+        let (socket, child_socket) = UnixStream::pair()?;
+        socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+        let child = internal::command(WITNESS).stdin(OwnedFd::from(child_socket)).spawn()?;
         Ok(Self { child, socket })
     }
 
     /// Returns whether the witness has received this signal too.
     pub(super) fn has_received(&mut self, signal: u8) -> bool {
-        // The group may have been stopped, and only the wrapper continued.
+        // The witness may still be suspended, if the group was stopped and only the wrapper was resumed.
         let _ = kill_process(Pid::from_child(&self.child), process::Signal::CONT);
         let mut response = [0];
         self.socket.write_all(&[signal]).and_then(|()| self.socket.read_exact(&mut response)).is_ok()
@@ -55,12 +55,12 @@ impl Drop for Witness {
 /// Responds to each signal number with the same number if that signal is pending, and with 0 otherwise.
 pub(super) fn run(mut wrapper: UnixStream, inherited: Inherited) -> io::Result<()> {
     inherited.close_with_stderr();
-    let mut asked = [0];
-    while wrapper.read_exact(&mut asked).is_ok() {
-        let signal = SigSet::from(Signal::try_from(i32::from(asked[0]))?);
+    let mut request = [0];
+    while wrapper.read_exact(&mut request).is_ok() {
+        let signal = SigSet::from(Signal::try_from(i32::from(request[0]))?);
         let pending = SignalFd::with_flags(&signal, SfdFlags::SFD_NONBLOCK)?;
-        timer::wait([pending.as_fd()], ARRIVES_WITHIN_MS.into());
-        wrapper.write_all(&pending.read_signal()?.map_or([0], |_| asked))?;
+        timer::wait([pending.as_fd()], SIGNAL_TIMEOUT_MS.into());
+        wrapper.write_all(&pending.read_signal()?.map_or([0], |_| request))?;
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! The process that the caller started, once the lock is held. It forwards signals, and ends the job if the
-//! supervisor is killed. It installs no handlers for forwarded signals, so `nohup` works.
+//! The wrapper: the role of the original `bruit lock` process while the lock is held. It forwards signals,
+//! and kills the job if the supervisor is killed. It installs no handlers for forwarded signals, so `nohup`
+//! works.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -23,7 +24,7 @@ use super::supervisor::{self, Report};
 use super::witness::Witness;
 use super::{Job, Outcome, descendants, timer};
 
-const KILLS_EVERY: Duration = Duration::from_millis(10);
+const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs the job under a supervisor, and returns once none of its processes is left.
 pub(super) fn run(session: Session, job: Job, inherited: Inherited) -> Outcome {
@@ -32,11 +33,14 @@ pub(super) fn run(session: Session, job: Job, inherited: Inherited) -> Outcome {
         Ok((socket, signals, child)) => (supervise(socket, &signals, inherited), Some(child)),
         Err(error) => (Err(supervisor::not_started(&error)), None),
     };
-    let _ = child.as_mut().map(Child::wait);
+    if let Some(child) = &mut child {
+        let _ = child.wait();
+    }
+
     supervised.unwrap_or_else(|outcome| {
         // This process has inherited the supervisor's children, and still holds the lock.
         while !descendants::signal(&[Signal::KILL], &spared).is_empty() {
-            thread::sleep(KILLS_EVERY);
+            thread::sleep(KILL_INTERVAL);
         }
         if child.is_some() {
             session.release()
@@ -47,7 +51,7 @@ pub(super) fn run(session: Session, job: Job, inherited: Inherited) -> Outcome {
     })
 }
 
-/// The processes that do not belong to the job, such as that of `> >(tee log)` in a shell.
+/// Returns the descendants that existed before the job, such as a shell's `> >(tee log)`.
 fn earlier_descendants() -> BTreeSet<i32> {
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     let has_children = !matches!(process::waitid(WaitId::All, options), Err(Errno::CHILD));
@@ -59,6 +63,7 @@ fn start(session: &Session, job: Job) -> io::Result<(UnixStream, SignalFd, Child
     let forwarded: SigSet = FORWARDED.into_iter().flat_map(signal::Signal::try_from).collect();
     let blocked = forwarded.thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
     let signals = SignalFd::with_flags(&forwarded, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+
     let (socket, child) = supervisor::spawn(&job, Scope::Descendants)?;
     if session.is_legacy() {
         // An agent of release 0.1.1 waits only for a registered group before it leaves.
@@ -68,7 +73,7 @@ fn start(session: &Session, job: Job) -> io::Result<(UnixStream, SignalFd, Child
     Ok((socket, signals, child))
 }
 
-/// Forwards signals until the supervisor exits. The error is the outcome if it reported none.
+/// Forwards signals until the supervisor exits. Returns `Err` if the supervisor died without a final report.
 fn supervise(
     mut supervisor: UnixStream,
     signals: &SignalFd,
@@ -78,16 +83,20 @@ fn supervise(
         Some(Report::Ended(outcome)) => Ok(outcome),
         Some(Report::Started(_) | Report::Stopped(_)) | None => Err(supervisor::killed()),
     };
+
     let first = Report::read(&supervisor);
     if !matches!(first, Some(Report::Started(_))) {
         return outcome(first);
     }
-    // The witness starts after the job, so the job has received whatever the witness has.
+
+    // The witness starts after the job, so every group signal that reaches the witness also reaches the job.
     let mut witness = Witness::start().ok();
     inherited.close();
+
     while !timer::wait([supervisor.as_fd()], PollTimeout::ZERO) {
         timer::wait([supervisor.as_fd(), signals.as_fd()], PollTimeout::NONE);
-        if let Some(signal) = signals.read_signal().ok().flatten().and_then(|it| it.ssi_signo.try_into().ok())
+        if let Some(signal) =
+            signals.read_signal().ok().flatten().and_then(|info| info.ssi_signo.try_into().ok())
         {
             let went_to_group = witness.as_mut().is_some_and(|witness| witness.has_received(signal));
             let _ = supervisor.write_all(&[signal, went_to_group.into()]);
